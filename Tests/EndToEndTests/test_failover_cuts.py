@@ -9,9 +9,13 @@ import pytest
 
 from crowd import RATE, Crowd
 from test_failover_rounds import cluster_with_copies, told, wait_for_copies
+from test_node_status import wait_for_links
 
 # For how many seconds the network is broken each time: by hand 1,60,540.
 CUTS = [float(seconds) for seconds in os.environ.get("DUNLIN_CUTS", "2").split(",")]
+
+# After a longer cut, in seconds, nodes do not wait for each other's sessions until they have met again.
+SHORT_CUT = 4
 
 # Messages of each publisher that may wait: a node keeps 100,000 for a client, and who changes sides may have all twice.
 WAITING = 10_000
@@ -38,6 +42,8 @@ def test_the_network_is_cut_under_load_and_heals(cluster, network, tmp_path, see
             crowd.call(0.3)
             crowd.go_on_for(seconds / 2)
             network.heal()
+            if seconds > SHORT_CUT:
+                crowd.during(lambda: wait_for_links(*nodes))
             crowd.unite()
             crowd.rate = RATE
             crowd.go_on(1000)

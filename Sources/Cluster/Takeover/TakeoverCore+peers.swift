@@ -62,6 +62,7 @@ extension TakeoverCore {
         self.told.remove(peer)
         self.offers?.onPeerGone(peer)
         self.untried[peer] = nil
+        if hasCopies, self.known[peer] != nil, self.goneSince[peer] == nil { self.goneSince[peer] = now }
         self.expectStandIn(of: peer, now: now)
         var actions: [Action] = []
         // Drop the peer's held claims first: the end of a departure starts the next one.

@@ -104,6 +104,15 @@ extension TakeoverCore {
         self.awaitStandIn(of: peer, for: number, now: now)
     }
 
+    /// A client whose node was declared dead a moment ago waits as long as one that came just before. After a short break of
+    /// the network the node is back by then, and its backup may have been out of reach too.
+    mutating func awaitGoneOwner(of clientID: String, for number: UInt64, now: NIODeadline) {
+        guard let peer = self.directory.owners(of: clientID)?.last, let since = self.goneSince[peer],
+            let owner = self.id(of: peer), self.standIns[owner] == nil, now < since + self.settings.standInTimeout
+        else { return }
+        self.claims[number]?.copies[owner] = since + self.settings.standInTimeout
+    }
+
     /// Remembers sessions that have come here as a whole.
     mutating func noteMoves(of claim: Claim, now: NIODeadline) {
         guard claim.refusal == nil else { return }

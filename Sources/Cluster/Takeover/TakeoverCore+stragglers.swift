@@ -68,6 +68,7 @@ extension TakeoverCore {
         var actions = isNew ? self.onLost(peer, now: now) : []
         self.known[peer] = epoch
         self.alive.insert(peer)
+        self.goneSince[peer] = nil
         if !isNew { self.awaitWord(of: peer, now: now) }
         // The broker has given the node a new slot, so tell it again which sessions have the node's marker. Where a
         // session has left, a restarted node needs none: before it publishes anything it learns of both owners'
@@ -101,6 +102,7 @@ extension TakeoverCore {
     package mutating func onLost(_ peer: String, now: NIODeadline) -> [Action] {
         guard let node = self.id(of: peer) else { return [] }
         self.known[peer] = nil
+        self.goneSince[peer] = nil
         var actions: [Action] = []
         for key in self.leftovers.keys.sorted(by: ClaimKey.order) {
             guard key.newOwner != peer else {

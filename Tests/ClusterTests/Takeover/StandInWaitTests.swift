@@ -27,6 +27,34 @@ struct StandInWaitTests {
         actions.contains(.finish(number, oldOwners: [], nil))
     }
 
+    /// A node that has just declared the session's node and its backup dead.
+    private func cutOff() -> TakeoverCore {
+        var core = self.core()
+        _ = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 3)]), from: "a", now: self.now)
+        for peer in ["a", "b"] { _ = core.onPeerGone(peer, hasCopies: true, now: self.now) }
+        return core
+    }
+
+    @Test("a client that comes just after its node and the backup were declared dead is served by the node if that is back")
+    func shortBreak() {
+        var core = self.cutOff()
+        let number = self.connect(&core)
+        _ = core.onKnown("a", epoch: 7, now: self.now)
+        let actions = core.onLinkUp("a", now: self.now)
+        #expect(actions.contains { if case .send(.claim(let claim), "a") = $0 { claim.number == number } else { false } })
+    }
+
+    @Test("that wait counts from the death, so later clients are served at once")
+    func longBreak() {
+        var core = self.cutOff()
+        let number = self.connect(&core)
+        let end = self.now + core.settings.standInTimeout
+        #expect(self.finishes(core.onTime(end), number))
+        core = self.cutOff()
+        let late = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: end)
+        #expect(self.finishes(late.actions, late.number))
+    }
+
     @Test("a client of a dead node waits for the stand-in, which is asked as soon as there is a link to it")
     func waits() {
         var core = self.core()
