@@ -9,6 +9,8 @@ package struct NodeSection: StatusSection {
     package var listeners: [String: String]
     /// Clients can connect. Nil from nodes of older releases.
     package var acceptsClients: Bool?
+    /// When each listener's certificate expires, in seconds since the Unix epoch; nil if none has one.
+    package var certificateExpiry: [String: Int]?
 
     package enum CodingKeys: String, CodingKey {
         case name, release
@@ -16,6 +18,7 @@ package struct NodeSection: StatusSection {
         case bootEpoch = "boot_epoch"
         case listeners
         case acceptsClients = "accepts_clients"
+        case certificateExpiry = "certificate_expiry"
     }
 
     package var text: String {

@@ -28,6 +28,7 @@ package struct StatusCollector: Sendable {
     package func answer() async throws -> StatusQuestion.Answer {
         let status = try await self.broker.status()
         let members = await self.ring?.members() ?? []
+        let expiry = self.broker.certificateExpirySeconds
         var answer = StatusQuestion.Answer(
             node: NodeSection(
                 name: self.identity.name,
@@ -35,7 +36,8 @@ package struct StatusCollector: Sendable {
                 uptimeSeconds: status.uptimeSeconds,
                 bootEpoch: members.first(where: \.isLocal)?.bootEpoch ?? self.bootEpoch,
                 listeners: self.identity.addresses,
-                acceptsClients: self.broker.acceptsClients
+                acceptsClients: self.broker.acceptsClients,
+                certificateExpiry: expiry.isEmpty ? nil : expiry
             ),
             broker: BrokerSection(status)
         )
