@@ -44,7 +44,7 @@ private struct BusiestClients: Sendable {
     let countMax: Int
     private(set) var clients: [BusyClient] = []
     /// The last client that is among the first for certain; nil as long as there is room.
-    private var last: BusyClient?
+    private var last: (amount: Double, id: ClientID)?
 
     init(_ order: ClientRanking, countMax: Int) {
         self.order = order
@@ -54,12 +54,11 @@ private struct BusiestClients: Sendable {
     /// Whether a client with this amount may be among the first. Nearly all are not, and need no description.
     func mayTake(_ amount: Double, _ id: ClientID) -> Bool {
         guard let last else { return true }
-        let least = last.amount(self.order)
-        return amount == least ? !(ClientID(text: last.client.id) < id) : amount > least
+        return amount == last.amount ? !(last.id < id) : amount > last.amount
     }
 
-    mutating func add(_ client: BusyClient) {
-        self.clients.append(client)
+    mutating func add(_ clients: [BusyClient]) {
+        self.clients += clients
         // Only now and then, as sorting costs more than searching.
         if self.clients.count >= 2 * self.countMax { self.reduce() }
     }
@@ -74,7 +73,8 @@ private struct BusiestClients: Sendable {
         var seen: Set<String> = []
         let each = self.clients.reversed().filter { seen.insert($0.client.id).inserted }
         self.clients = Array(each.sorted { $0.precedes($1, self.order) }.prefix(self.countMax))
-        if self.clients.count == self.countMax { self.last = self.clients.last }
+        guard self.clients.count == self.countMax, let last = self.clients.last else { return }
+        self.last = (last.amount(self.order), ClientID(text: last.client.id))
     }
 }
 
@@ -107,10 +107,10 @@ extension Broker {
         var next: Int? = 0
         while let slot = next {
             let known = first
-            guard let part = await self.askForPart(shard, { $0.findBusiest(known, fromSlot: slot, filter) }) else {
-                return nil
-            }
-            (first, next) = part
+            let part = await self.search(shard, from: slot) { $0.findBusiest(known, fromSlot: $1, filter) }
+            guard let part else { return nil }
+            first.add(part.clients)
+            next = part.next
         }
         return first
     }
@@ -121,29 +121,33 @@ extension Shard {
         _ known: BusiestClients,
         fromSlot start: Int,
         _ filter: ClientSelection.Filter
-    ) -> (first: BusiestClients, next: Int?) {
-        var first = known
+    ) -> (clients: [BusyClient], next: Int?) {
+        var clients: [BusyClient] = []
         var slot = start
         var slice = LoopSlice(stepsMax: Self.listingStep)
-        while slot < self.delivery.slots.count {
-            if let session = self.delivery.slots[slot] {
+        let slots = self.delivery.slots
+        while slot < slots.count {
+            var steps = 1
+            if let session = slots[slot] {
                 let traffic = self.traffic(of: session)
                 let queued = session.state.log.waitingCount + session.state.log.unfinishedCount
                 let amount = BusyClient.amount(known.order, traffic, queuedMessages: queued)
-                if first.mayTake(amount, session.clientID), let client = self.describe(session, filter) {
-                    first.add(BusyClient(client: client, traffic: traffic))
+                if known.mayTake(amount, session.clientID), let client = self.describe(session, filter) {
+                    clients.append(BusyClient(client: client, traffic: traffic))
+                    steps += Self.descriptionCost
                 }
             }
             slot += 1
-            guard slice.step() else { break }
+            guard slice.step(steps) else { break }
         }
-        return (first, slot < self.delivery.slots.count ? slot : nil)
+        return (clients, slot < slots.count ? slot : nil)
     }
 
     /// Nil while the client is away.
     func traffic(of session: Session) -> ClientTraffic? {
         guard let connection = session.connection else { return nil }
-        let age = Int64(clamping: self.wallTime(ago: 0) &- min(session.since, self.wallTime(ago: 0)))
+        let now = self.shared.wallClock()
+        let age = Int64(clamping: now - min(session.since, now))
         return connection.traffic.traffic(
             sentBytes: connection.bytesTaken,
             since: self.now - .milliseconds(age),

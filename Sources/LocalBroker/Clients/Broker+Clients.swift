@@ -44,13 +44,41 @@ extension Broker {
         var next: Int? = 0
         while let first = next {
             let filter = selection.filter
-            guard let part = await self.askForPart(shard, { $0.findClients(fromSlot: first, filter) }) else {
-                return nil
-            }
+            let part = await self.search(shard, from: first) { $0.findClients(fromSlot: $1, filter) }
+            guard let part else { return nil }
             selection.add(part.clients)
             next = part.next
         }
         return selection
+    }
+
+    /// After so many clients a search goes back to its caller, who sorts them off the loop and narrows the filter.
+    private static let foundMax = 256
+
+    /// Searches a shard's sessions from a slot on, up to the last one or until some clients are found.
+    ///
+    /// - Parameter slice: searches for the time of a `LoopSlice`.
+    /// - Returns: nil if the broker has been stopped.
+    func search<Client: Sendable>(
+        _ shard: Int,
+        from first: Int,
+        _ slice: @escaping @Sendable (Shard, _ slot: Int) -> (clients: [Client], next: Int?)
+    ) async -> (clients: [Client], next: Int?)? {
+        await self.shared.questions.ask { answer in
+            self.shared.mailboxes[shard].post(
+                .command { shard in
+                    var found: [Client] = []
+                    var slot = first
+                    shard.inSlices { () -> (clients: [Client], next: Int?)? in
+                        let part = slice(shard, slot)
+                        found += part.clients
+                        guard let next = part.next, found.count < Self.foundMax else { return (found, part.next) }
+                        slot = next
+                        return nil
+                    }.whenSuccess(answer)
+                }
+            )
+        }
     }
 }
 
@@ -80,7 +108,7 @@ extension Shard {
     /// How many slots are searched at a time, if the time suffices.
     static let listingStep = 4096
     /// What describing a client costs, in slots searched.
-    private static let descriptionCost = 8
+    static let descriptionCost = 8
     /// How many bytes of an identifier cost as much to search as a slot: clients may choose very long ones.
     private static let searchedBytes = 32
 
@@ -100,9 +128,10 @@ extension Shard {
         var clients: [ClientStatus] = []
         var slot = first
         var slice = LoopSlice(stepsMax: Self.listingStep)
-        while slot < self.delivery.slots.count {
+        let slots = self.delivery.slots
+        while slot < slots.count {
             var steps = 1
-            if let session = self.delivery.slots[slot] {
+            if let session = slots[slot] {
                 steps += session.clientID.text.utf8.count / Self.searchedBytes
                 if let client = self.describe(session, filter) {
                     clients.append(client)
@@ -112,7 +141,7 @@ extension Shard {
             slot += 1
             guard slice.step(steps) else { break }
         }
-        return (clients, slot < self.delivery.slots.count ? slot : nil)
+        return (clients, slot < slots.count ? slot : nil)
     }
 
     /// Ends a listing, and returns what it has still to say of this shard.
@@ -125,9 +154,9 @@ extension Shard {
     /// its session moves or it waits for CONNACK.
     func describe(_ session: Session, _ filter: ClientSelection.Filter) -> ClientStatus? {
         let connection = session.connection
+        guard filter.wants(session.clientID, isConnected: connection != nil) else { return nil }
         // This session is being fetched for one that is here already.
         if session.crossing?.side == .arriving { return nil }
-        guard filter.wants(session.clientID, isConnected: connection != nil) else { return nil }
         guard connection != nil || session.phase != .departing || self.goesOn(session) else { return nil }
         return ClientStatus(
             id: session.clientID.text,

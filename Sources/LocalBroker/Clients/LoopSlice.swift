@@ -3,11 +3,11 @@ import NIOCore
 /// A short part of a long search through a loop's sessions. Clients' messages wait meanwhile, so the search pauses when it is
 /// over.
 struct LoopSlice {
-    private static let time = TimeAmount.microseconds(250)
-    /// How long to wait before the next one.
-    static let pause = TimeAmount.microseconds(50)
+    private static let time = TimeAmount.microseconds(20)
+    /// How long to wait before the next one. A loop reads its sockets only when no task is ready.
+    fileprivate static let pause = TimeAmount.microseconds(5)
     /// The clock is read once for so many steps.
-    private static let stepsUnwatched = 32
+    private static let stepsUnwatched = 16
 
     private let end = NIODeadline.now() + Self.time
     private var steps = 0
@@ -24,4 +24,42 @@ struct LoopSlice {
         guard self.steps < self.stepsMax else { return false }
         return self.steps / Self.stepsUnwatched == before || NIODeadline.now() < self.end
     }
+}
+
+extension Shard {
+    /// Repeats a slice of work, and serves clients in between. No other thread is woken for that: on a small machine it would
+    /// take a core from them.
+    ///
+    /// - Parameter slice: returns the result, or nil if there is more to do.
+    /// - Returns: fails if the loop ends before.
+    func inSlices<Result: Sendable>(_ slice: @escaping () -> Result?) -> EventLoopFuture<Result> {
+        let promise = self.eventLoop.makePromise(of: Result.self)
+        SlicedWork(loop: self.eventLoop, slice: NIOLoopBound(slice, eventLoop: self.eventLoop), promise: promise).goOn()
+        return promise.futureResult
+    }
+}
+
+private final class SlicedWork<Result: Sendable>: NIOScheduledCallbackHandler, Sendable {
+    private let loop: any EventLoop
+    private let slice: NIOLoopBound<() -> Result?>
+    private let promise: EventLoopPromise<Result>
+
+    init(loop: any EventLoop, slice: NIOLoopBound<() -> Result?>, promise: EventLoopPromise<Result>) {
+        self.loop = loop
+        self.slice = slice
+        self.promise = promise
+    }
+
+    func goOn() {
+        if let result = self.slice.value() { return self.promise.succeed(result) }
+        do {
+            try self.loop.scheduleCallback(in: LoopSlice.pause, handler: self)
+        } catch {
+            self.promise.fail(error)
+        }
+    }
+
+    func handleScheduledCallback(eventLoop: some EventLoop) { self.goOn() }
+
+    func didCancelScheduledCallback(eventLoop: some EventLoop) { self.promise.fail(BrokerStopped()) }
 }

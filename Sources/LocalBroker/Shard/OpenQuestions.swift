@@ -66,16 +66,4 @@ extension Broker {
             self.shared.mailboxes[shard].post(.command { answer(body($0)) })
         }
     }
-
-    /// The same for one part of a long search. The loop pauses before, as it reads its sockets only when no task is ready.
-    func askForPart<Answer: Sendable>(_ shard: Int, _ body: @escaping @Sendable (Shard) -> Answer) async -> Answer? {
-        await self.shared.questions.ask { answer in
-            self.shared.mailboxes[shard].post(
-                .command { shard in
-                    let bound = NIOLoopBound(shard, eventLoop: shard.eventLoop)
-                    shard.eventLoop.scheduleTask(in: LoopSlice.pause) { answer(body(bound.value)) }
-                }
-            )
-        }
-    }
 }

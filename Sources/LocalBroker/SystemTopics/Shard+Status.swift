@@ -7,32 +7,25 @@ extension Shard {
     /// Counts this shard's sessions. They are walked through on request, a part at a time, so that messages and
     /// sessions need no counters and a million sessions do not block the loop.
     func gatherStatus() -> EventLoopFuture<ShardStatus> {
-        let promise = self.eventLoop.makePromise(of: ShardStatus.self)
-        self.gatherStatus(fromSlot: 0, into: ShardStatus(), promise)
-        return promise.futureResult
+        var status = ShardStatus()
+        var slot = 0
+        return self.inSlices {
+            guard self.count(from: &slot, into: &status) else { return nil }
+            status.statistics = self.statistics
+            return status
+        }
     }
 
-    private func gatherStatus(fromSlot first: Int, into partial: ShardStatus, _ promise: EventLoopPromise<ShardStatus>)
-    {
-        var status = partial
-        var slot = first
+    /// - Returns: whether the last slot is counted.
+    private func count(from slot: inout Int, into status: inout ShardStatus) -> Bool {
+        let slots = self.delivery.slots
         var slice = LoopSlice(stepsMax: Self.statusStep)
-        while slot < self.delivery.slots.count {
-            let filters = self.delivery.slots[slot].map { status.add($0) } ?? 0
+        while slot < slots.count {
+            let filters = slots[slot].map { status.add($0) } ?? 0
             slot += 1
             guard slice.step(1 + filters) else { break }
         }
-        guard slot < self.delivery.slots.count else {
-            status.statistics = self.statistics
-            promise.succeed(status)
-            return
-        }
-        // Pause, as a loop reads its sockets only when no task is ready.
-        let (next, sum) = (slot, status)
-        let bound = NIOLoopBound(self, eventLoop: self.eventLoop)
-        self.eventLoop.scheduleTask(in: LoopSlice.pause) {
-            bound.value.gatherStatus(fromSlot: next, into: sum, promise)
-        }.futureResult.whenFailure { promise.fail($0) }
+        return slot >= slots.count
     }
 }
 
