@@ -30,11 +30,14 @@ extension ClusterNode {
 
     /// Checks addresses and ports by opening each for a moment.
     ///
-    /// - Parameter ports: ports that will be free by the start.
+    /// - Parameters:
+    ///   - ports: ports that will be free by the start.
+    ///   - sockets: the same of Unix sockets.
     /// - Throws: the error that a start would end with.
     package static func checkListeners(
         _ configuration: ClusterNodeConfiguration,
-        skipping ports: Set<Int> = []
+        skipping ports: Set<Int> = [],
+        sockets: Set<String> = []
     ) async throws {
         let host = configuration.linkHost
         if configuration.hasLinks, let port = configuration.linkPort,
@@ -46,6 +49,10 @@ extension ClusterNode {
             )
         }
         for listener in configuration.broker.listeners {
+            if let path = listener.socketPath {
+                try await ListenerSocket.check(path, mayBeInUse: sockets.contains(path))
+                continue
+            }
             let port = ports.contains(listener.port) ? 0 : listener.port
             guard let reason = await ListenFailure.reason(host: listener.host, port: port) else { continue }
             throw BrokerError.cannotListen(host: listener.host, port: listener.port, reason: reason)

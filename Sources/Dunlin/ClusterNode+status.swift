@@ -59,7 +59,10 @@ extension ClusterNode {
     public var addresses: [String: String] {
         let names = Set(self.configuration.broker.listeners.map(\.name))
         var addresses: [String: String] = [:]
-        for name in names { addresses[name] = HostPortText.of(self.broker.address(ofListener: name)) }
+        for name in names {
+            let address = self.broker.address(ofListener: name)
+            addresses[name] = address?.pathname ?? HostPortText.of(address)
+        }
         addresses["gossip"] = self.ring.map { HostPortText.of($0.advertisedAddress.host, $0.boundPort) }
         addresses["link"] = HostPortText.of(self.cluster?.linkAddress)
         return addresses.merging(self.state.withLock(\.otherAddresses)) { own, _ in own }

@@ -104,13 +104,12 @@ def test_a_node_reads_every_file_as_it_is_meant(cluster, authority, tmp_path, fo
     assert "cannot log in" not in node.log()
 
 
-def test_an_old_hash_costs_its_user_and_nobody_else_at_the_start_and_when_the_file_is_read_again(cluster, tmp_path):
+def test_an_unknown_hash_costs_its_user_and_nobody_else_at_the_start_and_when_the_file_is_read_again(cluster, tmp_path):
     path = tmp_path / "passwords"
     current = mosquitto_passwords(path, anna="1")
-    subprocess.run(["mosquitto_passwd", "-H", "sha512", "-b", path, "old", "2"], check=True, capture_output=True)
-    assert "old:$6$" in path.read_text()
+    path.write_text(path.read_text() + "old:$argon2id$v=19$m=47104,t=1,p=1$c2FsdHNhbHQ$aGFzaGhhc2g\n")
     node = cluster.node(flags=["--password-file", str(path)])
-    told = rf"passwords line 2: the user 'old' cannot log in.*'\$6\$'.*node passwd {path} old"
+    told = rf"passwords line 2: the user 'old' cannot log in.*'\$argon2id\$'.*node passwd {path} old"
     node.wait_for_log(told)
     assert publish(node, "anna", "1")
     assert not publish(node, "old", "2")

@@ -25,8 +25,8 @@
 ///   `/` in it, an allowing rule matches nothing, and a denying one matches every name.
 /// - All rules that are for a client count together; their order does not matter. **What a `deny` rule matches is denied,
 ///   whatever else allows it. What is not denied is allowed if a rule allows it. All else is denied.**
-/// - A subscription is allowed if one `read` rule covers every topic it asks for and no `deny` rule matches any of them.
-///   For a shared subscription the filter behind the group's name counts.
+/// - A client gets only messages that it may read. A subscription is refused if it asks for no such topic, a shared one also
+///   if it asks for others too. For a shared subscription the filter behind the group's name counts.
 public struct ACLFile: Sendable {
     private enum Right: String, Sendable, CaseIterable {
         case read
@@ -50,6 +50,9 @@ public struct ACLFile: Sendable {
     private var users: [UserName: [Rule]] = [:]
     private var clients: [UserName: [Rule]] = [:]
     private var patterns: [Rule] = []
+
+    /// Whether rules depend on a client's user name.
+    package var namesUsers: Bool { !self.users.isEmpty || self.patterns.contains { $0.filter.contains("%u".utf8) } }
 
     /// No rules: everything is denied.
     public init() {}

@@ -5,6 +5,9 @@ public struct AccessConfiguration: Sendable {
     /// A file of rules that say who may publish and subscribe to what, as `ACLFile` describes it. With such a file
     /// everything that no rule allows is denied.
     public var aclFile: String?
+    /// Whether a retained message is given to new subscribers only while the ACL file lets the client that published it
+    /// write to its topic. Messages of clients with a `TopicGrant` are not judged.
+    public var checksRetainedSource = false
     /// How JSON Web Tokens in the password field are checked; nil if they are not accepted.
     public var jwt: JWTConfiguration?
     /// Whether the users of the password file may prove their password by SCRAM-SHA-256 (MQTT 5 only).

@@ -139,6 +139,12 @@ final class AccessControl: Sendable {
 
     // MARK: Rules
 
+    /// Whether credentials may come with rights, in place of those of the file.
+    var mayGrant: Bool {
+        self.configuration.jwt != nil || self.configuration.authenticator != nil
+            || !self.configuration.enhancedAuthenticators.isEmpty
+    }
+
     /// The rules for one client; nil if nothing restricts it.
     func rules(clientID: String, userName: String?, grant: TopicGrant?) -> TopicRules? {
         let file = self.state.withLock { $0.rules }
@@ -202,7 +208,12 @@ final class AccessControl: Sendable {
         _ request: AuthenticationRequest,
         _ policy: BrokerConfiguration.AnonymousPolicy
     ) -> LoginVerdict {
-        let setting = "(setting: --anonymous, or --\(request.listener)-anonymous for its listener)"
+        var setting: String {
+            let name = request.listener
+            let hasFlag = ["mqtt", "mqtts", "ws", "wss"].contains(name)
+            let own = hasFlag ? "--\(name)-anonymous for its listener" : "anonymous of the listener \(name)"
+            return "(setting: --anonymous, or \(own))"
+        }
         switch policy {
         case .everyone: return .anonymous
         case .privateAddresses where request.isFromPrivateAddress: return .anonymous

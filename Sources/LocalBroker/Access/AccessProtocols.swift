@@ -17,7 +17,8 @@ public struct AuthenticationRequest: Sendable {
     var isBehindPublicProxy = false
     /// The name of the listener it came to.
     public var listener: String
-    /// The common name of the client's certificate, which has been verified; nil if it showed none.
+    /// The common name of the client's certificate, which has been verified; nil if it showed none. With `usesWholeSubject`
+    /// its whole subject.
     public var certificateName: String?
     /// The client's certificate in DER, which has been verified; nil if it showed none.
     public var certificate: [UInt8]?

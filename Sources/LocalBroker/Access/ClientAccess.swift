@@ -152,12 +152,12 @@ final class ClientAccess {
 
     // MARK: Subscriptions
 
-    /// Whether the client may subscribe to a filter. False if the authorizer was not asked about it.
-    func allowsSubscription(to filter: [UInt8]) -> Bool {
-        let part = TopicRules.matchingPart(of: filter)
-        if let rules, !rules.allowsSubscription(to: part) { return false }
-        guard self.authorizer != nil else { return true }
-        return self.heldAnswers[TopicQuestion(kind: TopicQuestion.subscribe, topic: Array(part))] ?? false
+    /// How much of a filter the client may subscribe to. Nothing if the authorizer was not asked about it.
+    func coverage(of filter: [UInt8]) -> TopicRules.Coverage {
+        let coverage = self.rules?.coverage(of: filter) ?? .whole
+        guard self.authorizer != nil else { return coverage }
+        let question = TopicQuestion(kind: TopicQuestion.subscribe, topic: Array(TopicRules.matchingPart(of: filter)))
+        return self.heldAnswers[question] == true ? coverage : .nothing
     }
 
     /// The questions for the authorizer: filters that the rules allow and that it was not just asked about.
@@ -166,7 +166,7 @@ final class ClientAccess {
         var questions: [TopicQuestion] = []
         for filter in filters {
             let part = TopicRules.matchingPart(of: filter)
-            if let rules, !rules.allowsSubscription(to: part) { continue }
+            if self.rules?.coverage(of: filter) == .nothing { continue }
             let question = TopicQuestion(kind: TopicQuestion.subscribe, topic: Array(part))
             if self.heldAnswers[question] == nil { questions.append(question) }
         }

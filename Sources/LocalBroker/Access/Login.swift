@@ -4,9 +4,9 @@ import Protocol
 /// A CONNECT on its way to a session: what the client asks for, and how far its authentication is. Owned by the
 /// connection's event loop.
 final class Login {
-    let request: AuthenticationRequest
-    let session: Shard.SessionRequest
-    let will: Will?
+    var request: AuthenticationRequest
+    var session: Shard.SessionRequest
+    var will: Will?
     /// The work that the client waits for.
     var task: Task<Void, Never>?
     /// The exchange of an enhanced authentication.

@@ -6,14 +6,18 @@ extension PasswordFile {
 
     /// Logs who cannot log in, why, and what to do.
     func logLockedOut(_ path: String, _ logger: Logger) {
-        if self.users.isEmpty { logger.warning("\(path) has no users: nobody can log in with a password") }
-        for entry in self.lockedOut.prefix(Self.toldMax) {
-            logger.warning(
-                "\(path) line \(entry.line): the user '\(entry.user)' cannot log in, as \(entry.reason); set a password with: node passwd \(Self.word(path)) \(Self.word(entry.user))"
-            )
+        for warning in self.warnings(path) { logger.warning("\(warning)") }
+    }
+
+    /// The same as sentences.
+    package func warnings(_ path: String) -> [String] {
+        guard !self.users.isEmpty else { return ["\(path) has no users: nobody can log in with a password"] }
+        let named = self.lockedOut.prefix(Self.toldMax).map { entry in
+            "\(path) line \(entry.line): the user '\(entry.user)' cannot log in, as \(entry.reason); "
+                + "set a password with: node passwd \(Self.word(path)) \(Self.word(entry.user))"
         }
         let rest = self.lockedOut.count - Self.toldMax
-        if rest > 0 { logger.warning("\(path): \(rest) more users cannot log in for such reasons") }
+        return named + (rest > 0 ? ["\(path): \(rest) more users cannot log in for such reasons"] : [])
     }
 
     /// A word, quoted for a shell.

@@ -8,9 +8,10 @@ import Support
 ///
 ///     SCRAM-SHA-256$<iterations>:<salt>$<StoredKey>:<ServerKey>
 ///
-/// Salt and keys are base64. Mosquitto's form is read too; its users cannot use SCRAM:
+/// Salt and keys are base64. Mosquitto's forms are read too; their users cannot use SCRAM:
 ///
 ///     $7$<iterations>$<salt>$<PBKDF2 with SHA-512>
+///     $6$<salt>$<SHA-512 of password and salt>
 public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
     /// The default number of PBKDF2 rounds: the least that the library takes for safe. A client that uses SCRAM must do
     /// as many itself.
@@ -22,6 +23,8 @@ public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
     enum Form: Hashable, Sendable {
         case scram(SCRAMVerifier)
         case mosquitto(iterations: Int, salt: [UInt8], key: [UInt8])
+        /// Of mosquitto before 2.0.
+        case saltedSHA512(salt: [UInt8], digest: [UInt8])
     }
 
     let form: Form
@@ -58,7 +61,7 @@ public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
         self.text = text
     }
 
-    /// Reads one of the two forms.
+    /// Reads one of these forms.
     ///
     /// - Throws: `AccessFileError` that says what is wrong with it.
     public init(_ text: String) throws(AccessFileError) {
@@ -71,6 +74,13 @@ public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
                 let salt = Base64.decode(parts[1]), let key = Base64.decode(parts[2]), !salt.isEmpty, key.count == 64
             else { throw AccessFileError("a '$7$' hash is '$7$<iterations>$<salt>$<key of 64 bytes>' in base64") }
             self.init(form: .mosquitto(iterations: rounds, salt: salt, key: key), text: text)
+        } else if text.hasPrefix("$6$") {
+            let parts = text.dropFirst(3).split(separator: "$", omittingEmptySubsequences: false)
+            // Those of Unix begin alike, and have 86 characters at the end.
+            guard parts.count == 2, parts[1].count == 88, let salt = Base64.decode(parts[0]), !salt.isEmpty,
+                let digest = Base64.decode(parts[1]), digest.count == 64
+            else { throw AccessFileError("of hashes that begin with '$6$' only mosquitto's are known here") }
+            self.init(form: .saltedSHA512(salt: salt, digest: digest), text: text)
         } else if let kind = Self.foreignKinds.first(where: text.hasPrefix) {
             throw AccessFileError("hashes that begin with '\(kind)' are not known here")
         } else {
@@ -78,10 +88,10 @@ public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    /// How hashes of other programs begin: of mosquitto before 2.0 and since 2.1, of Unix, of Apache. Only these may be
+    /// How hashes of other programs begin: of mosquitto since 2.1, of Unix, of Apache. Only these may be
     /// named in an error. Any other text may be the password itself.
     private static let foreignKinds = [
-        "$6$", "$argon2id$", "$argon2i$", "$argon2d$", "$2a$", "$2b$", "$2y$", "$1$", "$5$", "$y$", "$apr1$", "{SHA}",
+        "$argon2id$", "$argon2i$", "$argon2d$", "$2a$", "$2b$", "$2y$", "$1$", "$5$", "$y$", "$apr1$", "{SHA}",
         "{SSHA}",
         "PBKDF2$",
     ]
@@ -94,6 +104,8 @@ public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
             return ConstantTime.equals(SCRAMVerifier.storedKey(salted: salted), verifier.storedKey)
         case .mosquitto(let iterations, let salt, let key):
             return ConstantTime.equals(PBKDF2.sha512(password, salt: salt, iterations: iterations), key)
+        case .saltedSHA512(let salt, let digest):
+            return ConstantTime.equals(Array(SHA512.hash(data: password + salt)), digest)
         }
     }
 
@@ -102,6 +114,7 @@ public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
         switch self.form {
         case .scram(let verifier): PasswordEffort(sha256Rounds: verifier.iterations)
         case .mosquitto(let iterations, _, _): PasswordEffort(sha512Rounds: iterations)
+        case .saltedSHA512: PasswordEffort(sha512Rounds: 1)
         }
     }
 

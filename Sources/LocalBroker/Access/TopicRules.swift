@@ -8,6 +8,8 @@ struct TopicRules: Sendable, Equatable {
         private var bytes: [UInt8] = []
         private var ends: [Int] = []
 
+        var isEmpty: Bool { self.ends.isEmpty }
+
         mutating func append(_ filter: [UInt8]) {
             self.bytes += filter
             self.ends.append(self.bytes.count)
@@ -41,14 +43,33 @@ struct TopicRules: Sendable, Equatable {
         self.publish.match(topic) && !self.denied.match(topic)
     }
 
-    /// Whether the client may subscribe to a filter: an allowed one must cover it wholly, and no denied one may overlap
-    /// it.
-    ///
-    /// - Parameter filter: without `$share/…`.
-    func allowsSubscription(to filter: ArraySlice<UInt8>) -> Bool {
-        filter.withUnsafeBytes { filter in
-            self.subscribe.contains { FilterRelation.covers($0, filter) }
-                && !self.denied.contains { FilterRelation.overlaps($0, filter) }
+    /// Whether the client may get a message to a topic.
+    func allowsReading(_ topic: UnsafeRawBufferPointer) -> Bool {
+        self.subscribe.match(topic) && !self.denied.match(topic)
+    }
+
+    /// How much of what a subscription asks for the client may read.
+    enum Coverage {
+        case whole
+        /// The subscription is granted, and each message is judged.
+        case part
+        /// The subscription is refused.
+        case nothing
+    }
+
+    /// A shared subscription must be covered whole: what a member may not read would be lost to its group.
+    func coverage(of filter: [UInt8]) -> Coverage {
+        let part = Self.matchingPart(of: filter)
+        return part.withUnsafeBytes { asked in
+            if self.subscribe.contains(where: { FilterRelation.covers($0, asked) }),
+                !self.denied.contains(where: { FilterRelation.overlaps($0, asked) })
+            {
+                return .whole
+            }
+            guard part.count == filter.count, self.subscribe.contains(where: { FilterRelation.overlaps($0, asked) }),
+                !self.denied.contains(where: { FilterRelation.covers($0, asked) })
+            else { return .nothing }
+            return .part
         }
     }
 

@@ -143,17 +143,27 @@ public final class Broker: Sendable {
     package func bindListeners() async throws {
         for listener in self.shared.configuration.listeners {
             let context = try await self.makeContext(listener)
-            let channel: any Channel
-            do {
-                channel = try await self.bootstrap(context).bind(host: listener.host, port: listener.port).get()
-            } catch {
-                throw BrokerError.cannotListen(
-                    host: listener.host,
-                    port: listener.port,
-                    reason: ListenFailure.reason(error)
-                )
-            }
+            let channel = try await self.bind(context)
             self.listeners.withLockedValue { $0.append(BoundListener(context: context, channel: channel)) }
+        }
+    }
+
+    private func bind(_ context: ListenerContext) async throws -> any Channel {
+        let listener = context.configuration
+        if let path = listener.socketPath { return try await ListenerSocket.bind(self.bootstrap(context), to: path) }
+        do {
+            // Connections inherit these options. Setting them for each would take a tenth of the time that a new
+            // connection costs.
+            return try await self.bootstrap(context)
+                .serverChannelOption(.tcpOption(.tcp_nodelay), value: 1)
+                .serverChannelOption(.tcpOption(DirectSocket.unsentLimit), value: DirectSocket.unsentBytesMax)
+                .bind(host: listener.host, port: listener.port).get()
+        } catch {
+            throw BrokerError.cannotListen(
+                host: listener.host,
+                port: listener.port,
+                reason: ListenFailure.reason(error)
+            )
         }
     }
 
@@ -164,7 +174,11 @@ public final class Broker: Sendable {
         let context = try await Self.readContext(listener, configuration, nowSeconds: Int(wallClock() / 1000))
         guard let tls = context.tls else { return context }
         self.shared.reloader.add("certificate of listener \(listener.name)", files: tls.files) {
+            [mailboxes = self.shared.mailboxes] in
             try tls.reload()
+            if tls.options.revocationFile != nil {
+                for mailbox in mailboxes { mailbox.post(.command { $0.reauthorizeClients() }) }
+            }
             tls.warnIfExpired(nowSeconds: Int(wallClock() / 1000), logger: configuration.logger)
         }
         return context
@@ -175,6 +189,7 @@ public final class Broker: Sendable {
         _ configuration: BrokerConfiguration,
         nowSeconds: Int
     ) async throws -> ListenerContext {
+        try listener.validate()
         do {
             return try await NIOThreadPool.singleton.runIfActive {
                 let context = try ListenerContext(listener, of: configuration)
@@ -252,10 +267,6 @@ public final class Broker: Sendable {
                     try channel.pipeline.syncOperations.addHandler(ConnectPacer(rate, shard: shards[index].value))
                 }
             }
-            // Connections inherit these options. Setting them for each would take a tenth of the time that a new
-            // connection costs.
-            .serverChannelOption(.tcpOption(.tcp_nodelay), value: 1)
-            .serverChannelOption(.tcpOption(DirectSocket.unsentLimit), value: DirectSocket.unsentBytesMax)
             .childChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     guard let index = shardIndices[ObjectIdentifier(channel.eventLoop)] else {

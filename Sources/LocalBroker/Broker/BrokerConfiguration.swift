@@ -48,6 +48,10 @@ public struct BrokerConfiguration: Sendable {
     /// The longest keep-alive of an MQTT 5 client, in seconds. A client that asks for more, or for none, is told this
     /// one. Nil for no maximum. [MQTT-3.1.2-21]
     public var maximumKeepAlive: UInt16?
+    /// Whether MQTT 3 clients are held to `maximumKeepAlive` too. They cannot be told another one, so they are refused.
+    public var limitsMQTT3KeepAlive = false
+    /// Whether clients may publish retained messages. If not, one that does is disconnected.
+    public var allowsRetained = true
     /// The text for MQTT 5 clients that ask for response information. `%c` stands for the client identifier. Nil for
     /// none. (MQTT 5, section 3.2.2.3.15)
     public var responseInformation: String?

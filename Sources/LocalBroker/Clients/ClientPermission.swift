@@ -29,8 +29,7 @@ extension Broker {
         await self.permission(of: id) { connection in
             guard TopicFilter.isValid(filter) else { return .denied }
             guard let access = connection.clientAccess else { return .allowed }
-            let part = TopicRules.matchingPart(of: Array(filter.utf8))
-            if let rules = access.rules, !rules.allowsSubscription(to: part) { return .denied }
+            if access.rules?.coverage(of: Array(filter.utf8)) == .nothing { return .denied }
             return access.authorizer == nil && access.hooks?.subscribe == nil ? .allowed : .undecided
         }
     }

@@ -126,6 +126,7 @@ extension Connection {
             self.refuse(.notAuthorized, "a client was refused: its credentials are not in force any more")
             return
         }
+        if self.listener.configuration.usesUserNameAsClientID, !self.takeUserNameAsClientID(client, login) { return }
         let configuration = self.access.configuration
         let clientID = login.request.clientID
         let rules = self.access.rules(clientID: clientID, userName: client.userName, grant: client.grant)

@@ -64,7 +64,7 @@ extension Connection {
         guard let access = self.clientAccess, access.authorizer != nil else { return false }
         var filters: [[UInt8]] = []
         var remaining = subscribe.subscriptions
-        while let request = remaining.next(in: span) { filters.append([UInt8](bytes[request.filter])) }
+        while let request = remaining.next(in: span) { filters.append(self.mounted([UInt8](bytes[request.filter]))) }
         let questions = access.questions(about: filters)
         guard !questions.isEmpty else { return false }
         self.askAndHold(questions, access)
@@ -73,9 +73,10 @@ extension Connection {
 
     /// Whether the client may subscribe to a filter.
     func maySubscribe(to filter: [UInt8]) -> Bool {
-        guard let access = self.clientAccess, access.hasRules, !access.allowsSubscription(to: filter) else {
-            return true
-        }
+        guard let access = self.clientAccess, access.hasRules else { return true }
+        let coverage = access.coverage(of: filter)
+        if coverage == .part { self.beginFiltering() }
+        guard coverage == .nothing else { return true }
         self.shard.statistics.subscriptionsDenied += 1
         self.log(.info, "a client may not subscribe to '\(String(decoding: filter, as: UTF8.self).logged)'")
         return false
@@ -155,6 +156,7 @@ extension Connection {
 
     /// The access files were read again.
     func reauthorize() {
+        self.checkRevocation()
         guard self.isOpen, let access = self.clientAccess else { return }
         let control = self.shard.shared.access
         guard control.isInForce(access.proof, userName: access.userName) else {
@@ -174,15 +176,14 @@ extension Connection {
     /// Removes the will and subscriptions that the rules do not allow any more. A session that is still on its way is
     /// checked when it arrives.
     func reauthorizeTopics() {
+        defer { self.judgeMessages() }
         guard let rules = self.clientAccess?.rules else { return }
         if let will = self.will, !will.topic.withUnsafeBytes({ rules.allowsPublish(to: $0) }) {
             self.will = nil
             self.shard.logger.notice("removed a client's will, which the rules do not allow", metadata: self.metadata)
         }
         guard let session = self.session else { return }
-        self.shard.removeSubscriptions(of: session, metadata: self.metadata) { filter in
-            !rules.allowsSubscription(to: TopicRules.matchingPart(of: filter))
-        }
+        self.shard.removeSubscriptions(of: session, metadata: self.metadata) { rules.coverage(of: $0) == .nothing }
     }
 
     /// Checks the subscriptions of a session that the client comes back to, and removes those that are not allowed.
@@ -195,7 +196,7 @@ extension Connection {
         let finish = { (isDecided: Bool) in
             if isDecided {
                 self.shard.removeSubscriptions(of: session, metadata: self.metadata) {
-                    !access.allowsSubscription(to: $0)
+                    access.coverage(of: $0) == .nothing
                 }
             }
             access.releaseHeld()
@@ -235,6 +236,8 @@ extension Shard {
 
     /// The access files were read again: checks all clients, some at a time.
     func reauthorizeClients() {
+        self.lastRetainedSource = nil
+        for case let session? in self.delivery.slots where session.connection == nil { session.readable = .unknown }
         self.reauthorize(Array(self.connections.keys)[...])
     }
 

@@ -16,6 +16,9 @@ extension Connection {
             self.refuse(.serverUnavailable, "a client was refused: the application takes no new ones now", of: connect)
             return
         }
+        if let (reason, text) = self.refusal(of: connect) {
+            return self.refuse(reason, "a client was refused: \(text)", of: connect)
+        }
         if let limit = self.limitReached(by: connect) {
             self.refuse(limit, of: connect)
             return
@@ -23,7 +26,10 @@ extension Connection {
         let requested = self.requestedExpiry(connect)
         let expiry = min(requested, configuration.maximumSessionExpiry)
         let isAnonymous = connect.clientIdentifier.isEmpty
-        let clientID = isAnonymous ? self.shard.shared.makeClientID() : connect.clientIdentifier
+        let clientID =
+            isAnonymous
+            ? self.listener.configuration.assignedClientIDPrefix + self.shard.shared.makeClientID()
+            : connect.clientIdentifier
         let receiveMaximum = connect.properties.receiveMaximum.map(Int.init) ?? 65_535
         let keepAlive = self.grantedKeepAlive(connect)
         self.connect = AcceptedConnect(
@@ -40,7 +46,7 @@ extension Connection {
         let aliases = min(connect.properties.topicAliasMaximum ?? 0, configuration.outboundTopicAliasMaximum)
         if aliases > 0 {
             self.outboundAliases = OutboundAliases(count: Int(aliases))
-            self.usesAliases = true
+            self.changesTopics = true
         }
         self.maximumPacketSize = connect.properties.maximumPacketSize.map(Int.init) ?? .max
         self.maximumPacketSize = min(self.maximumPacketSize, FrameScanner.packetSizeMax)
@@ -151,6 +157,11 @@ extension Connection {
         answer.properties.receiveMaximum = configuration.receiveMaximum
         answer.properties.maximumPacketSize = UInt32(clamping: configuration.maximumPacketSize)
         answer.properties.topicAliasMaximum = configuration.topicAliasMaximum
+        // [MQTT-3.2.2-9]
+        if self.listener.configuration.maximumQoS < .exactlyOnce {
+            answer.properties.maximumQoS = self.listener.configuration.maximumQoS
+        }
+        if !configuration.allowsRetained { answer.properties.retainAvailable = false }
         if self.connect.isKeepAliveOurs { answer.properties.serverKeepAlive = self.connect.keepAlive }
         if self.connect.wantsResponseInformation, let information = configuration.responseInformation {
             let information = information.replacing("%c", with: self.clientID)

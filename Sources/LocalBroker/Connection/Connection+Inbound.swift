@@ -62,7 +62,10 @@ extension Connection {
     /// Packets that are rare enough to be decoded as values.
     private func onControl(_ packet: Packet) throws(ProtocolError) {
         switch packet {
-        case .connect(let connect):
+        case .connect(var connect):
+            if let mountPoint = self.listener.configuration.mountPoint, let topic = connect.will?.topic {
+                connect.will?.topic = mountPoint + topic
+            }
             self.expectHooks()
             try self.onConnect(connect)
         case .unsubscribe(let unsubscribe): self.onUnsubscribe(unsubscribe)
@@ -81,13 +84,13 @@ extension Connection {
     ) throws(ProtocolError) -> Bool {
         guard let session = self.session else { return true }
         let message = self.view(of: publish, span, bytes)
-        guard publish.topicAlias == 0, bytes[publish.topicStart] != UInt8(ascii: "$") else {
+        guard publish.topicAlias == 0, bytes[publish.topicStart] != UInt8(ascii: "$"), !self.checksMessages else {
             return try self.onUncommonPublish(publish, message, session)
         }
         return try self.take(publish, message, session)
     }
 
-    /// Handles a message with a topic alias, or to a topic that begins with `$`.
+    /// Handles a message with a topic alias, to a topic that begins with `$`, or of a listener that has a policy for it.
     private func onUncommonPublish(
         _ publish: PublishView,
         _ message: MessageView,
@@ -95,6 +98,7 @@ extension Connection {
     ) throws(ProtocolError) -> Bool {
         var message = message
         if publish.topicAlias != 0 { try self.resolveAlias(of: publish, in: &message) }
+        if self.checksMessages { try self.applyListenerPolicy(to: &message) }
         if message.isClosed(to: session.clientID) {
             guard !self.waitsForHook() else { return false }
             self.countReceived(message)

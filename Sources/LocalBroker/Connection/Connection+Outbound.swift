@@ -26,8 +26,8 @@ extension Connection {
             messageExpiryInterval: expiry,
             subscriptionIdentifier: subscriptionIdentifier
         )
-        guard !self.usesAliases else {
-            self.sendWithAlias(message, header) { self.takes($0) }
+        guard !self.changesTopics else {
+            self.sendChanged(message, header) { self.takes($0) }
             return
         }
         guard self.takes(header.encodedLength(of: message)) else { return }
@@ -35,13 +35,15 @@ extension Connection {
         self.append { header.encode(message, into: &$0) }
     }
 
-    /// Sends a message to a client that takes aliases, if `isRight` accepts its size. Returns whether it did.
+    /// Sends a message to a client that takes aliases or has a mount point, if `isRight` accepts its size. Returns whether it
+    /// did.
     @discardableResult
-    private func sendWithAlias(
+    private func sendChanged(
         _ message: MessageView,
         _ header: PublishHeader,
         if isRight: (_ size: Int) -> Bool
     ) -> Bool {
+        guard let message = self.unmounted(message) else { return false }
         var header = header
         let outgoing = self.withAlias(message, &header)
         guard isRight(header.encodedLength(of: outgoing)) else { return false }
@@ -98,6 +100,7 @@ extension Connection {
         while self.isTaking, session.state.log.canSend(window: session.window) {
             session.state.log.sendNext { entry, record in self.send(entry, record, isDuplicate: false) }
         }
+        if self.queueFilter != nil, !session.state.log.hasUnsent { self.queueFilter = nil }
         self.shard.storeChanges(of: session)
         self.shard.readTail(of: session)
         if !session.state.retained.isEmpty { self.pumpRetained() }
@@ -111,10 +114,18 @@ extension Connection {
         return true
     }
 
-    /// Sends a queued message. False if it has expired or is too large for this client.
+    /// Sends a queued message. False if it has expired, or is too large or forbidden for this client.
     private func send(_ entry: OutboundLog.Entry, _ record: UnsafeRawBufferPointer, isDuplicate: Bool) -> Bool {
         guard let message = MessageRecord.read(record) else {
             preconditionFailure("a session's log holds only records that this process wrote")
+        }
+        if self.queueFilter?.allows(message.topic) == false || self.changesTopics && self.unmounted(message) == nil {
+            // The client may have got it before, and would take the next message with its identifier for the same.
+            if isDuplicate, entry.qos == .exactlyOnce {
+                _ = self.releasedUnknown.insert(entry.packetID)
+                self.acknowledge(.pubRel, entry.packetID, .success)
+            }
+            return false
         }
         let expiry = message.remainingExpiry(nowMilliseconds: self.shard.nowMilliseconds)
         if expiry == 0, !isDuplicate {
@@ -141,8 +152,8 @@ extension Connection {
     }
 
     private func sendIfTaken(_ message: MessageView, _ header: PublishHeader) -> Bool {
-        guard !self.usesAliases else {
-            return self.sendWithAlias(message, header) { $0 <= self.maximumPacketSize }
+        guard !self.changesTopics else {
+            return self.sendChanged(message, header) { $0 <= self.maximumPacketSize }
         }
         guard header.encodedLength(of: message) <= self.maximumPacketSize else { return false }
         self.countSent(message.payload.count)

@@ -36,8 +36,10 @@ extension Connection {
         _ bytes: UnsafeRawBufferPointer
     ) -> SubscriptionRequest? {
         guard let view = remaining.next(in: span) else { return nil }
-        let filter = [UInt8](UnsafeRawBufferPointer(rebasing: bytes[view.filter]))
+        let filter = self.mounted([UInt8](UnsafeRawBufferPointer(rebasing: bytes[view.filter])))
         var request = SubscriptionRequest(view, filter: filter)
+        // [MQTT-3.2.2-10]
+        if self.checksMessages { request.maximumQoS = min(request.maximumQoS, self.listener.configuration.maximumQoS) }
         request.answer = self.refusal(of: request)
         return request
     }
@@ -75,7 +77,7 @@ extension Connection {
 
     func onUnsubscribe(_ unsubscribe: Unsubscribe) {
         guard let session = self.session else { return }
-        let requests = unsubscribe.filters.map { UnsubscriptionRequest(filter: Array($0.utf8)) }
+        let requests = unsubscribe.filters.map { UnsubscriptionRequest(filter: self.mounted(Array($0.utf8))) }
         if !self.askHook(about: requests, packetID: unsubscribe.packetID, session) {
             self.unsubscribe(session, from: requests, packetID: unsubscribe.packetID)
         }

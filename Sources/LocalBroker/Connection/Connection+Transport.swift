@@ -2,6 +2,7 @@ import Logging
 import NIOCore
 import NIOSSL
 import NIOTLS
+import Protocol
 import Support
 
 /// What is below MQTT: the client's address and certificate, and transport errors.
@@ -14,17 +15,27 @@ extension Connection {
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        if case TLSUserEvent.handshakeCompleted? = event as? TLSUserEvent { self.onHandshake(context) }
+        if case TLSUserEvent.handshakeCompleted? = event as? TLSUserEvent { self.onHandshake() }
     }
 
-    /// TLS is established. Takes the common name from the client's certificate, which is verified.
-    private func onHandshake(_ context: ChannelHandlerContext) {
-        guard let tls = self.listener.tls, tls.options.clientCertificates != .none,
-            // This throws only without such a handler, and then there is no certificate.
-            let handler = try? context.pipeline.syncOperations.handler(type: NIOSSLServerHandler.self),
-            let certificate = handler.peerCertificate
+    /// TLS is established. Takes the name from the client's certificate, which is verified.
+    private func onHandshake() {
+        guard let bytes = self.certificate else { return }
+        let certificate = PeerCertificate(der: bytes)
+        let usesSubject = self.listener.tls?.options.usesWholeSubject == true
+        self.peerCommonName = usesSubject ? certificate?.subject : certificate?.commonName
+        self.checkRevocation()
+    }
+
+    /// Ends the connection if the client's certificate is revoked, or if that cannot be told.
+    func checkRevocation() {
+        guard self.isOpen, let revoked = self.listener.tls?.revoked, let bytes = self.certificate,
+            PeerCertificate(der: bytes).map(revoked.contains) ?? true
         else { return }
-        self.peerCommonName = PeerCertificate.commonName(certificate)
+        self.shard.beginTick()
+        self.shard.statistics.tlsFailures += 1
+        self.log(.warning, "closing a client: the certificate of '\((self.peerCommonName ?? "").logged)' is revoked")
+        self.disconnect(.notAuthorized)
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {

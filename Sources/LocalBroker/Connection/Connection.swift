@@ -27,8 +27,10 @@ final class Connection: ChannelInboundHandler {
     @exclusivity(unchecked) var outbound = ByteBuffer()
     /// It is written to at the end of the tick.
     var isDirty = false
-    /// Whether the client takes aliases. A plain field, as every message needs it.
-    var usesAliases = false
+    /// Whether the client takes aliases or has a mount point. A plain field, as every message needs it.
+    var changesTopics: Bool
+    /// Whether its messages have a mount point, or may be of a kind that is not served.
+    let checksMessages: Bool
     var version = ProtocolVersion.v311
     /// The socket did not take all of the last write. NIO holds the next piece, and nothing may overtake it.
     var hasUnsent = false
@@ -49,6 +51,8 @@ final class Connection: ChannelInboundHandler {
     private(set) var context: ChannelHandlerContext?
     /// Notes the packets that go to and fro; nil unless somebody asks for that.
     var trace: ConnectionTrace?
+    /// Judges queued messages as they are sent; nil if all of them were judged by the present rules.
+    @exclusivity(unchecked) var queueFilter: ReadFilter?
     @exclusivity(unchecked) var core = ConnectionCore()
 
     // All else.
@@ -61,7 +65,7 @@ final class Connection: ChannelInboundHandler {
     var remoteAddress: SocketAddress?
     /// Whether a proxy with a public address has named it.
     var isBehindPublicProxy = false
-    /// The common name in the client's certificate, which is verified.
+    /// The common name in the client's certificate, which is verified; the whole subject if the listener asks for that.
     var peerCommonName: String?
     var will: StoredWill?
     /// The largest packet accepted from the client at present, in bytes.
@@ -125,10 +129,11 @@ final class Connection: ChannelInboundHandler {
         self.delivery = shard.delivery
         self.listener = listener
         self.isBare = listener.isBare
+        self.changesTopics = listener.mountPoint != nil
+        self.checksMessages = listener.checksMessages
         self.lastRead = shard.now
         self.lastTaken = shard.now
-        let configuration = shard.shared.configuration
-        self.inboundPacketSizeMax = min(configuration.maximumConnectSize, configuration.maximumPacketSize)
+        self.inboundPacketSizeMax = listener.connectSizeMax
     }
 
     var isOpen: Bool { self.core.phase != .closed }
@@ -343,6 +348,7 @@ final class Connection: ChannelInboundHandler {
         self.scheduleSilenceCheck()
         self.rate = ClientRate(self.shard.shared.configuration, now: self.shard.now)
         session.state.log.onReconnect()
+        self.judgeMessages()
         if self.version == .v5 {
             self.receivedLimit = session.state.received.count + Int(self.shard.shared.configuration.receiveMaximum)
         }

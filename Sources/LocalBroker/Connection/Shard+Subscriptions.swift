@@ -19,6 +19,12 @@ extension Shard {
     ) -> SubscriptionChange {
         var change = self.beginSubscribing(session, count: requests.count, identifier: identifier)
         for request in requests { self.subscribe(session, to: request, &change) }
+        if session.connection == nil { session.readable = .unknown }
+        if let rules = session.connection?.clientAccess?.rules,
+            requests.contains(where: { $0.answer == nil && rules.coverage(of: $0.filter) != .whole })
+        {
+            session.connection?.judgeMessages()
+        }
         return change
     }
 
@@ -139,6 +145,7 @@ extension Shard {
             }
             change.reasons.append(isKnown ? .success : .noSubscriptionExisted)
         }
+        if session.readable.filter?.exempt.isEmpty == false { session.connection?.judgeMessages() }
         return change
     }
 

@@ -55,6 +55,8 @@ extension Delivery {
                 $0.number(of: earlier, publisher: origin.publisher, packetID: origin.packetID)
             }
         }
+        self.originBytes.clear()
+        self.originBytes.writeBytes(RetainedPublisher.split(message.origin).publisher)
         origin.write(to: &self.originBytes)
         var message = message
         // This buffer stays unchanged until the next message is published.

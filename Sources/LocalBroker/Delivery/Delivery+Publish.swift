@@ -29,6 +29,7 @@ extension Delivery {
         self.awaited = AnswerWait()
         if message.retain, scope != .status {
             self.awaited.storage = self.shared.storage != nil
+            self.shard.addPublisher(publisher, to: &message)
             outcome.isTaken = self.shard.storeRetained(&message)
             // MQTT 5 can tell the publisher that the message was refused, and so can the application be. Then nobody gets it.
             if !outcome.isTaken,
@@ -300,136 +301,6 @@ extension Delivery {
             self.deliver(message, to: session, receiver: receiver, isShared: false)
         } else {
             self.forward(message, to: receiver, isOnly: true)
-        }
-    }
-
-    // MARK: To sessions
-
-    /// Gives a session of this shard a message: directly into the connection's buffer if possible, else into its queue.
-    func deliver(
-        _ message: MessageView,
-        to session: Session,
-        receiver: Outbox.Receiver,
-        isShared: Bool
-    ) {
-        if message.isSentAgain, receiver.share == 0, self.hasHad(message, session) { return }
-        if let hook, !hook.allows(message, to: session, nowMilliseconds: self.shard.nowMilliseconds) { return }
-        let retain = receiver.retainAsPublished && message.retain
-        guard receiver.qos == .atMostOnce, !self.queuesAtMostOnce(session) else {
-            self.enqueue(
-                message,
-                for: session,
-                qos: receiver.qos,
-                retain: retain,
-                subscriptionIdentifier: receiver.subscriptionIdentifier,
-                share: receiver.share
-            )
-            return
-        }
-        guard let connection = session.connection, session.phase == .present else {
-            if let feed = session.feed { self.feed(message, to: feed) }
-            return
-        }
-        if isShared, !retain, receiver.subscriptionIdentifier == 0, message.expiry == 0,
-            !connection.usesAliases
-        {
-            self.template.withBytes(of: message, version: connection.version) {
-                connection.send(encoded: $0, payloadCount: message.payload.count)
-            }
-        } else {
-            connection.send(
-                message,
-                retain: retain,
-                subscriptionIdentifier: receiver.subscriptionIdentifier
-            )
-        }
-        self.slowPublishers(connection, backlog: connection.backlog)
-    }
-
-    /// Whether a QoS 0 message must be queued: the client is away, or earlier messages still wait.
-    @inline(__always)
-    private func queuesAtMostOnce(_ session: Session) -> Bool {
-        guard self.shard.limits.queuesAtMostOnce else { return false }
-        guard session.connection != nil, session.phase == .present else {
-            return session.feed == nil && (session.phase != .present || session.state.expirySeconds > 0)
-        }
-        return session.state.log.atMostOnce > 0 || session.state.log.tail.count > 0
-    }
-
-    /// Puts a message behind all that are queued for the session, and sends what the client's receive window allows.
-    func enqueue(
-        _ message: MessageView,
-        for session: Session,
-        qos: QoS,
-        retain: Bool,
-        subscriptionIdentifier: UInt32,
-        share: UInt16 = 0
-    ) {
-        if let crossing = session.crossing,
-            !crossing.takes(from: self.nodeAtHand, fanOut: self.fanOutAtHand, isShared: share != 0)
-        {
-            self.shard.leave(message, to: crossing, session, qos, retain, subscriptionIdentifier, share)
-            return
-        }
-        let size = message.payload.count
-        guard self.shard.hasRoom(for: size, in: session) || self.shard.makeRoom(for: size, in: session) else { return }
-        if session.state.storedNumber != 0, self.shard.continuesInTail(session) {
-            self.shard.enqueueInTail(message, for: session, qos, retain, subscriptionIdentifier, share)
-        } else {
-            session.state.log.append(
-                message,
-                qos: qos,
-                retain: retain,
-                subscriptionIdentifier: subscriptionIdentifier,
-                share: share,
-                storedAs: session.state.storedNumber == 0 ? 0 : self.storedNumber(of: message, for: session),
-                // Whether the session has had it is known when it is here.
-                keepsOrigin: session.phase == .arriving && share == 0 && message.isSentAgain
-            )
-            if session.state.storedNumber != 0 {
-                self.shard.storeLastDelivery(of: session)
-            } else if session.phase == .arriving, session.crossing == nil, self.shared.storage != nil {
-                // The old owner keeps such a session until it is stored here.
-                self.shard.journal.arriving.insert(session.slot)
-            }
-        }
-        guard let connection = session.connection else { return }
-        connection.pump()
-        if session.state.log.waitingCount > 0 { self.noteStuck() }
-        self.slowPublishers(connection, backlog: session.state.log.byteCount)
-        self.slowPublishers(
-            &connection.messageCongestion,
-            backlog: session.state.log.waitingCount,
-            limit: self.shared.configuration.maximumQueuedMessages,
-            taken: connection.messagesTaken,
-            lastTaken: connection.lastTaken
-        )
-    }
-
-    /// Asks for the publisher to be slowed down if too many bytes wait for the receiver.
-    private func slowPublishers(_ connection: Connection, backlog: Int) {
-        self.slowPublishers(
-            &connection.byteCongestion,
-            backlog: backlog,
-            limit: self.shard.limits.queuedBytesMax,
-            taken: connection.bytesTaken,
-            lastTaken: connection.lastTaken
-        )
-    }
-
-    func slowPublishers(
-        _ congestion: inout Congestion,
-        backlog: Int,
-        limit: Int,
-        taken: UInt64,
-        lastTaken: NIODeadline
-    ) {
-        guard backlog > limit / 4 else {
-            congestion.end()
-            return
-        }
-        if congestion.slowsPublishers(taken: taken, limit: limit, lastTaken: lastTaken, now: self.shard.now) {
-            self.stallRequest = .slowConsumer
         }
     }
 

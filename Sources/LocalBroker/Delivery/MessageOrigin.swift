@@ -47,11 +47,11 @@ package struct MessageOrigin: Hashable, Sendable {
     private static let sizeWithEarlier = Self.size + 25
 
     /// Whether a message with this origin was sent before.
-    static func hasEarlier(_ bytes: UnsafeRawBufferPointer) -> Bool { bytes.count >= Self.sizeWithEarlier }
+    static func hasEarlier(_ bytes: UnsafeRawBufferPointer) -> Bool {
+        bytes.count >= Self.sizeWithEarlier && RetainedPublisher.split(bytes).rest.count >= Self.sizeWithEarlier
+    }
 
-    /// Replaces what is in the buffer.
     func write(to buffer: inout ByteBuffer) {
-        buffer.clear()
         buffer.writeInteger(self.node)
         buffer.writeInteger(self.publisher)
         buffer.writeInteger(self.batch)
@@ -65,6 +65,7 @@ package struct MessageOrigin: Hashable, Sendable {
 
     /// Nil if there are too few bytes. Later releases may add some.
     package init?(_ bytes: UnsafeRawBufferPointer) {
+        let bytes = RetainedPublisher.split(bytes).rest
         guard bytes.count >= Self.size else { return nil }
         func integer(_ offset: Int) -> UInt64 {
             UInt64(bigEndian: bytes.loadUnaligned(fromByteOffset: offset, as: UInt64.self))

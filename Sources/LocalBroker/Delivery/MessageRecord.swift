@@ -14,7 +14,7 @@ package import Protocol
 /// payload         to the end of the record
 /// ```
 ///
-/// A record does not contain its own length. An origin is only for messages on their way: queues and the storage have none.
+/// A record does not contain its own length. Queues have no origin, and retained messages only their `RetainedPublisher`.
 /// `docs/bridge-protocol.md` describes the format.
 package enum MessageRecord {
     private static let retainFlag: UInt8 = 0x04
@@ -194,6 +194,18 @@ package enum MessageRecord {
 
     static func hasOrigin(_ record: UnsafeRawBufferPointer) -> Bool {
         record.first.map { $0 & Self.originFlag != 0 } ?? false
+    }
+
+    /// Hands out a record as a node has it that does not know its origin.
+    @inline(__always)
+    static func withoutOrigin<Result>(
+        _ record: UnsafeRawBufferPointer,
+        _ body: (UnsafeRawBufferPointer) -> Result
+    ) -> Result {
+        guard Self.hasOrigin(record), let message = Self.read(record) else { return body(record) }
+        var plain = ByteBuffer()
+        Self.append(message, qos: message.qos, to: &plain)
+        return plain.withUnsafeReadableBytes(body)
     }
 
     /// Leaves out the origins of records that are each preceded by their length. Nodes of link version 1 do not know them.

@@ -76,6 +76,7 @@ extension Connection {
         guard var message = MessageRecord.read(record) else {
             preconditionFailure("the store holds only records that were readable when they came")
         }
+        guard self.shard.mayRead(message.topic, session), self.shard.isSourceAllowed(message) else { return }
         message.expiry = expiry ?? 0
         self.delivery.storedMessage = 0
         if let hook = self.delivery.hook {

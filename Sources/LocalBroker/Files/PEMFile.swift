@@ -25,6 +25,11 @@ struct PEMFile {
         ///
         /// - Throws: `AccessFileError` with the line where it begins if it is damaged.
         func text() throws(AccessFileError) -> String {
+            PEMDocument(type: self.label, derBytes: try self.content()).pemString + "\n"
+        }
+
+        /// The same in DER.
+        func content() throws(AccessFileError) -> [UInt8] {
             guard let body else {
                 throw AccessFileError(
                     line: self.line,
@@ -34,7 +39,7 @@ struct PEMFile {
             // Blocks from a variable or from JSON have line ends written as \n.
             let digits = String(decoding: body.filter { $0 > 0x20 }, as: UTF8.self).replacing("\\n", with: "")
             guard let content = Base64.decode(digits), !content.isEmpty else { throw self.damaged }
-            return PEMDocument(type: self.label, derBytes: content).pemString + "\n"
+            return content
         }
 
         var damaged: AccessFileError {

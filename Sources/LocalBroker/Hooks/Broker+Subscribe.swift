@@ -4,7 +4,8 @@ import Synchronization
 
 extension Broker {
     /// Subscribes a client of this node, as if it had asked for it, but without rules and hooks: connected, or absent with a
-    /// session that is kept. When this returns, messages published at any node reach it.
+    /// session that is kept. When this returns, messages published at any node reach it. Of a filter that its rules cover in part
+    /// it gets that part.
     ///
     /// - Returns: what a SUBACK would say, for each filter: the granted QoS, or the limit that was reached.
     ///   `clientIdentifierNotValid` if this node has no session of the client, `serverBusy` if that has been moving to or from

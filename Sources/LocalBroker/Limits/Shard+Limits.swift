@@ -11,7 +11,8 @@ extension Shard {
     func isWithinLimits(topic: some Collection<UInt8>) -> Bool {
         let length = topic.count
         guard length > self.limits.uncheckedTopicBytes else { return true }
-        guard length <= self.shared.configuration.maximumTopicLength else { return false }
+        // A mount point can make a topic longer than MQTT allows.
+        guard length <= min(self.shared.configuration.maximumTopicLength, Int(UInt16.max)) else { return false }
         let levels = topic.reduce(1) { $1 == UInt8(ascii: "/") ? $0 + 1 : $0 }
         return levels <= self.shared.configuration.maximumTopicLevels
     }

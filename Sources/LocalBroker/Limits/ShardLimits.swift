@@ -31,7 +31,11 @@ struct ShardLimits {
         self.configuredBytes = configuration.maximumQueuedBytes
         self.queuedBytesMax = configuration.maximumQueuedBytes
         self.queuesAtMostOnce = configuration.queuesAtMostOnce
-        self.uncheckedTopicBytes = min(configuration.maximumTopicLevels - 1, configuration.maximumTopicLength)
+        self.uncheckedTopicBytes = min(
+            configuration.maximumTopicLevels - 1,
+            configuration.maximumTopicLength,
+            Int(UInt16.max)
+        )
     }
 
     /// What is left of 64 after each of four levels. Every four levels halve it.

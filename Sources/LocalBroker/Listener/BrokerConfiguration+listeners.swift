@@ -1,3 +1,5 @@
+public import Protocol
+
 extension BrokerConfiguration {
     /// An address that MQTT clients connect to, and the settings for those who do.
     ///
@@ -33,6 +35,22 @@ extension BrokerConfiguration {
         /// How many connections may wait in the system's backlog until they are accepted. Beyond that clients have to try
         /// again, which their systems do by themselves. The system may have a lower limit: `net.core.somaxconn` of Linux.
         public var backlog = 4096
+        /// The path of a Unix socket to listen on, in place of `host` and `port`. Its clients count as those of a private
+        /// address. Whoever may enter its folder can connect.
+        public var socketPath: String?
+        /// Put in front of all topics and filters of the listener's clients, and taken from the topics that they get:
+        /// `hall2/`. Rules and hooks see the whole topic. It ends with a slash.
+        public var mountPoint: String?
+        /// Subscriptions are granted no higher QoS, and a client that publishes with a higher one is disconnected.
+        public var maximumQoS = QoS.exactlyOnce
+        /// The versions of MQTT that are served.
+        public var protocolVersions = ProtocolVersion.allCases
+        /// Whether a client may leave its identifier to the broker.
+        public var allowsEmptyClientID = true
+        /// What the identifiers begin with that the broker assigns: up to 64 printable ASCII characters.
+        public var assignedClientIDPrefix = "dunlin-"
+        /// Whether a client's user name replaces its identifier. Clients without one are refused.
+        public var usesUserNameAsClientID = false
 
         /// A listener on `host` and `port`.
         public init(
@@ -83,6 +101,11 @@ extension BrokerConfiguration.Listener {
         /// Whether the common name of a client's valid certificate is its user name, in place of the one in CONNECT.
         public var userNameFromCertificate: Bool
         public var minimumVersion: Version
+        /// Whether a certificate's name is its whole subject, as `openssl x509 -subject -nameopt RFC2253` prints it, and not
+        /// the common name alone.
+        public var usesWholeSubject = false
+        /// Certificate revocation lists, in PEM, or one in DER. Clients with a certificate that is listed are disconnected.
+        public var revocationFile: String?
 
         /// Encryption with this certificate and key.
         public init(
@@ -118,6 +141,26 @@ extension BrokerConfiguration.Listener {
         public init(path: String = "/mqtt", allowedOrigins: [String]? = nil) {
             self.path = path
             self.allowedOrigins = allowedOrigins
+        }
+    }
+}
+
+extension BrokerConfiguration.Listener {
+    package static let prefixBytesMax = 64
+
+    package static func isClientIDPrefix(_ text: String) -> Bool {
+        text.utf8.count <= Self.prefixBytesMax && text.utf8.allSatisfy { (0x20...0x7e).contains($0) }
+    }
+
+    func validate() throws(BrokerError) {
+        if let text = self.mountPoint, MountPoint(text) == nil {
+            throw .cannotUse(what: "mount point \(text)", reason: "it takes \(MountPoint.valid)")
+        }
+        guard Self.isClientIDPrefix(self.assignedClientIDPrefix) else {
+            throw .cannotUse(
+                what: "prefix for client identifiers",
+                reason: "it takes up to \(Self.prefixBytesMax) printable ASCII characters"
+            )
         }
     }
 }

@@ -1,5 +1,6 @@
 import NIOCore
 import NIOSSL
+import Protocol
 import Synchronization
 
 /// What the connections of one listener share.
@@ -11,12 +12,21 @@ final class ListenerContext: Sendable {
     private let origins: WebSocketOrigins
     /// The largest payload of a WebSocket frame, in bytes.
     private let webSocketPayloadMax: Int
+    let mountPoint: MountPoint?
+    /// Whether messages have a mount point, or may be of a kind that is not served.
+    let checksMessages: Bool
+    /// The largest first packet, in bytes.
+    let connectSizeMax: Int
     /// Open connections, whether they have sent something or not.
     let openConnections = Atomic<Int>(0)
 
     /// - Throws: `TLSFileError` if a certificate or key cannot be used. Reads files, which blocks.
     init(_ configuration: BrokerConfiguration.Listener, of broker: BrokerConfiguration) throws(TLSFileError) {
         self.configuration = configuration
+        self.mountPoint = configuration.mountPoint.flatMap { MountPoint($0) }
+        self.checksMessages =
+            self.mountPoint != nil || configuration.maximumQoS < .exactlyOnce || !broker.allowsRetained
+        self.connectSizeMax = min(broker.maximumConnectSize, broker.maximumPacketSize)
         self.origins = WebSocketOrigins(configuration, of: broker)
         if let options = configuration.tls {
             self.tls = try TLSContext(options, isWebSocket: configuration.webSocket != nil)

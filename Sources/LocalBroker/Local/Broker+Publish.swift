@@ -70,8 +70,8 @@ extension Broker {
 
     /// Gives one client of this node a message, whatever it subscribes to.
     ///
-    /// At QoS 1 and 2 a client that is away gets it when it comes back, if its session is kept. The limits of its queue hold, as
-    /// for any message. `retain` has no meaning here.
+    /// At QoS 1 and 2 a client that is away gets it when it comes back, if its session is kept and the rules let it read the
+    /// topic. The limits of its queue hold, as for any message. `retain` has no meaning here.
     ///
     /// - Returns: false if the client has no session at this node.
     /// - Throws: `BrokerRefusal` if the message cannot be sent or the broker has been stopped.

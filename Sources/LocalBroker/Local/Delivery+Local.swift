@@ -156,7 +156,7 @@ extension Delivery {
                 retainAsPublished: false,
                 subscriptionIdentifier: 0
             )
-            self.deliver(message, to: session, receiver: receiver, isShared: false)
+            self.deliverAllowed(message, to: session, receiver: receiver, isShared: false)
             isStored = message.qos != .atMostOnce && session.state.storedNumber != 0
         }
         self.shard.flushOverdue()

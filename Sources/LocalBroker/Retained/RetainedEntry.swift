@@ -2,6 +2,7 @@
 /// handed out without copies and read without the store's lock.
 ///
 /// The record does not contain the expiry: all nodes must have equal records, but each has its own clock for expiry.
+/// Its publisher does not count when records are compared, as nodes of link version 1 do not get it.
 package final class RetainedEntry: Sendable {
     /// The topic and the record in one allocation.
     private let storage: [UInt8]
@@ -42,11 +43,11 @@ package final class RetainedEntry: Sendable {
         self.expiry = expiryMilliseconds ?? .max
         self.topicHash = topicHash
         // Tombstones with the same stamp are equal, whether a publish or an expiry made them.
-        let content = isTombstone ? 0 : StableHash.hash(record)
+        let content = isTombstone ? 0 : MessageRecord.withoutOrigin(record) { StableHash.hash($0) }
         let version = StableHash.combine(topicHash, stamp.rawValue)
         self.digest = StableHash.combine(version, content)
         if !isTombstone, let expiryMilliseconds {
-            let dated = MessageRecord.dated(record, expiry: expiryMilliseconds)
+            let dated = MessageRecord.withoutOrigin(record) { MessageRecord.dated($0, expiry: expiryMilliseconds) }
             self.datedDigest = StableHash.combine(version, dated.withUnsafeBytes { StableHash.hash($0) })
         } else {
             self.datedDigest = self.digest
@@ -93,6 +94,11 @@ package final class RetainedEntry: Sendable {
         try self.withStorage { storage throws(Failure) in
             try body(UnsafeRawBufferPointer(rebasing: storage[self.topicCount...]))
         }
+    }
+
+    /// The record as all nodes have it.
+    func withComparedRecord<Result>(_ body: (UnsafeRawBufferPointer) -> Result) -> Result {
+        self.withRecord { MessageRecord.withoutOrigin($0, body) }
     }
 
     private func withStorage<Result, Failure: Error>(

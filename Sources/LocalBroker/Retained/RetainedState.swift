@@ -130,8 +130,8 @@ struct RetainedState {
         if new.isTombstone || old.isTombstone {
             return !old.isTombstone
         }
-        return new.withRecord { newRecord in
-            old.withRecord { oldRecord in oldRecord.lexicographicallyPrecedes(newRecord) }
+        return new.withComparedRecord { newRecord in
+            old.withComparedRecord { oldRecord in oldRecord.lexicographicallyPrecedes(newRecord) }
         }
     }
 

@@ -69,9 +69,11 @@ extension Shard {
         }
         var record = self.takeBuffer()
         defer { self.recycle(record) }
+        var message = message
+        message.origin = RetainedPublisher.split(message.origin).publisher
         var undated = message
         undated.expiry = 0
-        MessageRecord.append(undated, qos: message.qos, to: &record)
+        MessageRecord.append(undated, qos: message.qos, to: &record, keepsOrigin: true)
         let expiry = message.expiry == 0 ? nil : message.expiry
         let outcome = record.withUnsafeReadableBytes { record in
             store.apply(
@@ -88,7 +90,7 @@ extension Shard {
         if outcome == .stored, self.shared.storage != nil, store === self.shared.retained {
             if message.expiry != 0 {
                 record.clear()
-                MessageRecord.append(message, qos: message.qos, to: &record)
+                MessageRecord.append(message, qos: message.qos, to: &record, keepsOrigin: true)
             }
             let value = Stored.Retained(
                 topic: [UInt8](message.topic),

@@ -78,6 +78,8 @@ struct OutboundLog: Sendable {
     var isEmpty: Bool { self.entries.isEmpty }
     /// Messages that have not been sent.
     var waitingCount: Int { self.heldWaitingCount + self.tail.count }
+    /// Whether messages are still to be sent on this connection, for the first time or again.
+    var hasUnsent: Bool { self.waitingCount > 0 || self.unsentAgain > 0 }
     /// Those of them in memory.
     var heldWaitingCount: Int { self.entries.count - self.inFlight - self.dropped }
     /// Messages that were sent and are not finished: they count against the client's receive maximum.

@@ -166,6 +166,7 @@ final class Session {
     var lastReceiver = 0
     /// How many QoS 1 and 2 messages the client takes at a time.
     var window = 0
+    @exclusivity(unchecked) var readable = ReadableTopics.unknown
     @exclusivity(unchecked) var state = SessionState()
 
     // All else.

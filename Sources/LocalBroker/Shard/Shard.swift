@@ -50,6 +50,12 @@ final class Shard {
     var propertyScratch = ByteBuffer()
     /// The topic of the current PUBLISH, if it came as an alias.
     var topicScratch = ByteBuffer()
+    /// The same behind a mount point.
+    var mountedTopic = ByteBuffer()
+    /// The origin of the current message, if it is retained and names its publisher.
+    var retainedOrigin = ByteBuffer()
+    /// The publisher of the retained message that was judged last, and its rules: the next one is often of the same.
+    var lastRetainedSource: (bytes: [UInt8], rules: TopicRules?)?
 
     private var lastConnection: UInt64 = 0
     @exclusivity(unchecked) private var dirtyConnections: [Connection] = []

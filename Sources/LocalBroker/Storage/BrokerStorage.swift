@@ -308,7 +308,7 @@ struct BrokerStorage: Sendable {
                     guard var message = MessageRecord.read(record) else { return nil }
                     expiry = message.expiry == 0 ? nil : message.expiry
                     message.expiry = 0
-                    MessageRecord.append(message, qos: message.qos, to: &undated)
+                    MessageRecord.append(message, qos: message.qos, to: &undated, keepsOrigin: true)
                 }
                 return undated.withUnsafeReadableBytes { undated in
                     shared.retained.apply(

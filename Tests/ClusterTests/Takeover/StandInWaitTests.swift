@@ -35,13 +35,17 @@ struct StandInWaitTests {
         return core
     }
 
-    @Test("a client that comes just after its node and the backup were declared dead is served by the node if that is back")
+    @Test(
+        "a client that comes just after its node and the backup were declared dead is served by the node if that is back"
+    )
     func shortBreak() {
         var core = self.cutOff()
         let number = self.connect(&core)
         _ = core.onKnown("a", epoch: 7, now: self.now)
         let actions = core.onLinkUp("a", now: self.now)
-        #expect(actions.contains { if case .send(.claim(let claim), "a") = $0 { claim.number == number } else { false } })
+        #expect(
+            actions.contains { if case .send(.claim(let claim), "a") = $0 { claim.number == number } else { false } }
+        )
     }
 
     @Test("that wait counts from the death, so later clients are served at once")

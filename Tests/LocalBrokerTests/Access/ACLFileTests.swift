@@ -18,7 +18,20 @@ struct ACLFileTests {
     }
 
     private func subscribes(_ rules: TopicRules, _ filter: String) -> Bool {
-        rules.allowsSubscription(to: TopicRules.matchingPart(of: Array(filter.utf8)))
+        rules.coverage(of: Array(filter.utf8)) == .whole
+    }
+
+    @Test(
+        "a subscription is covered whole, in part or not at all; a shared one never in part",
+        arguments: [
+            ("plant/a/+", TopicRules.Coverage.whole), ("#", .part), ("+/a", .part), ("plant/#", .part),
+            ("plant/safe/+", .nothing), ("office/#", .nothing), ("$SYS/#", .nothing), ("$share/g/plant/a", .whole),
+            ("$share/g/#", .nothing),
+        ]
+    )
+    func coverage(filter: String, expected: TopicRules.Coverage) throws {
+        let rules = try self.rules("topic read plant/#\ntopic deny plant/safe/#")
+        #expect(rules.coverage(of: Array(filter.utf8)) == expected)
     }
 
     @Test("without a rule everything is denied")

@@ -9,6 +9,7 @@ final class TLSContext: Sendable {
     private struct State {
         var context: NIOSSLContext
         var expirySeconds: Int
+        var revoked: RevocationList?
     }
 
     let options: BrokerConfiguration.Listener.TLSOptions
@@ -30,11 +31,15 @@ final class TLSContext: Sendable {
 
     /// The files that are read.
     var files: [String] {
-        [self.options.certificateFile, self.options.privateKeyFile] + [self.options.authorityFile].compactMap { $0 }
+        [self.options.certificateFile, self.options.privateKeyFile]
+            + [self.options.authorityFile, self.options.revocationFile].compactMap { $0 }
     }
 
     /// When the broker's certificate expires, in seconds since the Unix epoch.
     var expirySeconds: Int { self.state.withLock { $0.expirySeconds } }
+
+    /// Nil without such a file.
+    var revoked: RevocationList? { self.state.withLock { $0.revoked } }
 
     /// Logs a warning if the certificate has expired.
     func warnIfExpired(nowSeconds: Int, logger: Logger) {
@@ -82,6 +87,8 @@ final class TLSContext: Sendable {
         }
         let expiry = chain.first.map { Int($0.notValidAfter) } ?? 0
         let context = try TLSFiles.makeContext(configuration, certificateFile: options.certificateFile)
-        return State(context: context, expirySeconds: expiry)
+        var state = State(context: context, expirySeconds: expiry)
+        if let file = options.revocationFile { state.revoked = try RevocationList(file: file) }
+        return state
     }
 }

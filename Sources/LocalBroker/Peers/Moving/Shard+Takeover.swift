@@ -240,7 +240,7 @@ extension Shard {
         else { return false }
         self.beginTick()
         rest.forEachWaiting { entry, record in
-            guard let message = MessageRecord.read(record) else { return }
+            guard let message = MessageRecord.read(record), self.mayRead(message.topic, session) else { return }
             self.delivery.publishSerial &+= 1
             self.delivery.beginMessage()
             if let crossing = session.crossing, crossing.side == .departing, crossing.isCaptured {
@@ -318,7 +318,9 @@ extension Shard {
         guard self.shared.peerCount.load(ordering: .relaxed) > 0 || self.shared.alwaysClaims.load(ordering: .relaxed)
         else { return nil }
         // This process has just made the client identifier, so no other node can have a session for it.
-        guard connection.connect.assignedClientID == nil else { return nil }
+        if connection.connect.assignedClientID != nil, !connection.listener.configuration.usesUserNameAsClientID {
+            return nil
+        }
         return self.shared.sessionClaims.withLock { $0 }
     }
 
@@ -416,6 +418,9 @@ extension Shard {
             session.state.isAwayInGroups = true
             self.setAwayInGroups(session, session.connection == nil)
             self.storeEarly(session)
+            // The other session may be from a time when the client had more rights.
+            if session.connection == nil { session.readable = .unknown }
+            session.connection?.reauthorizeTopics()
             session.connection?.pump()
         }
         self.whenStored(session, reply.onTaken)

@@ -1,0 +1,83 @@
+import NIOCore
+import Protocol
+
+/// What a listener serves of MQTT, and how it changes the names and topics of its clients.
+extension Connection {
+    /// Why a correct CONNECT is not served, with the words for the log; nil if it is.
+    func refusal(of connect: Connect) -> (reason: ReasonCode, text: String)? {
+        if !self.listener.configuration.protocolVersions.contains(connect.version) {
+            return (.unsupportedProtocolVersion, "its version of MQTT is not served (setting: --protocol-version)")
+        }
+        if connect.clientIdentifier.isEmpty, !self.listener.configuration.allowsEmptyClientID {
+            return (.clientIdentifierNotValid, "it has no identifier (setting: --empty-client-id)")
+        }
+        if connect.version != .v5, self.shard.shared.configuration.limitsMQTT3KeepAlive,
+            let most = self.shard.shared.configuration.maximumKeepAlive,
+            connect.keepAlive == 0 || connect.keepAlive > most
+        {
+            // MQTT 3 has no code for that. mosquitto answers with this one.
+            return (.clientIdentifierNotValid, "its keep alive is too long (setting: --max-keep-alive-mqtt3)")
+        }
+        guard self.checksMessages, let will = connect.will else { return nil }
+        // [MQTT-3.2.2-12], [MQTT-3.2.2-13]
+        return self.refusal(qos: will.qos, retain: will.retain).map { ($0.reason, "for its will \($0.text)") }
+    }
+
+    private func refusal(qos: QoS, retain: Bool) -> (reason: ReasonCode, text: String)? {
+        if qos > self.listener.configuration.maximumQoS {
+            return (.qosNotSupported, "QoS \(qos.rawValue) is not served (setting: --max-qos)")
+        }
+        guard retain, !self.shard.shared.configuration.allowsRetained else { return nil }
+        return (.retainNotSupported, "retained messages are not served (setting: --retain)")
+    }
+
+    /// Checks that a message is of a kind that is served, and puts the mount point in front of its topic.
+    func applyListenerPolicy(to message: inout MessageView) throws(ProtocolError) {
+        if let (reason, text) = self.refusal(qos: message.qos, retain: message.retain) {
+            let requirement = reason == .qosNotSupported ? "MQTT-3.2.2-11" : "MQTT-3.2.2-14"
+            throw ProtocolError(reason: reason, requirement: requirement, offset: 0, message: text)
+        }
+        guard let mountPoint = self.listener.mountPoint else { return }
+        self.shard.mountedTopic.clear()
+        self.shard.mountedTopic.writeBytes(mountPoint.bytes)
+        self.shard.mountedTopic.writeBytes(message.topic)
+        // This buffer stays unchanged until the next PUBLISH is read.
+        message.topic = self.shard.mountedTopic.withUnsafeReadableBytes { $0 }
+    }
+
+    /// A filter of the client as the broker has it.
+    @inline(__always)
+    func mounted(_ filter: [UInt8]) -> [UInt8] {
+        guard self.checksMessages, let mountPoint = self.listener.mountPoint else { return filter }
+        return mountPoint.mounted(filter)
+    }
+
+    /// A message as the client gets it. Nil if it is not below the mount point: the session may be from another listener.
+    func unmounted(_ message: MessageView) -> MessageView? {
+        guard let mountPoint = self.listener.mountPoint else { return message }
+        guard let topic = mountPoint.unmounted(message.topic) else { return nil }
+        var message = message
+        message.topic = topic
+        return message
+    }
+
+    /// Makes the user name of an accepted client its identifier.
+    ///
+    /// - Returns: false if the client was refused.
+    func takeUserNameAsClientID(_ client: AcceptedClient, _ login: Login) -> Bool {
+        // Where nothing authenticates clients they choose their identifiers freely anyway.
+        let claimed = self.shard.shared.access.configuration.authenticates ? nil : login.request.userName
+        guard let name = client.userName ?? claimed, !name.isEmpty else {
+            self.refuse(.notAuthorized, "a client without a user name was refused (setting: --user-name-as-client-id)")
+            return false
+        }
+        login.request.clientID = name
+        login.session.clientID = ClientID(text: name)
+        if self.connect.assignedClientID != nil { self.connect.assignedClientID = name }
+        // A bridge may report its state under its own identifier only.
+        if self.will?.withMessage(expiry: 0, { $0.isClosed(to: login.session.clientID) }) == true {
+            (self.will, login.will) = (nil, nil)
+        }
+        return true
+    }
+}

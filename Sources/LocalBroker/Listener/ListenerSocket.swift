@@ -1,0 +1,48 @@
+import Foundation
+import NIOCore
+import NIOPosix
+
+/// The file of a listener's Unix socket.
+package enum ListenerSocket {
+    /// Checks that a socket could be made there. Changes nothing.
+    ///
+    /// - Parameter mayBeInUse: whoever listens there will end before.
+    package static func check(_ path: String, mayBeInUse: Bool = false) async throws(BrokerError) {
+        let folder = path.lastIndex(of: "/").map { String(path[...$0]) } ?? "."
+        guard faccessat(AT_FDCWD, folder, W_OK | X_OK, AT_EACCESS) == 0 else {
+            throw Self.failure(path, "nothing can be made in \(folder): \(String(cString: strerror(errno)))")
+        }
+        // This throws if nothing is there.
+        guard let attributes = try? FileManager.default.attributesOfItem(atPath: path) else { return }
+        guard attributes[.type] as? FileAttributeType == .typeSocket else {
+            throw Self.failure(path, "there is a file that is no socket")
+        }
+        guard !mayBeInUse else { return }
+        do {
+            let client = ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton).connectTimeout(.seconds(1))
+            try await client.connect(unixDomainSocketPath: path).get().close(promise: nil)
+        } catch let error as IOError where error.errnoCode == ECONNREFUSED {
+            // A process that was killed has left it.
+            return
+        } catch {
+            throw Self.failure(path, "it may be in use: \(error)")
+        }
+        throw Self.failure(path, "it is in use; is another node or broker running on this host?")
+    }
+
+    static func bind(_ bootstrap: ServerBootstrap, to path: String) async throws(BrokerError) -> any Channel {
+        try await Self.check(path)
+        do {
+            let channel = try await bootstrap.bind(unixDomainSocketPath: path, cleanupExistingSocketFile: true).get()
+            // As a port on loopback it is open to all users of the host, unless its folder is not.
+            chmod(path, 0o666)
+            return channel
+        } catch {
+            throw Self.failure(path, ListenFailure.reason(error))
+        }
+    }
+
+    private static func failure(_ path: String, _ reason: String) -> BrokerError {
+        .cannotUse(what: "socket \(path)", reason: reason)
+    }
+}

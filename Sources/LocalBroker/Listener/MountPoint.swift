@@ -1,0 +1,30 @@
+import Protocol
+
+/// The branch of topics that is all that the clients of a listener see.
+package struct MountPoint: Sendable {
+    package static let valid =
+        "levels of a topic with a slash at the end, without wildcards and a $ in front, as in hall2/"
+
+    let bytes: [UInt8]
+
+    /// Nil if it is not valid.
+    package init?(_ text: String) {
+        self.bytes = Array(text.utf8)
+        guard TopicName.isValid(text), self.bytes.last == UInt8(ascii: "/"), self.bytes.first != UInt8(ascii: "$")
+        else {
+            return nil
+        }
+    }
+
+    /// A client's filter as the broker has it.
+    func mounted(_ filter: [UInt8]) -> [UInt8] {
+        let part = TopicRules.matchingPart(of: filter)
+        return Array(filter[..<part.startIndex]) + self.bytes + part
+    }
+
+    /// A topic as the client has it; nil if it is not in the branch.
+    func unmounted(_ topic: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
+        guard topic.count > self.bytes.count, topic.starts(with: self.bytes) else { return nil }
+        return UnsafeRawBufferPointer(rebasing: topic[self.bytes.count...])
+    }
+}

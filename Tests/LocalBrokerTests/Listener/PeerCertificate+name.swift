@@ -1,0 +1,9 @@
+import NIOSSL
+
+@testable import LocalBroker
+
+extension PeerCertificate {
+    static func commonName(_ certificate: NIOSSLCertificate) -> String? {
+        (try? certificate.toDERBytes()).flatMap { PeerCertificate(der: $0) }?.commonName
+    }
+}
