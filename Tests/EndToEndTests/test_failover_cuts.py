@@ -10,6 +10,8 @@ import pytest
 from crowd import RATE, Crowd
 from test_failover_rounds import cluster_with_copies, told, wait_for_copies
 from test_node_status import wait_for_links
+from test_replicas import in_step
+from wire import CONNACK, connect, packet
 
 # For how many seconds the network is broken each time: by hand 1,60,540.
 CUTS = [float(seconds) for seconds in os.environ.get("DUNLIN_CUTS", "2").split(",")]
@@ -55,3 +57,21 @@ def test_the_network_is_cut_under_load_and_heals(cluster, network, tmp_path, see
         crowd.go_on(500)
         crowd.settle()
     print(crowd.figures())
+
+
+@pytest.mark.parametrize("network", [3], indirect=True)
+def test_a_client_finds_its_session_just_after_its_node_and_the_backup_were_given_up(cluster, network, tmp_path):
+    owner, *others = nodes = cluster_with_copies(cluster, tmp_path, False, network.hosts)
+    far, backup = sorted(others, key=lambda node: node.name in in_step(owner))
+    hello = connect("sensor", version=4, flags=0)
+    with owner.connection() as client:
+        client.sendall(hello)
+        assert client.recv(4) == packet(CONNACK, b"\x00\x00")
+    start = far.log_length()
+    network.isolate(network.hosts[nodes.index(far)])
+    for node in (owner, backup):
+        far.wait_for_log(rf"name={node.name}\b.*member failed", start)
+    with far.connection() as client:
+        client.sendall(hello)
+        network.heal()
+        assert client.recv(4) == packet(CONNACK, b"\x01\x00")
