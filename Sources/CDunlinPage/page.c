@@ -62,6 +62,9 @@ static const unsigned char retained_js[] = {
 static const unsigned char subscriptions_js[] = {
 #embed "page/subscriptions.js"
 };
+static const unsigned char topic_js[] = {
+#embed "page/topic.js"
+};
 static const unsigned char topics_js[] = {
 #embed "page/topics.js"
 };
@@ -92,6 +95,7 @@ static const struct dunlin_page_file files[] = {
     FILE_OF("publish.js", "text/javascript" TEXT, publish_js),
     FILE_OF("retained.js", "text/javascript" TEXT, retained_js),
     FILE_OF("subscriptions.js", "text/javascript" TEXT, subscriptions_js),
+    FILE_OF("topic.js", "text/javascript" TEXT, topic_js),
     FILE_OF("topics.js", "text/javascript" TEXT, topics_js),
     FILE_OF("words.js", "text/javascript" TEXT, words_js),
 };

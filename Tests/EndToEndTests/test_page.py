@@ -1,11 +1,14 @@
 """The page that every node serves, as people use it: in a browser."""
 
+import re
 import shutil
 import subprocess
+import time
 
 import pytest
 from playwright.sync_api import expect, sync_playwright
 
+from certificates import make_authority
 from dunlin import BINARY, PATIENCE, ROOT, Client, unique, until
 from test_api import found
 from test_api_actions import around
@@ -18,6 +21,8 @@ MARKUP = '<img src=x onerror="document.title=1">&amp;'
 
 expect.set_options(timeout=PATIENCE * 1000)
 pytestmark = pytest.mark.skipif(CHROMIUM is None, reason="there is no Chromium here")
+# For what does not depend on the screen.
+WIDE, NARROW = (pytest.mark.parametrize("page", [kind], indirect=True) for kind in ["wide", "narrow"])
 
 
 @pytest.fixture(scope="module")
@@ -47,16 +52,19 @@ def page(request, browser):
         options = {"viewport": {"width": 360, "height": 740}, "color_scheme": "dark"}
     context = browser.new_context(**options)
     page, said = context.new_page(), []
-    page.on("console", lambda message: said.append(message.text))
+    page.on("console", lambda message: said.append(f"{message.text} {message.location['url']}"))
     page.on("pageerror", lambda error: said.append(str(error)))
     page.on("dialog", lambda dialog: dialog.accept())
     page.set_default_timeout(PATIENCE * 1000)
     yield page
-    width = page.evaluate("document.documentElement.scrollWidth")
+    width = page.evaluate("Math.max(...[...document.querySelectorAll('html, main')].map(part => part.scrollWidth))")
+    images = page.locator("img").count()
     context.close()
-    # That a login is needed is told by an answer that browsers take for a failure.
-    assert [text for text in said if "401 (Unauthorized)" not in text] == []
+    # Browsers take these answers for failures: a login is needed; a client or a node has gone between two questions.
+    answers = r"401 \(Unauthorized\)|status of 404 .*/v1/client\?|status of (404|50[34]) .*/v1/drain\?"
+    assert [text for text in said if not re.search(answers, text)] == []
     assert width <= options["viewport"]["width"], "the page is wider than the screen"
+    assert images == 0, "text was taken for markup"
 
 
 def address(node, view=""):
@@ -99,7 +107,6 @@ def test_why_a_message_does_not_arrive(pair, page):
         expect(page.get_by_text(f"No node knows a client {sender}.")).to_be_visible()
         with Client(pair[1], client_id=sender):
             page.get_by_role("button", name="Look").click()
-            page.reload()
             expect(page.get_by_text("Nothing stops it now")).to_be_visible()
 
 
@@ -134,7 +141,7 @@ def test_a_message_goes_out_and_comes_back(pair, page):
     expect(page.get_by_text("Connected as console-")).to_be_visible()
     page.get_by_label("Topic", exact=True).fill(topic)
     page.get_by_label("Payload").fill('{"temp": 21.5, "text": "<b>hot</b>"}')
-    page.get_by_label("Retain").check()
+    page.get_by_label("Retain", exact=True).check()
     page.get_by_role("button", name="Send").click()
     expect(page.get_by_role("cell", name="<b>hot</b>")).to_be_visible()
     # It is listed with its value, and listened to.
@@ -150,7 +157,7 @@ def test_a_message_goes_out_and_comes_back(pair, page):
 def test_whether_a_node_may_be_restarted(pair, page):
     with Client(pair[1], client_id=unique("c")):
         page.goto(address(pair[0], f"node?name={pair[1].name}"))
-        expect(page.get_by_text(f"Yes: {pair[0].name} take its 1 client.")).to_be_visible()
+        expect(page.get_by_text(f"Yes: {pair[0].name} takes its 1 client.")).to_be_visible()
         expect(page.get_by_role("cell", name="command line").first).to_be_visible()
 
 
@@ -163,3 +170,31 @@ def test_a_link_logs_in_once(cluster, page):
     assert "key" not in page.url
     page.get_by_role("button", name="Log out").click()
     expect(page.get_by_role("heading", name="Log in")).to_be_visible()
+
+
+@WIDE
+def test_a_node_shows_the_days_left_of_its_certificate(cluster, page, tmp_path):
+    # It is good for two days, and some time has passed.
+    authority = make_authority(tmp_path, ["127.0.0.1"])
+    first = cluster.node(ports=FREE, address="127.0.0.2")
+    node = cluster.node(join=[first], address="127.0.0.1", ports=FREE | {"mqtts": 0, "wss": 0}, flags=authority.flags)
+    page.goto(address(first, f"node?name={node.name}"))
+    expect(page.locator("dl div", has_text="mqtts").get_by_text("! 1 day left")).to_be_visible()
+
+
+@NARROW
+def test_certificates_are_marked_when_they_end_soon_or_have_ended(pair, page):
+    nodes, days = found(pair[0], "nodes"), {"mqtts": 61.5, "wss": 0.5, "link": -0.5}
+    for item in nodes["items"]:
+        item["node"]["certificate_expiry"] = {name: int(time.time() + 86400 * left) for name, left in days.items()}
+    page.route("**/api/v1/nodes", lambda route: route.fulfill(json=nodes))
+    page.goto(address(pair[0], f"node?name={pair[0].name}"))
+    for text in ["^61 days left", "^! less than a day left", "^! expired on"]:
+        expect(page.get_by_text(re.compile(text))).to_be_visible()
+
+
+@NARROW
+def test_a_phone_shows_the_whole_menu(pair, page):
+    page.goto(address(pair[0]))
+    for name in ["Overview", "Subscriptions", "Log"]:
+        expect(page.get_by_role("navigation").get_by_role("link", name=name)).to_be_in_viewport(ratio=0.9)

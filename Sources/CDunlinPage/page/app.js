@@ -23,10 +23,16 @@ const main = document.getElementById("main");
 const menu = document.getElementById("menu");
 const search = document.getElementById("search");
 let current = new AbortController();
+let shown;
+
+// A click is lost if what it is for is made anew between press and release.
+let pressed = -Infinity;
+addEventListener("pointerdown", () => (pressed = performance.now()));
+addEventListener("pointerup", () => (pressed = -Infinity));
 
 function place() {
   const [name, query] = location.hash.slice(1).split("?");
-  return { name: name in views ? name : "overview", parameters: Object.fromEntries(new URLSearchParams(query ?? "")) };
+  return { name: Object.hasOwn(views, name) ? name : "overview", parameters: Object.fromEntries(new URLSearchParams(query ?? "")) };
 }
 
 /** What a view needs beside its parameters. */
@@ -43,16 +49,20 @@ function surroundings(signal) {
     },
     /** Asks again and again while the page is seen. Large clusters are asked less often, as an answer costs them more. */
     async repeat(seconds, body) {
+      let before = 0;
       while (!signal.aborted) {
         const begin = performance.now();
-        if (!document.hidden) {
+        if (!document.hidden && begin - pressed > 1000) {
           try {
             await body();
           } catch (error) {
             if (!signal.aborted) toast(error.message);
           }
         }
-        const pause = Math.max(seconds * 1000, 20 * (performance.now() - begin));
+        // One slow answer says nothing about the cluster's size.
+        const taken = performance.now() - begin;
+        const pause = Math.max(seconds * 1000, 20 * Math.min(before, taken));
+        before = taken;
         await new Promise((done) => setTimeout(done, pause));
       }
     },
@@ -78,8 +88,9 @@ async function open() {
       .filter((view) => !(view in above))
       .map((view) => h("a", { href: link(view), "aria-current": view === chosen && "page" }, words.views[view]))
   );
-  menu.querySelector("[aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" });
-  fill(main, h("p", { class: "weak" }, words.loading));
+  // A view that is opened again stays until it is replaced, so that its form keeps the focus.
+  if (name !== shown) fill(main, h("p", { class: "weak" }, words.loading));
+  shown = name;
   document.title = `${words.views[chosen]} – Dunlin`;
   try {
     const { show } = await views[name]();
@@ -148,7 +159,8 @@ async function begin() {
 
 login.addEventListener("click", async () => {
   await logOut();
-  begin();
+  // Nothing that was seen or typed stays for the next one at this screen.
+  location.reload();
 });
 addEventListener("login-needed", showLogin);
 
@@ -223,8 +235,16 @@ search.addEventListener("submit", (event) => {
   search.elements.text.value = "";
 });
 
+// Its address would be taken for that of a view.
+document.querySelector(".skip").addEventListener("click", (event) => {
+  event.preventDefault();
+  main.focus();
+});
+
 addEventListener("hashchange", () => {
+  const isInForm = place().name === shown && document.activeElement.closest("main form, .tree");
   open();
+  if (isInForm) return;
   main.focus({ preventScroll: true });
   scrollTo(0, 0);
   main.scrollTo(0, 0);

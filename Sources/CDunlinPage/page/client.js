@@ -12,22 +12,27 @@ const texts = words.client;
 export async function show(main, { id }, view) {
   view.title(id);
   const [state, past] = [h("div"), h("div")];
-  fill(main, h("h1", {}, id), state, permission(id), h("h2", {}, texts.past), past, trace(id, view));
+  const tools = h("div", {}, trace(id, view), permission(id));
+  const actions = disconnect(id, view);
+  fill(main, h("h1", {}, id), state, actions, h("div", { class: "grid" }, h("section", {}, h("h2", {}, texts.past), past), tools));
   view.repeat(3, async () => {
     const found = await findClient(id, view.signal);
-    fill(state, found?.client ? describe(found, view) : h("p", { class: "note" }, texts.unknown), missingNotes(found?.nodes));
+    fill(state, found?.client ? describe(found) : h("p", { class: "note" }, texts.unknown), missingNotes(found?.nodes));
+    if (found?.client) actions.hidden = false;
     const { items } = await ask("events", { client: id, limit: 30 }, view.signal);
-    fill(past, items.length ? showEvents(items.slice(-30).reverse()) : h("p", { class: "empty" }, texts.noPast));
+    fill(past, items.length ? showEvents(items.slice(-30).reverse(), id) : h("p", { class: "empty" }, texts.noPast));
   });
 }
 
 /** Undefined if no node knows it: that is no error here. */
 export async function findClient(id, signal) {
   const { items } = await ask("clients", { search: id, limit: 50 }, signal);
-  return items.some((item) => item.id === id) ? ask("client", { id }, signal) : undefined;
+  if (!items.some((item) => item.id === id)) return undefined;
+  // It may have gone between the two questions.
+  return ask("client", { id }, signal).catch((error) => (error.status === 404 ? undefined : Promise.reject(error)));
 }
 
-function describe({ client, details }, view) {
+function describe({ client, details }) {
   const isConnected = client.state === "connected";
   const time = age(isConnected ? client.connected_since : client.disconnected_since);
   const kept = details?.session_expiry_seconds ?? 0;
@@ -59,19 +64,15 @@ function describe({ client, details }, view) {
     ),
     details && details.subscription_count > details.subscriptions.length &&
       h("p", { class: "weak" }, texts.shown(count(details.subscriptions.length), count(details.subscription_count))),
-    disconnect(client.id, view),
   ];
 }
 
-// The form is made once, as the rest is made anew every few seconds.
-const forms = new Map();
-
 function disconnect(id, view) {
-  if (forms.has(id)) return forms.get(id);
   const form = h(
     "form",
     {
-      class: "row",
+      class: "row apart",
+      hidden: true,
       async onsubmit(event) {
         event.preventDefault();
         const answer = await act("DELETE", "client", { id, ...entries(form) }).catch((error) => error);
@@ -82,8 +83,6 @@ function disconnect(id, view) {
     field(texts.keepOut, choice("keep-out", texts.times, "")),
     h("label", { class: "check" }, h("input", { type: "checkbox", name: "session", value: "end" }), texts.endSession)
   );
-  forms.clear();
-  forms.set(id, form);
   return form;
 }
 

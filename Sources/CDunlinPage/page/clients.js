@@ -14,9 +14,13 @@ export async function show(main, parameters, view) {
   view.title(texts.title);
   const orders = [["", texts.byName], ...["received", "sent", "queued", "dropped"].map((name) => [name, texts[name]])];
   const states = [["", words.all], ["connected", texts.connected], ["disconnected", texts.disconnected]];
+  const search = (event) => {
+    event.preventDefault();
+    view.go("clients", entries(form));
+  };
   const form = h(
     "form",
-    { class: "row", onsubmit: (event) => event.preventDefault(), onchange: () => view.go("clients", entries(form)) },
+    { class: "row", onsubmit: search, onchange: (event) => event.target.matches("select") && search(event) },
     h("div", { class: "wide" }, field(texts.search, h("input", { type: "search", name: "search", value: parameters.search }))),
     field(words.state, choice("state", states, parameters.state)),
     field(texts.sort, choice("sort", orders, parameters.sort)),
@@ -28,7 +32,7 @@ export async function show(main, parameters, view) {
   ask("nodes", {}, view.signal)
     .then(({ items }) => {
       const names = items.map(({ node }) => [node.name, node.name]);
-      form.elements.node.replaceWith(choice("node", [["", words.all], ...names], parameters.node));
+      fill(form.elements.node, [...choice("node", [["", words.all], ...names]).options]).value = parameters.node ?? "";
     })
     .catch(() => {});
   if (parameters.sort) view.repeat(2, () => load(list, parameters, view));
@@ -43,6 +47,8 @@ async function load(list, { search, ...others }, view) {
     list,
     missingNotes(answer.nodes),
     clientTable(answer.items, others.sort),
+    // A device that keeps dropping out is not there just when one looks for it.
+    search && answer.items.length === 0 && h("p", {}, h("a", { href: link("log", { text: search.replaceAll("*", "") }) }, texts.gone(search))),
     h(
       "p",
       {},
@@ -61,7 +67,7 @@ export function clientTable(items, sort) {
       [texts.user, (item) => item.user ?? ""],
       [words.node, (item) => item.node, "short"],
       [texts.address, (item) => item.address ?? ""],
-      [texts.since, (item) => `${age(item.connected_since ?? item.disconnected_since)}${item.state === "connected" ? "" : ` ${texts.disconnected}`}`, "short"],
+      [words.state, (item) => (item.state === "connected" ? texts.connectedFor(age(item.connected_since)) : texts.awayFor(age(item.disconnected_since))), "short"],
       ...(sort ? [[texts.in, rate("received_bytes"), "number"], [texts.out, rate("sent_bytes"), "number"]] : []),
       [texts.waiting, (item) => count(item.queued_messages), "number"],
       ...(sort ? [[texts.lost, (item) => count(item.traffic?.dropped_messages), "number"]] : []),

@@ -15,12 +15,21 @@ export const h = (tag, properties, ...children) => make(document.createElement(t
 export const svg = (tag, properties, ...children) =>
   make(document.createElementNS("http://www.w3.org/2000/svg", tag), properties, children);
 
-/** Replaces what is in an element. The focus stays where it was if there is an element with the same `data-key`. */
+/** By what a control is known again when it is made anew. */
+const keyOf = (control) =>
+  `${control.tagName} ${control.dataset.key ?? control.getAttribute("name") ?? control.getAttribute("href") ?? control.textContent}`;
+
+/** Replaces what is in an element. The focus goes to the like of what had it, or else to the element. */
 export function fill(element, ...children) {
-  const focused = element.contains(document.activeElement) ? document.activeElement.dataset.key : undefined;
+  const focused = document.activeElement;
+  const hadFocus = focused !== element && element.contains(focused);
   element.replaceChildren();
   make(element, {}, children);
-  if (focused !== undefined) element.querySelector(`[data-key="${CSS.escape(focused)}"]`)?.focus();
+  if (!hadFocus) return element;
+  const like = [...element.querySelectorAll(focused.localName)].find((control) => keyOf(control) === keyOf(focused));
+  if (!like) element.tabIndex = -1;
+  (like ?? element).focus({ preventScroll: true });
+  if (typeof like?.selectionStart === "number") like.setSelectionRange(focused.selectionStart, focused.selectionEnd);
   return element;
 }
 
@@ -45,6 +54,12 @@ export const facts = (...pairs) =>
   h("dl", {}, pairs.filter(Boolean).map(([term, ...values]) => h("div", {}, h("dt", {}, term), h("dd", {}, values))));
 
 export const field = (label, input) => h("label", {}, h("span", {}, label), input);
+
+export const check = (label, name, checked) =>
+  h("label", { class: "check" }, h("input", { type: "checkbox", name, value: "1", checked }), label);
+
+/** Fields that few need, behind a line that opens them. */
+export const folded = (label, ...fields) => h("details", {}, h("summary", {}, label), h("div", { class: "row" }, fields));
 
 export const choice = (name, options, chosen) =>
   h("select", { name }, options.map(([value, text]) => h("option", { value, selected: value === chosen }, text)));

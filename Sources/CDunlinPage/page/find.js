@@ -32,7 +32,14 @@ export async function show(main, parameters, view) {
       { class: "steps" },
       steps.map((step, index) => h("li", { class: index === stop && "stop" }, step.text, index === stop && ` ← ${texts.here}`))
     ),
-    stop < 0 && h("p", { class: "good" }, texts.fine),
+    stop < 0 && (client ? h("p", { class: "good" }, texts.fine) : h("p", { class: "note" }, texts.senderUnknown)),
+    h(
+      "p",
+      { class: "row" },
+      h("a", { href: link("topics", { filter: topic }) }, texts.listen),
+      h("a", { href: link("publish", { topic }) }, texts.publish),
+      !client && h("a", { href: link("clients", { state: "disconnected" }) }, texts.whoIsAway)
+    ),
     receivers.length > 0 && receiverTable(receivers)
   );
 }

@@ -44,9 +44,16 @@ export async function show(main, parameters, view) {
   function add(item) {
     const line = isLog ? logLine(item, least) : eventLine(item);
     if (!line || (text && !line.textContent.toLowerCase().includes(text))) return;
+    const length = fresh.push(line);
+    if (length === 1) requestAnimationFrame(draw);
+    if (length > linesMax) fresh.shift();
+  }
+  // Once a frame: to ask where the end is lays out all lines.
+  const fresh = [];
+  function draw() {
     const isAtEnd = lines.scrollTop + lines.clientHeight >= lines.scrollHeight - 40;
     lines.querySelector(".empty")?.remove();
-    lines.append(line);
+    lines.append(...fresh.splice(0));
     while (lines.childElementCount > linesMax) lines.firstChild.remove();
     if (isAtEnd) lines.scrollTop = lines.scrollHeight;
   }

@@ -1,6 +1,7 @@
 // A client of MQTT 5, as far as this page needs it. It speaks to the broker by the port that the page is from.
 
 import { token } from "./api.js";
+import { words } from "./words.js";
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
@@ -11,14 +12,16 @@ const kinds = {
   24: 4, 25: 1, 26: "text", 28: "text", 31: "text", 33: 2, 34: 2, 35: 2, 36: 1, 37: 1, 38: "pair", 39: 4, 40: 1, 41: 1, 42: 1,
 };
 
-const reasons = {
-  0x80: "unspecified error", 0x83: "the application refuses it", 0x84: "MQTT 5 is not served", 0x85: "the identifier is not valid",
-  0x86: "the name or the password is wrong", 0x87: "that is not allowed", 0x88: "the server is not available", 0x89: "the server is busy",
-  0x8b: "the server is stopping", 0x8e: "another client has connected with this identifier", 0x8f: "the topic filter is not valid",
-  0x90: "the topic is not valid", 0x95: "the packet is too large", 0x97: "a limit is reached", 0x98: "an administrator has ended it",
-  0x9c: "another server is to be used",
-};
-const reasonText = (code) => reasons[code] ?? `reason 0x${code.toString(16)}`;
+/** The identifiers of a message's properties that go from the sender to the receivers. */
+const identifiers = { utf8: 1, expiry: 2, contentType: 3, responseTopic: 8, correlation: 9, userProperties: 38 };
+
+/** The name and the password that the broker has last accepted, for all views. They are never stored. */
+export const account = {};
+
+function failure(code) {
+  const text = code === undefined ? words.mqtt.lost : (words.mqtt.reasons[code] ?? words.mqtt.other(code.toString(16)));
+  return Object.assign(new Error(text), { needsLogin: code === 0x86 || code === 0x87 });
+}
 
 function join(parts) {
   const all = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
@@ -43,7 +46,28 @@ function varying(number) {
 
 function text(value) {
   const bytes = typeof value === "string" ? encoder.encode(value) : value;
+  if (bytes.length > 65535) throw new Error(words.mqtt.long);
   return join([short(bytes.length), bytes]);
+}
+
+/** Properties as a packet has them, of pairs of an identifier and a value. */
+function propertyBytes(pairs) {
+  const parts = pairs.flatMap(([name, value]) => {
+    if (value === undefined) return [];
+    if (kinds[name] === "pair") return value.flatMap((pair) => [[name], ...pair.map(text)]);
+    if (kinds[name] === "text") return [[name], text(value)];
+    return [[name], [24, 16, 8, 0].slice(-kinds[name]).map((shift) => (value >>> shift) & 255)];
+  });
+  const body = join(parts);
+  return join([varying(body.length), body]);
+}
+
+function connectPacket({ id = "", user, password, clean = true, expiry, will }) {
+  const willFlags = will ? 4 | (will.qos << 3) | (will.retain ? 32 : 0) : 0;
+  const flags = (clean ? 2 : 0) | willFlags | (user ? 128 : 0) | (password ? 64 : 0);
+  const willParts = will ? [propertyBytes([[24, will.delay]]), text(will.topic), text(will.payload)] : [];
+  const login = [user, password].filter(Boolean).map(text);
+  return packet(0x10, text("MQTT"), [5, flags], short(60), propertyBytes([[17, expiry]]), text(id), ...willParts, ...login);
 }
 
 function packet(first, ...parts) {
@@ -86,7 +110,7 @@ class Reader {
       const name = this.varying();
       const kind = kinds[name];
       if (kind === "text") found[name] = this.text();
-      else if (kind === "pair") found[name] = [this.text(), this.text()];
+      else if (kind === "pair") (found[name] ??= []).push([this.text(), this.text()]);
       else if (kind === "number") found[name] = this.varying();
       else found[name] = this.number(kind);
     }
@@ -103,14 +127,15 @@ export class MQTT {
   #received = new Set();
   #timer;
 
-  /** onMessage gets { topic, payload, qos, retain }, onEnd a text, or nothing if the client has ended it itself. */
+  /** onMessage gets { topic, payload, qos, retain, properties }, onEnd an error, unless the client has ended it itself. */
   constructor({ onMessage, onEnd }) {
     this.onMessage = onMessage;
     this.onEnd = onEnd;
   }
 
-  /** Returns the client identifier. */
-  connect({ id = "", user, password } = {}) {
+  /** Returns the client identifier, and whether its session was there. */
+  async connect(settings) {
+    const hello = connectPacket(settings);
     const address = new URL("mqtt", document.baseURI.split("#")[0]);
     address.protocol = address.protocol.replace("http", "ws");
     const login = token();
@@ -118,11 +143,7 @@ export class MQTT {
     this.#socket.binaryType = "arraybuffer";
     return new Promise((resolve, reject) => {
       let end;
-      this.#socket.onopen = () => {
-        const flags = 2 | (user ? 128 : 0) | (password ? 64 : 0);
-        const login = [user && text(user), password && text(password)].filter(Boolean);
-        this.#send(packet(0x10, text("MQTT"), [5, flags], short(60), [0], text(id), ...login));
-      };
+      this.#socket.onopen = ({ target }) => (this.#socket ? this.#send(hello) : target.close());
       this.#socket.onmessage = ({ data }) => {
         this.#rest = join([this.#rest, new Uint8Array(data)]);
         for (let body = this.#next(); body; body = this.#next()) {
@@ -131,31 +152,34 @@ export class MQTT {
             const reason = reader.bytes[1];
             reader.place = 2;
             const assigned = reader.properties()[18];
-            if (reason >= 128) end = reasonText(reason);
+            if (reason >= 128) end = reason;
             else {
               this.#timer = setInterval(() => this.#send([0xc0, 0]), 45000);
-              resolve(assigned ? decoder.decode(assigned) : id);
+              Object.assign(account, { user: settings.user, password: settings.password });
+              resolve({ id: assigned ? decoder.decode(assigned) : settings.id, isResumed: reader.bytes[0] === 1 });
             }
-          } else if (type === 14) end = reasonText(reader.bytes[0] ?? 0);
+          } else if (type === 14) end = reader.bytes[0] ?? 0;
           else this.#take(type, flags, reader);
         }
       };
       this.#socket.onclose = () => {
         clearInterval(this.#timer);
-        const text = end ?? "the connection is lost";
-        reject(new Error(text));
-        for (const { reject } of this.#waiting.values()) reject(new Error(text));
+        const error = failure(end);
+        reject(error);
+        for (const { reject } of this.#waiting.values()) reject(error);
         this.#waiting.clear();
-        if (this.#socket) this.onEnd?.(text);
+        if (this.#socket) this.onEnd?.(error);
       };
     });
   }
 
-  end() {
+  end({ withWill = false } = {}) {
     const socket = this.#socket;
     this.#socket = undefined;
-    if (socket?.readyState === WebSocket.OPEN) socket.send(new Uint8Array([0xe0, 0]));
-    socket?.close();
+    // One that is still opening closes itself then: browsers take it for a fault before.
+    if (socket?.readyState !== WebSocket.OPEN) return;
+    socket.send(packet(0xe0, [withWill ? 4 : 0]));
+    socket.close();
   }
 
   /** Fulfilled when the broker has granted it. */
@@ -168,10 +192,11 @@ export class MQTT {
   }
 
   /** Fulfilled when the broker has taken it over. */
-  publish(topic, payload, { qos = 0, retain = false } = {}) {
+  publish(topic, payload, { qos = 0, retain = false, properties = {} } = {}) {
+    const extra = propertyBytes(Object.entries(identifiers).map(([name, number]) => [number, properties[name]]));
     const first = 0x30 | (qos << 1) | (retain ? 1 : 0);
-    if (qos === 0) return Promise.resolve(this.#send(packet(first, text(topic), [0], payload)));
-    return this.#ask((number) => packet(first, text(topic), short(number), [0], payload));
+    if (qos === 0) return Promise.resolve(this.#send(packet(first, text(topic), extra, payload)));
+    return this.#ask((number) => packet(first, text(topic), short(number), extra, payload));
   }
 
   #ask(make) {
@@ -217,7 +242,7 @@ export class MQTT {
     }
     const waiting = this.#waiting.get(number);
     this.#waiting.delete(number);
-    if (reason >= 128) waiting?.reject(new Error(reasonText(reason)));
+    if (reason >= 128) waiting?.reject(failure(reason));
     else waiting?.resolve();
   }
 
@@ -225,22 +250,29 @@ export class MQTT {
     const qos = (flags >> 1) & 3;
     const topic = decoder.decode(reader.text());
     const number = qos > 0 ? reader.number(2) : 0;
-    reader.properties();
+    const found = reader.properties();
+    const properties = {};
+    for (const name in identifiers) if (identifiers[name] in found) properties[name] = found[identifiers[name]];
     if (qos === 1) this.#send(packet(0x40, short(number)));
     if (qos === 2) {
       this.#send(packet(0x50, short(number)));
       if (this.#received.has(number)) return;
       this.#received.add(number);
     }
-    this.onMessage({ topic, payload: reader.bytes.slice(reader.place), qos, retain: (flags & 1) === 1 });
+    this.onMessage({ topic, payload: reader.bytes.slice(reader.place), qos, retain: (flags & 1) === 1, properties });
+  }
+}
+
+export const hex = (bytes) => Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
+
+/** The text of at most so many bytes; undefined if they are none. */
+export function textOf(bytes, most = Infinity) {
+  try {
+    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes.subarray(0, most), { stream: bytes.length > most });
+  } catch {
+    return undefined;
   }
 }
 
 /** What a payload says to people: its text, or its first bytes. */
-export function show(payload) {
-  try {
-    return new TextDecoder("utf-8", { fatal: true }).decode(payload.subarray(0, 4096));
-  } catch {
-    return `0x${[...payload.subarray(0, 32)].map((byte) => byte.toString(16).padStart(2, "0")).join("")}`;
-  }
-}
+export const show = (payload) => textOf(payload, 4096) ?? `0x${hex(payload.subarray(0, 32))}`;

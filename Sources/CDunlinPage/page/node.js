@@ -16,7 +16,7 @@ export async function show(main, { name }, view) {
   view.repeat(3, async () => {
     const status = (await ask("nodes", {}, view.signal)).items.find((item) => item.node.name === name);
     if (!status) return fill(verdict, h("p", { class: "note bad" }, words.overview.silent(name)));
-    if (isNew) showSettings(settings, name, view);
+    if (isNew) showSettings(settings, name, view).catch((error) => view.signal.aborted || view.say(error.message));
     isNew = false;
     fill(verdict, showVerdict(await ask("drain", { node: name }, view.signal), view));
     fill(state, showStatus(status));
@@ -25,7 +25,7 @@ export async function show(main, { name }, view) {
 
 function showVerdict({ node, possible, reasons, clients, away, servers }, view) {
   const all = clients + away;
-  const yes = all === 0 ? texts.yesAlone : texts.yes(plural(all, words.clients), servers.join(", "));
+  const yes = all === 0 ? texts.yesAlone : texts.yes(plural(all, words.clients), servers);
   const drain = async () => {
     if (!confirm(texts.sure(node))) return;
     const answer = await act("POST", "drain", { node }).catch((error) => error);
@@ -38,12 +38,21 @@ function showVerdict({ node, possible, reasons, clients, away, servers }, view) 
   ];
 }
 
+function daysLeft(expiry) {
+  const days = Math.floor((expiry - Date.now() / 1000) / 86400);
+  const date = new Date(1000 * expiry).toISOString().slice(0, 10);
+  if (days < 0) return h("span", { class: "bad" }, "! ", texts.expired(date));
+  const isSoon = days < 14;
+  return h("span", { class: isSoon && "warn" }, isSoon && "! ", texts.daysLeft(days, date));
+}
+
 function showStatus({ node, broker, links }) {
+  const certificates = Object.entries(node.certificate_expiry ?? {});
   const limits = Object.entries(broker.limits).filter(([, number]) => number > 0);
   return [
     h("h2", {}, words.state),
     facts(
-      [words.clientList.title, `${count(broker.clients_connected)} + ${count(broker.clients_disconnected)} ${words.clientList.disconnected}`],
+      [words.clientList.title, texts.clients(count(broker.clients_connected), count(broker.clients_disconnected))],
       [words.overview.uptime, duration(node.uptime_seconds)],
       [words.overview.release, node.release],
       [words.overview.memory, bytes(broker.resident_bytes)],
@@ -53,6 +62,10 @@ function showStatus({ node, broker, links }) {
     ),
     h("h2", {}, texts.listeners),
     facts(...Object.entries(node.listeners).map(([listener, address]) => [listener, address])),
+    certificates.length > 0 && [
+      h("h2", {}, texts.certificates),
+      facts(...certificates.map(([listener, expiry]) => [listener, daysLeft(expiry)])),
+    ],
     links?.peers.length > 0 && [
       h("h2", {}, texts.links),
       table(

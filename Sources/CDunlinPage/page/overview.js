@@ -46,7 +46,7 @@ function showNodes(element, nodes, members) {
   const silent = members.filter((member) => !nodes.some((item) => item.node.name === member.name));
   const all = [...nodes.map((item) => ({ name: item.node.name, item })), ...silent.map(({ name }) => ({ name }))];
   all.sort((left, right) => (left.name < right.name ? -1 : 1));
-  if (all.length <= mapMax) return fill(element, drawMap(all), all.length > 1 && legend());
+  if (all.length <= mapMax) return fill(element, drawMap(all), all.length > 1 && legend(), h("p", { class: "weak" }, texts.openNode));
   const broker = (read) => (row) => (row.item ? read(row.item) : "–");
   fill(
     element,
@@ -94,11 +94,11 @@ function drawMap(all) {
 }
 
 function legend() {
-  const sample = (state, text) => [
+  const sample = (state, text) => h("span", { class: "short" }, [
     svg("svg", { width: 34, height: 10, "aria-hidden": "true" }, svg("line", { x1: 0, x2: 34, y1: 5, y2: 5, class: `link ${state}` })),
-    ` ${text}   `,
-  ];
-  return h("p", { class: "weak" }, sample("good", texts.linked), sample("warn", texts.relayed), sample("bad", texts.missing));
+    ` ${text}`,
+  ]);
+  return h("p", { class: "weak row" }, sample("good", texts.linked), sample("warn", texts.relayed), sample("bad", texts.missing));
 }
 
 function showRates(element, { history, totals }, nodes) {
@@ -109,18 +109,19 @@ function showRates(element, { history, totals }, nodes) {
     h("h2", {}, texts.rates),
     rate("received"),
     rate("sent"),
-    h("p", { class: "weak" }, texts.since, ":"),
-    facts([texts.dropped, count(totals.dropped)], [texts.refused, count(totals.refused)], [texts.memory, bytes(memory)])
+    h("p", {}, h("a", { href: link("clients", { sort: "received" }) }, texts.whoSends)),
+    facts([texts.dropped, texts.since(count(totals.dropped))], [texts.refused, texts.since(count(totals.refused))], [texts.memory, bytes(memory)])
   );
 }
 
-export function showEvents(items) {
+/** Each leads to its client, unless that is the one `here`. */
+export function showEvents(items, here) {
   return h(
     "ul",
     { class: "plain" },
     items.map((item) => {
       const [text, id] = [item.text, item.client];
-      const what = id ? h("a", { href: link("client", { id }), "data-key": `${item.time}${text}` }, text) : text;
+      const what = id && id !== here ? h("a", { href: link("client", { id }), "data-key": `${item.time}${text}` }, text) : text;
       return h("li", {}, h("span", { class: "weak" }, `${clock(item.time)} ${item.node} `), what);
     })
   );

@@ -1,162 +1,226 @@
 // What does my device send, and does it hear me? A client of MQTT in the page.
 
-import { choice, entries, field, fill, h, table } from "./dom.js";
+import { check, choice, entries, field, fill, folded, h, query, table } from "./dom.js";
 import { clock } from "./format.js";
-import { MQTT, show as showPayload } from "./mqtt.js";
+import { account, hex, MQTT, show as showPayload, textOf } from "./mqtt.js";
 import { words } from "./words.js";
 
 const texts = words.publish;
 const sentKey = "dunlin-sent";
-const [sentMax, cameMax] = [50, 500];
+const [sentMax, cameMax] = [50, 100];
 
 function bytesOf({ payload = "", format }) {
+  try {
+    if (format === "json") JSON.parse(payload);
+  } catch {
+    throw new Error(texts.badJSON);
+  }
   if (format !== "hex") return new TextEncoder().encode(payload);
   const digits = payload.replace(/\s|^0x/g, "");
   if (!/^([0-9a-f]{2})*$/i.test(digits)) throw new Error(texts.badHex);
   return Uint8Array.from(digits.match(/../g) ?? [], (pair) => parseInt(pair, 16));
 }
 
+/** The message that the form's entries describe. */
+function messageOf(asked) {
+  const { topic, qos, retain, utf8, expiry, contentType, responseTopic } = asked;
+  if (/[#+]/.test(topic + (responseTopic ?? ""))) throw new Error(texts.badTopic);
+  const userProperties = asked.userProperties?.split("\n").filter(Boolean).map((line) => {
+    const [name, ...value] = line.split("=");
+    if (value.length === 0) throw new Error(texts.badPair);
+    return [name, value.join("=")];
+  });
+  const correlation = asked.correlation?.startsWith("0x") ? bytesOf({ payload: asked.correlation, format: "hex" }) : asked.correlation;
+  const properties = { utf8, expiry, contentType, responseTopic, correlation, userProperties };
+  return { topic, payload: bytesOf(asked), qos: Number(qos), retain: Boolean(retain), properties };
+}
+
+/** The properties of a message that has come, as the form takes them. */
+function propertyEntries({ utf8, expiry, contentType, responseTopic, correlation, userProperties }) {
+  return {
+    utf8,
+    expiry,
+    contentType: contentType && textOf(contentType),
+    responseTopic: responseTopic && textOf(responseTopic),
+    correlation: correlation && (textOf(correlation)?.match(/^(?!0x)[ -~]+$/)?.[0] ?? `0x${hex(correlation)}`),
+    userProperties: userProperties?.map((pair) => pair.map((part) => textOf(part)).join("=")).join("\n"),
+  };
+}
+
+function entriesOf({ topic, payload, qos, retain, properties }) {
+  const text = textOf(payload);
+  // A field would hide or change these characters.
+  const isText = text !== undefined && !/[\0-\x08\x0b-\x1f]/.test(text);
+  return { topic, qos, retain, payload: isText ? text : hex(payload), format: isText ? "text" : "hex", ...propertyEntries(properties) };
+}
+
+let handedOver;
+/** Opens this view with a message in its form. An address is no place for a payload. */
+export function publishAgain(message, view) {
+  handedOver = message;
+  view.go("publish", { topic: message.topic });
+}
+
+const input = (name, more) => field(texts[name], h("input", { name, ...more }));
+const seconds = (name) => input(name, { type: "number", min: 0, max: 4294967295 });
+const quality = (name, chosen) => field(texts[name], choice(name, [["0", "0"], ["1", "1"], ["2", "2"]], chosen));
+const wide = (content) => h("div", { class: "wide" }, content);
+
+export function loginFields() {
+  const fields = [input("user", { value: account.user, autocomplete: "off" }), input("password", { type: "password", autocomplete: "off" })];
+  fields[1].lastChild.value = account.password ?? "";
+  return fields;
+}
+
+/** The form that connects, and `open`, which gives a client that is connected as the form says. */
+function connection(filters, onMessage, view) {
+  let client, opening;
+  const element = h("div");
+  const state = h("p", { role: "status" });
+  const form = query(
+    () => open().catch(() => {}),
+    input("id", { placeholder: "console-…" }),
+    loginFields(),
+    h("button", { "data-key": "connection" }, texts.connect),
+    folded(
+      texts.session,
+      [check(texts.clean, "clean", true), seconds("kept"), input("willTopic"), input("willPayload")],
+      [quality("willQoS", "0"), seconds("willDelay"), check(texts.willRetain, "willRetain")]
+    )
+  );
+  const madeUp = `console-${Math.random().toString(36).slice(2, 6)}`;
+
+  function close(text, how) {
+    client?.end(how);
+    client = opening = undefined;
+    state.textContent = text;
+    if (!element.contains(form)) fill(element, form);
+  }
+  async function connect() {
+    const { id = madeUp, user, password, clean, kept, willTopic, willPayload = "", willQoS, willRetain, willDelay } = entries(form);
+    const will = willTopic && { topic: willTopic, payload: willPayload, qos: Number(willQoS), retain: willRetain, delay: willDelay };
+    client = new MQTT({ onMessage, onEnd: (error) => close(texts.ended(error.message)) });
+    const { isResumed } = await client.connect({ id, user, password, clean: Boolean(clean), expiry: kept, will });
+    state.textContent = isResumed ? texts.resumed(id) : texts.connected(id);
+    const end = h("button", { "data-key": "connection", onclick: () => close(texts.offline) }, texts.disconnect);
+    const die = will && h("button", { onclick: () => close(texts.offline, { withWill: true }) }, texts.withWill);
+    fill(element, h("p", { class: "row" }, end, die));
+    if (!isResumed) for (const [filter, qos] of filters) client.subscribe(filter, qos).catch((error) => view.say(error.message));
+    return client;
+  }
+  const open = () =>
+    (opening ??= connect().catch((error) => {
+      close(texts.ended(error.message));
+      throw error;
+    }));
+  close(texts.offline);
+  view.signal.addEventListener("abort", () => client?.end());
+  return { elements: [state, element], open };
+}
+
+function messageForm({ topic, payload }, onentries) {
+  return query(
+    onentries,
+    wide(input("topic", { required: true, value: topic })),
+    wide(field(texts.payload, h("textarea", { name: "payload", rows: 2 }, payload))),
+    field(texts.format, choice("format", ["text", "json", "hex"].map((name) => [name, texts[name]]))),
+    quality("qos", "1"),
+    check(texts.retain, "retain"),
+    h("button", { class: "main" }, texts.send),
+    folded(
+      texts.properties,
+      [input("contentType"), input("responseTopic"), input("correlation", { placeholder: texts.textOrHex }), seconds("expiry")],
+      wide(field(texts.userProperties, h("textarea", { name: "userProperties", rows: 2, placeholder: texts.pairs }))),
+      check(texts.utf8, "utf8")
+    )
+  );
+}
+
+function put(form, item) {
+  for (const control of form.querySelectorAll("[name]")) {
+    if (control.type === "checkbox") control.checked = Boolean(item[control.name]);
+    else control.value = item[control.name] ?? "";
+    // Nothing is sent unseen.
+    if (item[control.name]) control.closest("details")?.setAttribute("open", "");
+  }
+  form.elements.payload.focus();
+}
+
+function cameTable(came, send, form) {
+  const properties = (item) =>
+    Object.entries(propertyEntries(item.properties)).map(([name, value]) => value !== undefined && h("div", { class: "weak value" }, `${texts[name]}: ${value}`));
+  const button = (item, text, onclick) => h("button", { onclick, "data-key": `${text} ${item.number}` }, text);
+  const columns = [
+    [words.time, (item) => clock(item.time), "short"],
+    [texts.topic, (item) => item.topic],
+    [texts.payload, (item) => h("div", {}, showPayload(item.payload), properties(item))],
+    [texts.qos, (item) => `${item.qos}${item.retain ? `, ${words.topics.retained}` : ""}`, "number"],
+    ["", (item) => h("div", {}, button(item, texts.again, () => send(item)), " ", button(item, texts.edit, () => put(form, entriesOf(item)))), "number"],
+  ];
+  return table(texts.came, columns, came, texts.nothing);
+}
+
 export async function show(main, parameters, view) {
   view.title(texts.title);
-  let client;
-  const came = [];
-  const filters = new Set();
-  const state = h("p", { role: "status" }, texts.offline);
-  const [sent, list, chosen] = [h("div"), h("div"), h("p")];
-  let isChanged = true;
+  const [came, filters] = [[], new Map()];
+  const [sent, list, chosen] = [h("div"), h("div"), h("p", { class: "row" })];
+  let [number, drawn] = [0, -1];
+  const onMessage = (message) => came.unshift({ ...message, time: Date.now(), number: ++number }) > cameMax && came.pop();
+  const { elements, open } = connection(filters, onMessage, view);
+  const telling = (body) => (argument) => body(argument).catch((error) => view.say(texts.failed(error.message)));
 
-  const make = () =>
-    new MQTT({
-      onMessage(message) {
-        came.unshift({ ...message, time: Date.now() });
-        came.length = Math.min(came.length, cameMax);
-        isChanged = true;
-      },
-      onEnd(reason) {
-        client = undefined;
-        state.textContent = texts.ended(reason);
-        connect.hidden = false;
-        end.hidden = true;
-      },
-    });
-
-  async function open(settings = {}) {
-    const new_ = make();
-    const id = await new_.connect({ id: `console-${Math.random().toString(36).slice(2, 6)}`, ...settings });
-    client = new_;
-    state.textContent = texts.connected(id);
-    connect.hidden = true;
-    end.hidden = false;
-    for (const filter of filters) client.subscribe(filter, 2).catch((error) => view.say(error.message));
+  async function send(message) {
+    await (await open()).publish(message.topic, message.payload, message);
+    view.say(texts.done(message.topic));
   }
-  const close = () => {
-    client?.end();
-    client = undefined;
-    state.textContent = texts.offline;
-    connect.hidden = false;
-    end.hidden = true;
-  };
-  view.signal.addEventListener("abort", close);
-
-  const connect = h(
-    "form",
-    {
-      class: "row",
-      onsubmit(event) {
-        event.preventDefault();
-        open(entries(connect)).catch((error) => (state.textContent = texts.ended(error.message)));
-      },
-    },
-    field(texts.id, h("input", { name: "id", placeholder: "console-…" })),
-    field(texts.user, h("input", { name: "user", autocomplete: "off" })),
-    field(texts.password, h("input", { name: "password", type: "password", autocomplete: "off" })),
-    h("button", { class: "main" }, texts.connect)
+  const form = messageForm(
+    parameters,
+    telling(async (asked) => {
+      await send(messageOf(asked));
+      remember(asked);
+      showSent();
+    })
   );
-  const end = h("button", { hidden: true, onclick: close }, texts.disconnect);
-
-  const message = h(
-    "form",
-    {
-      class: "row",
-      async onsubmit(event) {
-        event.preventDefault();
-        const { topic, qos, retain, ...content } = entries(message);
-        try {
-          const payload = bytesOf(content);
-          if (!client) await open(entries(connect));
-          await client.publish(topic, payload, { qos: Number(qos), retain: Boolean(retain) });
-          remember({ topic, qos, retain, ...content });
-          showSent();
-        } catch (error) {
-          view.say(texts.refused(error.message));
-        }
-      },
-    },
-    h("div", { class: "wide" }, field(texts.topic, h("input", { name: "topic", required: true, value: parameters.topic }))),
-    h("div", { class: "wide" }, field(texts.payload, h("textarea", { name: "payload", rows: 2 }, parameters.payload ?? ""))),
-    field(texts.format, choice("format", [["text", texts.text], ["hex", texts.hex]])),
-    field("QoS", choice("qos", [["0", "0"], ["1", "1"], ["2", "2"]], "1")),
-    h("label", { class: "check" }, h("input", { type: "checkbox", name: "retain", value: "1" }), texts.retain),
-    h("button", { class: "main" }, texts.send)
-  );
-
-  const listen = h(
-    "form",
-    {
-      class: "row",
-      async onsubmit(event) {
-        event.preventDefault();
-        const { filter } = entries(listen);
-        try {
-          if (!client) await open(entries(connect));
-          await client.subscribe(filter, 2);
-          filters.add(filter);
-          showFilters();
-        } catch (error) {
-          view.say(texts.refused(error.message));
-        }
-      },
-    },
-    h("div", { class: "wide" }, field(texts.subscribe, h("input", { name: "filter", required: true, value: parameters.filter, placeholder: "plant/#" }))),
+  const listen = query(
+    telling(async ({ filter, mostQoS }) => {
+      await (await open()).subscribe(filter, Number(mostQoS));
+      filters.set(filter, Number(mostQoS));
+      showFilters();
+    }),
+    wide(field(texts.subscribe, h("input", { name: "filter", required: true, value: parameters.filter, placeholder: "plant/#" }))),
+    quality("mostQoS", "2"),
     h("button", {}, texts.add)
   );
-
+  // This connects if need be: a session that is kept has the subscription still.
+  const stop = telling(async (filter) => {
+    filters.delete(filter);
+    showFilters();
+    await (await open()).unsubscribe(filter);
+  });
   function showFilters() {
-    const stop = (filter) => () => {
-      client?.unsubscribe(filter).catch(() => {});
-      filters.delete(filter);
-      showFilters();
-    };
-    fill(chosen, [...filters].map((filter) => [h("button", { onclick: stop(filter), title: words.stop }, `${filter} ✕`), " "]));
+    fill(chosen, [...filters.keys()].map((filter) => h("button", { onclick: () => stop(filter), title: words.stop }, `${filter} ✕`)));
   }
   function showSent() {
-    const use = (item) => () => {
-      for (const name of ["topic", "payload", "qos", "format"]) message.elements[name].value = item[name] ?? "";
-      message.elements.retain.checked = Boolean(item.retain);
-      message.elements.payload.focus();
-    };
-    const items = JSON.parse(localStorage.getItem(sentKey) ?? "[]");
-    fill(sent, items.length > 0 && h("h2", {}, texts.sent), items.slice(0, 8).map((item) => [h("button", { onclick: use(item) }, `${item.topic}  ${(item.payload ?? "").slice(0, 40)}`), " "]));
+    const items = remembered().map((item) => h("button", { onclick: () => put(form, item) }, `${item.topic}  ${(item.payload ?? "").slice(0, 40)}`));
+    fill(sent, items.length > 0 && folded(texts.sent, items));
   }
-  function showCame() {
-    if (!isChanged) return;
-    isChanged = false;
-    const columns = [
-      [words.overview.received, (item) => clock(item.time), "short"],
-      [texts.topic, (item) => item.topic],
-      [texts.payload, (item) => showPayload(item.payload)],
-      ["QoS", (item) => `${item.qos}${item.retain ? ` ${texts.retain}` : ""}`, "number"],
-    ];
-    fill(list, table(texts.came, columns, came.slice(0, 100), texts.nothing));
-  }
-  fill(main, h("h1", {}, texts.title), state, connect, end, message, sent, h("h2", {}, texts.came), listen, chosen, list);
+  fill(main, h("h1", {}, texts.title), elements, form, sent, h("h2", {}, texts.came), listen, chosen, list);
   showSent();
-  view.repeat(0.25, showCame);
-  if (!parameters.topic) message.elements.topic.focus();
+  view.repeat(0.25, () => {
+    if (drawn !== number) fill(list, cameTable(came, telling(send), form));
+    drawn = number;
+  });
+  if (handedOver) put(form, entriesOf(handedOver));
+  else form.elements[parameters.topic ? "payload" : "topic"].focus();
+  handedOver = undefined;
 }
+
+const remembered = () => JSON.parse(localStorage.getItem(sentKey) ?? "[]");
 
 function remember(item) {
   const text = JSON.stringify(item);
-  const others = JSON.parse(localStorage.getItem(sentKey) ?? "[]").filter((other) => JSON.stringify(other) !== text);
+  // Browsers give a page about five megabytes.
+  if (text.length > 20000) return;
+  const others = remembered().filter((other) => JSON.stringify(other) !== text);
   localStorage.setItem(sentKey, JSON.stringify([item, ...others].slice(0, sentMax)));
 }

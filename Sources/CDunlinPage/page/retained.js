@@ -39,7 +39,7 @@ export async function show(main, parameters, view) {
         ["", box],
         [texts.topic, (item) => h("a", { href: link("find", { topic: item.topic }) }, item.topic)],
         [words.value, payload],
-        [texts.size, (item) => h("button", { title: texts.download, onclick: () => get(item.topic) }, bytes(item.payload_size)), "number"],
+        [texts.size, (item) => h("button", { title: texts.download, onclick: () => get(item.topic) }, `↓ ${bytes(item.payload_size)}`), "number"],
         [texts.published, (item) => age(item.published), "number"],
       ],
       items,

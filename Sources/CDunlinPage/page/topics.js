@@ -2,13 +2,16 @@
 
 import { ask } from "./api.js";
 import { field, fill, h, link, query, table } from "./dom.js";
-import { duration } from "./format.js";
-import { MQTT, show as showPayload } from "./mqtt.js";
-import { curve } from "./plot.js";
+import { count, duration } from "./format.js";
+import { account, MQTT, show as showPayload } from "./mqtt.js";
+import { loginFields } from "./publish.js";
+import { topicPanel } from "./topic.js";
 import { words } from "./words.js";
 
 const texts = words.topics;
-const [topicsMax, valuesMax, rateMax, shownMax] = [10000, 600, 2000, 200];
+const [topicsMax, rateMax, shownMax] = [10000, 2000, 200];
+/** So many messages may come beyond the rate: a browser that was busy gets those of some seconds at once. */
+const burstMax = 3 * rateMax;
 
 export async function show(main, parameters, view) {
   view.title(texts.title);
@@ -18,9 +21,8 @@ export async function show(main, parameters, view) {
     h("div", { class: "wide" }, field(words.publish.subscribe, h("input", { name: "filter", value: parameters.filter, required: true, placeholder: "plant/#" }))),
     h("button", {}, texts.listen)
   );
-  fill(main, h("h1", {}, texts.title), h("p", { class: "weak" }, texts.text), form, h("div", { class: "grid" }, tree, live));
-  const first = await level("", parameters.filter ?? "", view);
-  fill(tree, first ?? h("p", { class: "empty" }, texts.empty));
+  fill(tree, (await level("", parameters.filter ?? "", view)) ?? h("p", { class: "empty" }, texts.empty));
+  fill(main, h("h1", {}, texts.title), h("p", { class: "weak" }, texts.text), form, h("div", { class: "beside" }, tree, live));
   if (parameters.filter) listen(live, parameters, view);
 }
 
@@ -36,7 +38,7 @@ async function level(under, chosen, view) {
         more.setAttribute("aria-expanded", !isOpen);
         fill(below, !isOpen && (await level(`${item.topic}/`, chosen, view)));
       };
-      const more = h("button", { onclick: open, "aria-expanded": "false", "aria-label": `${words.more} ${item.topic}` }, "▸");
+      const more = h("button", { onclick: open, "aria-expanded": "false", "aria-label": texts.below(item.topic) }, "▸");
       const filter = item.levels ? `${item.topic}/#` : item.topic;
       // What was open stays open.
       if (item.levels && chosen.startsWith(`${item.topic}/`)) await open();
@@ -46,77 +48,84 @@ async function level(under, chosen, view) {
   return h("ul", {}, await Promise.all(entries));
 }
 
-/** Numbers of a payload that can be drawn, by their names; the payload itself has none. */
-function numbers(payload) {
-  const text = showPayload(payload);
-  if (text.trim() !== "" && Number.isFinite(Number(text))) return { "": Number(text) };
-  try {
-    const found = {};
-    const look = (value, name) => {
-      if (typeof value === "number") found[name] = value;
-      else if (value && typeof value === "object") for (const key in value) look(value[key], name ? `${name}.${key}` : key);
-    };
-    look(JSON.parse(text), "");
-    return found;
-  } catch {
-    return {};
+function listen(element, { filter, topic = filter }, view) {
+  const topics = new Map();
+  const [state, chosen, list] = [h("div", { role: "status" }), h("div"), h("div")];
+  let client, panel;
+  let [excess, latest, drawn] = [0, 0, 0];
+
+  function onMessage(message) {
+    message.time = Date.now();
+    // What is retained comes at once however much it is, and only once.
+    if (!message.retain) {
+      const now = performance.now();
+      [excess, latest] = [Math.max(0, excess - ((now - latest) * rateMax) / 1000) + 1, now];
+      if (excess > burstMax) return client && stop(texts.fast);
+    }
+    if (topics.size < topicsMax || topics.has(message.topic)) topics.set(message.topic, message);
+    if (message.topic === topic) panel.add(message);
+    if (topics.size === 1 && !list.querySelector("table")) setTimeout(draw);
+    drawn = 0;
   }
+  function stop(problem, needsLogin) {
+    client?.end();
+    client = undefined;
+    const again = h("button", { "data-key": "listen" }, needsLogin ? words.publish.connect : words.goOn);
+    const form = query((login) => start(needsLogin ? login : account), needsLogin && loginFields(), again);
+    fill(state, problem && h("p", { class: "note bad" }, problem), form);
+  }
+  async function start(login) {
+    const onEnd = ({ message, needsLogin }) => client === own && stop((needsLogin ? texts.login : texts.ended)(message), needsLogin);
+    const own = new MQTT({ onMessage, onEnd });
+    client?.end();
+    [client, excess] = [own, 0];
+    try {
+      await own.connect(login);
+      await own.subscribe(filter);
+      fill(state, h("p", {}, texts.listening(filter), " ", h("button", { "data-key": "listen", onclick: () => stop() }, words.stop)));
+    } catch (error) {
+      onEnd(error);
+    }
+  }
+  function choose(name) {
+    topic = name;
+    panel = topicPanel(name, view);
+    if (topics.has(name)) panel.add(topics.get(name));
+    fill(chosen, panel.element);
+    panel.draw();
+  }
+  // The view is not opened again, as it would forget what has come.
+  const onChoice = (name) => (event) => {
+    if (event.ctrlKey || event.metaKey || event.shiftKey) return;
+    event.preventDefault();
+    history.replaceState(null, "", event.target.href);
+    choose(name);
+    panel.element.focus();
+  };
+  function draw() {
+    // Ages go on while nothing comes.
+    if (Date.now() - drawn < 1000) return;
+    drawn = Date.now();
+    panel?.draw();
+    fill(list, topicTable(topics, filter, onChoice));
+  }
+  fill(element, state, chosen, list);
+  if (!/[#+]/.test(topic)) choose(topic);
+  view.signal.addEventListener("abort", () => client?.end());
+  start(account);
+  view.repeat(0.25, draw);
 }
 
-function listen(element, { filter, topic }, view) {
-  const topics = new Map();
-  const past = [];
-  let [second, inSecond, isChanged, problem] = [0, 0, true, undefined];
-  const stop = (reason) => {
-    problem ??= reason;
-    isChanged = true;
-  };
-  const client = new MQTT({
-    onMessage({ topic: name, payload, retain }) {
-      const now = Date.now();
-      if (Math.floor(now / 1000) !== second) [second, inSecond] = [Math.floor(now / 1000), 0];
-      if (++inSecond > rateMax) {
-        problem = texts.fast;
-        client.end();
-      }
-      if (topics.size >= topicsMax && !topics.has(name)) return;
-      topics.set(name, { payload, time: now, retain });
-      if (name === topic || (!topic && name === filter)) {
-        past.push(numbers(payload));
-        if (past.length > valuesMax) past.shift();
-      }
-      isChanged = true;
-    },
-    onEnd: stop,
-  });
-  view.signal.addEventListener("abort", () => client.end());
-  client
-    .connect()
-    .then(() => client.subscribe(filter))
-    .catch((error) => stop(error.message));
-
-  view.repeat(0.25, () => {
-    if (!isChanged) return;
-    isChanged = false;
-    const names = [...topics.keys()].sort().slice(0, shownMax);
-    const plots = [...new Set(past.flatMap((values) => Object.keys(values)))].slice(0, 6).map((name) =>
-      h("figure", {}, h("figcaption", { class: "weak" }, name || texts.plot(topic ?? filter)), curve(past.map((values) => values[name]), name, { className: "plot", fromZero: false }))
-    );
-    fill(
-      element,
-      problem ? h("p", { class: "note bad" }, problem) : h("p", { class: "weak" }, texts.listening(filter)),
-      plots,
-      table(
-        texts.title,
-        [
-          [words.retained.topic, (name) => h("a", { href: link("topics", { filter, topic: name }), "data-key": name }, name)],
-          [words.value, (name) => showPayload(topics.get(name).payload).slice(0, 200)],
-          [texts.age, (name) => duration((Date.now() - topics.get(name).time) / 1000), "number"],
-        ],
-        names,
-        words.publish.nothing
-      ),
-      (topic ?? topics.has(filter)) && h("p", {}, h("a", { href: link("publish", { topic: topic ?? filter }) }, texts.again))
-    );
-  });
+function topicTable(topics, filter, onChoice) {
+  const rows = [...topics.keys()].sort().slice(0, shownMax).map((name) => topics.get(name));
+  const columns = [
+    [words.retained.topic, ({ topic }) => h("a", { href: link("topics", { filter, topic }), onclick: onChoice(topic) }, topic)],
+    [words.value, ({ payload }) => showPayload(payload).slice(0, 200)],
+    // MQTT does not say how old a retained message is.
+    [texts.age, ({ retain, time }) => (retain ? texts.retained : duration((Date.now() - time) / 1000)), "number"],
+  ];
+  return [
+    topics.size > shownMax && h("p", { class: "weak" }, texts.shown(shownMax, count(topics.size), topics.size >= topicsMax)),
+    table(texts.title, columns, rows, words.publish.nothing),
+  ];
 }

@@ -1,0 +1,190 @@
+"""The views of the page that speak MQTT: Topics and Publish."""
+
+import json
+from urllib.parse import quote
+
+from playwright.sync_api import expect
+
+import test_page
+from dunlin import PATIENCE, PUBLISH, Client, RawSession, unique, until
+from mqtt5 import Endpoint, Peer
+from test_console import FREE
+from test_page import MARKUP, NARROW, WIDE, address
+from test_passwd import passwd
+
+browser, page, pair, pytestmark = test_page.browser, test_page.page, test_page.pair, test_page.pytestmark
+
+
+def write(page, fields):
+    for label, text in fields.items():
+        page.get_by_label(label, exact=True).fill(text)
+
+
+def press(page, name):
+    page.get_by_role("button", name=name, exact=True).last.click()
+
+
+def see(page, text):
+    expect(page.get_by_text(text).first).to_be_visible()
+
+
+def subscribe(page, topic):
+    write(page, {"Subscribe to": topic})
+    press(page, "Subscribe")
+    see(page, f"{topic} ✕")
+
+
+def listen(page, node, topic):
+    page.goto(address(node, f"topics?filter={quote(topic)}"))
+    see(page, f"Listening to {topic}")
+
+
+@WIDE
+def test_a_message_is_sent_with_properties(pair, page):
+    topic = unique("order")
+    with Peer(Endpoint(pair[0])) as peer:
+        peer.subscribe(topic)
+        page.goto(address(pair[0], f"publish?topic={topic}"))
+        page.get_by_text("Properties", exact=True).click()
+        write(page, {"Content type": "text/plain", "Response topic": "answer", "Correlation data": "ä"})
+        write(page, {"Message expiry in seconds": "70000", "User properties": "a=1\na=b=c"})
+        page.get_by_label("Marked as UTF-8").check()
+        press(page, "Send")
+        came = peer.receive().properties
+    assert (came.ContentType, came.ResponseTopic, came.CorrelationData) == ("text/plain", "answer", "ä".encode())
+    assert (came.UserProperty, came.PayloadFormatIndicator) == ([("a", "1"), ("a", "b=c")], 1)
+    assert 69_900 < came.MessageExpiryInterval <= 70_000
+
+
+@WIDE
+def test_what_cannot_be_sent_is_explained(pair, page):
+    page.goto(address(pair[0], "publish"))
+    page.get_by_text("Properties", exact=True).click()
+    page.locator("[name=format]").select_option("JSON")
+    for fields, reason in [
+        ({"Topic": "a", "Payload": "{"}, "is not JSON"),
+        ({"User properties": "a"}, "is a line name=value"),
+        ({"Topic": "a/#"}, "for subscribing only"),
+    ]:
+        write(page, fields)
+        press(page, "Send")
+        see(page, reason)
+
+
+@NARROW
+def test_what_came_is_sent_again_unchanged(pair, page):
+    topic, payload = unique("raw"), bytes(range(256))
+    page.goto(address(pair[0], "publish"))
+    subscribe(page, topic)
+    with Peer(Endpoint(pair[0])) as peer:
+        peer.subscribe(topic, qos=2)
+        peer.publish(topic, payload, qos=2, CorrelationData=b"\0\xff", UserProperty=[("a", MARKUP), ("a", "")])
+        properties = peer.receive().properties.json()
+        see(page, f"a={MARKUP}")
+        for rows, buttons in enumerate([["Again"], ["Edit", "Send"]], 2):
+            for name in buttons:
+                press(page, name)
+            came = peer.receive()
+            assert (came.payload, came.qos, came.properties.json()) == (payload, 2, properties)
+            expect(page.locator("tbody tr")).to_have_count(rows)
+
+
+@NARROW
+def test_a_will_is_published_only_if_asked_for(pair, page):
+    topic = unique("will")
+    with Peer(Endpoint(pair[0])) as peer:
+        peer.subscribe(topic, qos=2, as_published=True)
+        page.goto(address(pair[0], "publish"))
+        page.get_by_text("Session and will").click()
+        page.get_by_label("Will QoS").select_option("1")
+        page.get_by_label("Retain the will").check()
+        for way in ["Disconnect", "Disconnect with the will"]:
+            write(page, {"Client identifier": unique("c"), "Will topic": topic, "Will message": way})
+            write(page, {"Will delay in seconds": "0"})
+            press(page, "Connect")
+            press(page, way)
+        will = peer.receive()
+    assert (will.payload, will.qos, will.retain) == (b"Disconnect with the will", 1, True)
+
+
+@WIDE
+def test_a_session_goes_on_without_clean_start(pair, page):
+    topic = unique("kept")
+    page.goto(address(pair[0], "publish"))
+    page.get_by_text("Session and will").click()
+    write(page, {"Session expiry in seconds": "600"})
+    subscribe(page, topic)
+    press(page, "Disconnect")
+    with Client(pair[0]) as client:
+        client.publish(topic, "meanwhile", qos=1)
+    page.get_by_label("Clean start").uncheck()
+    press(page, "Connect")
+    see(page, "in the session that was kept")
+    see(page, "meanwhile")
+
+
+@NARROW
+def test_older_values_are_listed_plotted_and_compared(pair, page):
+    topic = f"{unique('oven')}/{MARKUP}"
+    listen(page, pair[0], topic)
+    with Client(pair[0]) as client:
+        for number in range(7):
+            client.publish(topic, json.dumps({"door": MARKUP, MARKUP: 100_000 + number / 10}), qos=1)
+    expect(page.get_by_role("figure", name=MARKUP).locator(".scale span")).to_have_text(
+        ["100000.6", "100000.3", "100000"]
+    )
+    press(page, "Show more")
+    expect(page.get_by_role("button", name="Compare")).to_have_count(6)
+    press(page, "Compare")
+    expect(page.get_by_role("table", name="Difference").locator("td")).to_have_text([MARKUP, "100000", "100000.6"])
+
+
+@WIDE
+def test_the_retained_message_of_a_topic_is_deleted(pair, page):
+    topic = unique("old")
+    with Client(pair[0]) as client:
+        client.publish(topic, "stale", qos=1, retain=True)
+    listen(page, pair[0], topic)
+    for answer in ["The retained message is deleted.", "This topic has no retained message."]:
+        press(page, "Delete the retained one")
+        see(page, answer)
+
+
+@WIDE
+def test_topics_asks_for_a_password_once_and_does_not_store_it(cluster, page, tmp_path):
+    passwd(tmp_path / "passwords", "anna", typed="sesame\n")
+    flags = ["--password-file", str(tmp_path / "passwords"), "--anonymous", "nobody", "--console-anonymous", "loopback"]
+    node = cluster.node(ports=FREE, flags=flags)
+    page.goto(address(node, "topics?filter=a"))
+    write(page, {"User": "anna", "Password": "sesame"})
+    press(page, "Connect")
+    see(page, "Listening to a")
+    listen(page, node, "b")
+    page.goto(address(node, "publish?topic=b"))
+    press(page, "Send")
+    see(page, "Sent to b.")
+    assert "sesame" not in page.evaluate("JSON.stringify([localStorage, sessionStorage, location])")
+
+
+@WIDE
+def test_a_flood_is_too_fast_and_many_retained_messages_are_not(cluster, page):
+    node = cluster.node(ports=FREE)
+    # No time passes for the page, so all comes at once however slow the machine is.
+    page.add_init_script("performance.now = () => 0")
+    with RawSession(node, "many") as sender:
+        for number in range(7000):
+            sender.send(PUBLISH | 1, b"\x00\x08a/b/%04dx" % number)
+        sender.subscribe("all/is/taken", 0)
+        listen(page, node, "a/#")
+        see(page, "The first 200 of 7,000 topics")
+        see(page, "Listening to")
+
+        def has_stopped():
+            for _ in range(1000):
+                sender.send(PUBLISH, b"\x00\x01ax")
+            sender.subscribe("all/is/taken", 0)
+            return page.get_by_text("the page has stopped listening").is_visible()
+
+        until(has_stopped, "the page stops listening", 3 * PATIENCE)
+    press(page, "Go on")
+    see(page, "Listening to")
