@@ -1,0 +1,194 @@
+"""The six tasks of the page, by the keyboard alone and behind nginx below a path."""
+
+import re
+import shutil
+import socket
+import subprocess
+
+import pytest
+from playwright.sync_api import expect
+
+import test_page
+from dunlin import BINARY, PATIENCE, ROOT, Client, Tool, require, unique, until
+from test_api_actions import around
+from test_console import FREE
+from test_page import MARKUP, NARROW, WIDE
+
+browser, page, pytestmark = test_page.browser, test_page.page, test_page.pytestmark
+NGINX = shutil.which("nginx") or shutil.which("/usr/sbin/nginx")
+
+
+@pytest.fixture
+def nodes(cluster, tmp_path):
+    key = tmp_path / "cluster.key"
+    key.write_bytes(subprocess.check_output([BINARY, "key", "generate"]))
+    flags = ["--cluster-key-file", str(key), "--console-anonymous", "nobody"]
+    first = cluster.node(ports=FREE, flags=flags)
+    return first, cluster.node(join=[first], ports=FREE, flags=flags)
+
+
+@pytest.fixture
+def proxy(nodes, tmp_path):
+    """The page's address at an nginx that is set up as the documentation says."""
+    require(NGINX, "there is no nginx here")
+    location = re.search(r"```nginx\n(.*?)```", (ROOT / "docs/console.md").read_text(), re.DOTALL)[1]
+    location = location.replace("127.0.0.1:7948", nodes[0].ready["console"])
+    paths = "".join(f"{kind}_temp_path {kind};" for kind in ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"])
+    # Bound but not listening: nginx can have the port, and nobody else is given it meanwhile.
+    with socket.socket() as reserved:
+        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reserved.bind(("127.0.0.1", 0))
+        host = f"127.0.0.1:{reserved.getsockname()[1]}"
+        (tmp_path / "nginx.conf").write_text(
+            "daemon off; master_process off; pid nginx.pid; error_log stderr; events {}"
+            f"http {{ access_log off; {paths} server {{ listen {host}; {location} }} }}"
+        )
+        with Tool([NGINX, "-p", tmp_path, "-c", "nginx.conf"]):
+            until((tmp_path / "nginx.pid").exists, "nginx listens")
+            yield f"http://{host}/broker/"
+
+
+class Keys:
+    """Somebody without a mouse."""
+
+    def __init__(self, page):
+        self.page = page
+        self.press = page.keyboard.press
+
+    def reach(self, role, name, key="Tab"):
+        target = self.page.get_by_role(role, name=name).first
+        expect(target).to_be_visible()
+        for _ in range(100):
+            # In one step, as live views make their elements anew.
+            if target.and_(self.page.locator(":focus-visible")).count():
+                return
+            self.press(key)
+        raise AssertionError(f"{key} does not lead to the {role} {name}")
+
+    def use(self, role, name, key="Tab"):
+        self.reach(role, name, key)
+        self.press("Enter")
+
+    def enter(self, text):
+        self.page.keyboard.type(text)
+        self.press("Enter")
+
+    def see(self, text):
+        expect(self.page.get_by_text(text).first).to_be_visible()
+
+
+@pytest.fixture
+def keys(nodes, proxy, page):
+    """Logged in, at the overview."""
+    link = subprocess.check_output([BINARY, "console", "--node", nodes[0].name], text=True, env=around(nodes[0]))
+    page.goto(f"{proxy}#{link.strip().split('#')[1]}")
+    keys = Keys(page)
+    keys.see("All is well: 2 nodes")
+    return keys
+
+
+@NARROW
+def test_what_is_wrong_with_the_cluster(keys, nodes):
+    nodes[1].kill()
+    keys.use("link", "n2 has failed", "ArrowDown")
+    keys.see("Node n2")
+    keys.press("Escape")
+    keys.see("attention")
+
+
+@WIDE
+def test_why_a_sensor_does_not_arrive(keys, nodes):
+    Client(nodes[1], "sensor", expiry=600).drop()
+    with Client(nodes[0], MARKUP) as receiver:
+        receiver.subscribe("plant/#")
+        receiver.publish("plant/1", MARKUP, qos=1, retain=True)
+        keys.press("/")
+        keys.enter("plant/1")
+        keys.see("the sender may be away")
+        keys.see(f"The last retained value is {MARKUP}")
+        keys.reach("textbox", "The client that sends it")
+        keys.enter("sensor")
+        keys.see(re.compile("sensor is away.*here it stops"))
+        expect(keys.page.get_by_label("The client that sends it")).to_be_focused()
+
+
+@WIDE
+def test_who_floods_is_kept_out(keys, nodes):
+    with Client(nodes[0], "calm"), Client(nodes[1], "flood") as flood:
+
+        def is_first():
+            flood.publish("noise", "x" * 10_000, qos=1)
+            return keys.page.locator("td a").all_text_contents() == ["flood", "calm"]
+
+        keys.use("link", "Who sends most?")
+        until(is_first, "it leads the list", 3 * PATIENCE)
+        keys.use("link", "flood", "ArrowDown")
+        keys.reach("combobox", "and keep it out for")
+        keys.press("ArrowDown")
+        keys.use("button", "Disconnect", "Shift+Tab")
+        keys.see("It was disconnected.")
+        assert flood.ended.wait(PATIENCE)
+    with Client(nodes[0], "flood") as again:
+        assert again.connack[0] >= 0x80
+    # The view has been drawn anew when this is there.
+    keys.see("No node knows this client now")
+    expect(keys.page.get_by_role("button", name="Disconnect")).to_be_focused()
+
+
+@NARROW
+def test_why_a_device_drops_out(keys, nodes):
+    name = f"forklift {MARKUP}"
+    Client(nodes[1], name).drop()
+    keys.press("/")
+    keys.enter("fork")
+    keys.use("link", "It may have left")
+    keys.use("link", f"disconnected: {name[:8]}")
+    expect(keys.page.get_by_role("heading", name=name)).to_be_visible()
+    keys.see("the connection was lost")
+    with Client(nodes[1], name) as device:
+        keys.use("button", "Start")
+
+        def traced():
+            device.publish("position", MARKUP, qos=1)
+            return MARKUP in keys.page.locator(".lines").inner_text()
+
+        until(traced, "the trace shows what it sends")
+
+
+@WIDE
+def test_a_node_is_drained(keys, nodes):
+    keys.use("link", "n2")
+    keys.see("Yes: it has no clients.")
+    keys.use("button", "Drain and stop")
+    keys.see("It sends its clients away")
+    keys.press("Escape")
+    assert nodes[1].process.wait(PATIENCE) == 0
+
+
+@NARROW
+def test_what_a_device_sends_and_whether_it_hears(keys, nodes):
+    with Client(nodes[0], unique("oven")) as device:
+        device.publish("oven/door", "open", qos=1, retain=True)
+        keys.use("link", "Topics")
+        keys.use("link", re.compile("^oven$"), "ArrowDown")
+        keys.use("link", "oven/door", "ArrowDown")
+        keys.use("button", "Publish it again")
+        expect(keys.page.get_by_label("Payload")).to_be_focused()
+        device.subscribe("oven/door")
+        keys.press("Control+a")
+        keys.page.keyboard.type("shut")
+        keys.use("button", "Send")
+        assert device.payloads(2) == ["open", "shut"]
+
+
+@WIDE
+def test_the_skip_link_and_a_form_keep_ones_place(keys):
+    keys.page.keyboard.type("gc")
+    keys.see("No client is like that")
+    keys.use("link", "Skip to the content", "Shift+Tab")
+    keys.press("Tab")
+    expect(keys.page.get_by_label("Identifier")).to_be_focused()
+    keys.reach("combobox", "Order")
+    for order in ["received", "sent"]:
+        keys.press("ArrowDown")
+        expect(keys.page.locator(f"select:focus option[selected][value={order}]")).to_be_attached()
