@@ -72,6 +72,10 @@ extension LinkHub {
         let owner = known.notice.owner
         self.standIns[owner]?.isOver = true
         if isDone { self.note(known.notice.successor, of: owner) }
+        // The host may hear of the owner's return before this node does. No client must go on with half a session then.
+        if !isDone, let gone = self.gone[owner.name], gone.epoch == owner.epoch, gone.isSilent {
+            self.observer?.standInDismissed(node.name)
+        }
         self.memberGone(name: node.name, epoch: node.epoch, hasLeft: true)
         // Its host may have been taken for gone before.
         self.loseStandIn(node.name)

@@ -69,6 +69,14 @@ struct StandInLinkTests {
         try await nodes.stop()
     }
 
+    @Test("clients go on with the owner also if the host is the first to hear that it lives", arguments: [true, false])
+    func hostHearsFirst(isDone: Bool) async throws {
+        let nodes = try await self.begin(isOwnerDead: false)
+        try await nodes.a.run { _, hub in hub.onStandInOver(NodeID(name: "b~1", epoch: 5), isDone: isDone) }
+        #expect(try await nodes.a.seen().dismissed == (isDone ? [] : ["b~1"]))
+        try await nodes.stop()
+    }
+
     @Test("routes that its copy does not have stay as long as the owner may live", arguments: [true, false])
     func ownerRoutes(isOwnerDead: Bool) async throws {
         let nodes = try await self.begin(isOwnerDead: isOwnerDead)

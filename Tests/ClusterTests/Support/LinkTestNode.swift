@@ -16,6 +16,7 @@ final class LinkTestNode: LinkHost, LinkObserver {
     struct Seen {
         var numbers: [(number: UInt64, qos: UInt8)] = []
         var messages = 0
+        var dismissed: [String] = []
         /// When those expire that do.
         var expiries: [UInt64] = []
         var routes: [String: [String: UInt8]] = [:]
@@ -190,7 +191,9 @@ final class LinkTestNode: LinkHost, LinkObserver {
 
     func standInKnown(_ name: String, of owner: NodeID) {}
 
-    func standInDismissed(_ name: String) {}
+    func standInDismissed(_ name: String) {
+        self.seen.withLock { $0.dismissed.append(name) }
+    }
 
     func linkChanged(peer: String, isUp: Bool) {
         self.seen.withLock { $0.linkChanges.append(isUp ? "+\(peer)" : "-\(peer)") }
