@@ -188,3 +188,15 @@ def test_a_flood_is_too_fast_and_many_retained_messages_are_not(cluster, page):
         until(has_stopped, "the page stops listening", 3 * PATIENCE)
     press(page, "Go on")
     see(page, "Listening to")
+
+
+@WIDE
+def test_a_level_with_many_topics_is_shown_in_parts(cluster, page):
+    node = cluster.node(ports=FREE)
+    with RawSession(node, "many") as sender:
+        for number in range(201):
+            sender.send(PUBLISH | 1, b"\x00\x04t%03dx" % number)
+        sender.subscribe("all/is/taken", 0)
+    page.goto(address(node, "topics"))
+    press(page, "More topics")
+    see(page, "t200")

@@ -27,8 +27,8 @@ export async function show(main, parameters, view) {
 }
 
 /** The topics below one, each of which opens the next level. */
-async function level(under, chosen, view) {
-  const { items } = await ask("topics", { under, limit: 200 }, view.signal);
+async function level(under, chosen, view, after) {
+  const { items, next } = await ask("topics", { under, after, limit: 200 }, view.signal);
   if (items.length === 0) return undefined;
   const entries = items.map(async (item) => {
       const below = h("div");
@@ -45,7 +45,13 @@ async function level(under, chosen, view) {
       const name = h("a", { href: link("topics", { filter }), class: filter === chosen && "chosen" }, item.name || '""');
       return h("li", {}, item.levels ? more : " • ", name, below);
     });
-  return h("ul", {}, await Promise.all(entries));
+  const goOn = async () => {
+    const further = [...((await level(under, chosen, view, next))?.children ?? [])];
+    last.replaceWith(...further);
+    further[0]?.querySelector("a").focus();
+  };
+  const last = next && h("li", {}, h("button", { onclick: goOn }, texts.more));
+  return h("ul", {}, await Promise.all(entries), last);
 }
 
 function listen(element, { filter, topic = filter }, view) {
