@@ -51,6 +51,15 @@
 #ws-proxy-protocol: false
 #wss-proxy-protocol: false
 
+# A list of listeners, in place of these four: several of a kind, Unix sockets, mount points. Remove "# " to use it.
+# listeners:
+#   - port: 1883
+#     bind: 127.0.0.1
+#   - name: hall2
+#     port: 1884
+#     mount-point: hall2/
+#   - socket: /run/mqtt/dunlin.sock
+
 # TLS -----------------------------------------------------------------------------------------------------------------
 
 # The node's certificate with its chain, and the key. Both or none.
@@ -62,6 +71,10 @@
 #tls-ca: /etc/dunlin/clients.pem
 #tls-client-certificates: required
 #tls-user-name: false
+
+# Whether that name is the whole subject, and lists of clients' certificates that are revoked.
+#tls-whole-subject: false
+#tls-crl: /etc/dunlin/revoked.pem
 
 # 1.2 or 1.3.
 #tls-min-version: 1.2
@@ -107,6 +120,9 @@
 #password-file: /etc/dunlin/passwords
 #acl-file: /etc/dunlin/acl
 
+# Hand out a retained message only while the rules let its publisher write to its topic.
+#check-retain-source: false
+
 # Whether users of the password file may prove their password by SCRAM-SHA-256.
 #scram: true
 
@@ -131,6 +147,19 @@
 
 # The longest keep alive of an MQTT 5 client, in seconds. Left out: each client's own.
 #max-keep-alive: 600
+
+# Refuse MQTT 3 clients with a longer keep alive than that, or none.
+#max-keep-alive-mqtt3: false
+
+# What is served: the highest QoS, retained messages, versions of MQTT.
+#max-qos: 2
+#retain: true
+#protocol-version: [3.1, 3.1.1, 5]
+
+# Whether a client may leave its identifier to the node, what that begins with then, and whether user names replace identifiers.
+#empty-client-id: true
+#client-id-prefix: dunlin-
+#user-name-as-client-id: false
 
 # QoS 1 and 2 messages on their way from a client.
 #receive-maximum: 1000
@@ -252,6 +281,9 @@
 
 # trace, debug, info, notice, warning, error or critical.
 #log-level: info
+
+# A file for the log, opened again on SIGHUP. Left out: standard error.
+#log-file: /var/log/dunlin/dunlin.log
 
 # Seconds between two updates of the $SYS topics; 0 for none.
 #sys-interval: 10

@@ -4,6 +4,12 @@ import DunlinControl
 import Support
 import Synchronization
 
+#if canImport(Glibc)
+import Glibc
+#elseif canImport(Darwin)
+import Darwin
+#endif
+
 /// Writes the log from a queue, so that a slow reader blocks no event loop. If the queue is full, lines are dropped and
 /// counted, and a later line tells their number.
 final class LogStream: TextOutputStream, Sendable {
@@ -13,6 +19,8 @@ final class LogStream: TextOutputStream, Sendable {
     private struct State {
         var waitingBytes = 0
         var unsaid = 0
+        /// Written to in place of the first descriptor. Only the queue changes it.
+        var file: Int32?
     }
 
     /// The last lines, for who asks the node.
@@ -40,8 +48,16 @@ final class LogStream: TextOutputStream, Sendable {
         }
         guard let text else { return }
         self.queue.async {
-            Output.write(text, to: self.descriptor)
+            Output.write(text, to: self.state.withLock(\.file) ?? self.descriptor)
             self.state.withLock { $0.waitingBytes -= text.utf8.count }
+        }
+    }
+
+    /// Later lines go to this file. If it cannot be opened, they go where they went before.
+    func continueIn(_ file: LogFile) throws(NodeError) {
+        let opened = try file.openForAppending()
+        self.queue.async {
+            if let earlier = self.state.withLock({ exchange(&$0.file, with: opened) }) { close(earlier) }
         }
     }
 

@@ -18,6 +18,7 @@ extension NodeProcess {
     ///
     /// - Throws: the error that a start would end with.
     func check() async throws {
+        try self.logFile?.check()
         _ = try self.makeConsole()
         try await ClusterNode.check(self.configuration)
         guard self.options.control.controlSocket != nil, let place = self.controlPlace() else { return }
@@ -37,14 +38,14 @@ extension NodeProcess {
         } catch {
             guard let predecessor = self.predecessor else { throw error }
             let ports = predecessor.addresses.values.compactMap { HostPort(argument: $0)?.port }
-            try await self.checkListeners(skipping: Set(ports))
+            try await self.checkListeners(skipping: Set(ports), sockets: Set(predecessor.addresses.values))
             self.logger.notice(
                 "the node \(predecessor.name) has these ports: it must end before another one starts with them"
             )
         }
     }
 
-    private func checkListeners(skipping ports: Set<Int>) async throws {
+    private func checkListeners(skipping ports: Set<Int>, sockets: Set<String> = []) async throws {
         if self.options.needsConsole, let console = try self.makeConsole() {
             do {
                 try await console.checkPort(skipping: ports)
@@ -52,7 +53,7 @@ extension NodeProcess {
                 throw NodeError.noConsolePort(reason: "\(error)")
             }
         }
-        try await ClusterNode.checkListeners(self.configuration, skipping: ports)
+        try await ClusterNode.checkListeners(self.configuration, skipping: ports, sockets: sockets)
     }
 
     /// The running node that would end before a start with these settings, if it can be asked.

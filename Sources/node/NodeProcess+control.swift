@@ -32,7 +32,7 @@ extension NodeProcess {
     func startControl(_ node: ClusterNode, _ console: Console?) async throws -> ControlServer? {
         guard let place = self.controlPlace() else { return nil }
         let status = node.statusCollector
-        let addresses = status.identity.addresses
+        let addresses = status.identity.addresses.filter { !$0.value.hasPrefix("/") }
         // Gossip's address is unique on this host, even if several nodes listen on all addresses.
         let name = addresses["gossip"] ?? addresses["mqtt"] ?? addresses.values.min() ?? "node-\(getpid())"
         do {

@@ -21,6 +21,7 @@ struct NodeProcess {
     let stopping: StopSignals
     private let log: LogStream
     var options: NodeOptions { self.settings.options }
+    var logFile: LogFile? { self.options.output.logFile.map { LogFile(path: $0.path) } }
 
     init(_ settings: Settings, stopping: StopSignals, log: LogStream) {
         self.settings = settings
@@ -36,6 +37,7 @@ struct NodeProcess {
     func run() async throws {
         // A client that closes its connection must not end the process.
         signal(SIGPIPE, SIG_IGN)
+        if let file = self.logFile { try self.log.continueIn(file) }
         ClusterNode.prepareProcess(shards: self.options.limits.shards)
         // A SIGHUP during the start is kept. The files are then read again after it.
         let hangups = await UnixSignalsSequence(trapping: .sighup)
@@ -103,7 +105,12 @@ struct NodeProcess {
     private func printReady(_ node: ClusterNode, _ console: Console?) {
         var addresses = node.addresses
         addresses["console"] = HostPortText.of(console?.address)
-        let names = self.options.listenerSettings.map(\.name) + ["gossip", "link", "console"]
+        // A listener of the settings file may have the name of one that is off.
+        var seen: Set<String> = []
+        let names =
+            self.options.listenerSettings.map(\.name).filter { seen.insert($0).inserted } + [
+                "gossip", "link", "console",
+            ]
         let fields = names.map { "\($0)=\(addresses[$0] ?? "off")" }.joined(separator: " ")
         Output.write("ready name=\(node.name) \(fields)\n", to: STDOUT_FILENO)
     }
@@ -123,7 +130,15 @@ struct NodeProcess {
         let group = ServiceGroup(
             configuration: .init(
                 services: [
-                    .init(service: Reload(node: node, hangups: hangups, logger: self.logger)),
+                    .init(
+                        service: Reload(
+                            node: node,
+                            hangups: hangups,
+                            logger: self.logger,
+                            log: self.log,
+                            file: self.logFile
+                        )
+                    ),
                     .init(service: member, failureTerminationBehavior: .gracefullyShutdownGroup),
                 ],
                 logger: self.logger
@@ -139,6 +154,7 @@ enum NodeError: Error, CustomStringConvertible {
     case noControlSocket(reason: String)
     case noTokens(reason: String)
     case noConsolePort(reason: String)
+    case noLogFile(path: String, reason: String)
 
     /// A sentence that says what to do.
     var description: String {
@@ -146,6 +162,8 @@ enum NodeError: Error, CustomStringConvertible {
         case .noControlSocket(let reason): "the control socket cannot be opened: \(reason)"
         case .noTokens(let reason): reason
         case .noConsolePort(let reason): "\(reason); console-port and console-bind set another address"
+        case .noLogFile(let path, let reason):
+            "the log file \(path) cannot be opened: \(reason); it needs a folder that the node's user may write to"
         }
     }
 }
@@ -163,9 +181,16 @@ private struct Reload: Service {
     let node: ClusterNode
     let hangups: UnixSignalsSequence
     let logger: Logger
+    let log: LogStream
+    let file: LogFile?
 
     func run() async throws {
         for await _ in self.hangups.cancelOnGracefulShutdown() {
+            do {
+                if let file = self.file { try self.log.continueIn(file) }
+            } catch {
+                self.logger.error("\(error)")
+            }
             self.logger.notice("SIGHUP: reading certificates, passwords, rules and keys again")
             await self.node.broker.reload()
         }

@@ -246,6 +246,7 @@ def test_each_setting_that_does_not_take_every_text_says_what_it_takes():
     # These take what they are given, and of these others every text but none is a path.
     texts = {"console-user", "console-viewer", "jwt-user-claim", "jwt-audience", "jwt-issuer", "response-information", "ws-origin", "gossip-label"}
     paths = {"config", "data", "cluster-key-file", "password-file", "acl-file", "jwt-secret-file", "jwt-key-file"}
+    paths |= {"tls-crl", "log-file"}
     paths |= {"console-token-file", "tls-cert", "tls-key", "tls-ca", "link-tls-cert", "link-tls-key", "link-tls-ca"}
     for key, (value, _source) in settings(run("config")).items():
         if key not in texts:

@@ -8,14 +8,14 @@ import subprocess
 
 import pytest
 
-from dunlin import BINARY, ENVIRONMENT, PATIENCE, ROOT, require
+from dunlin import BINARY, ENVIRONMENT, PATIENCE, ROOT, require, until
 from network import namespaces_possible
 from test_listeners import Visitor
 
 # In a mount namespace what is written to these folders goes elsewhere. It lasts until standard input ends.
 SETUP = """
 mount -t tmpfs tmpfs "$1"
-for folder in etc usr/local var/lib; do
+for folder in etc usr/local var/lib var/log; do
     mkdir -p "$1/$folder/upper" "$1/$folder/work"
     mount -t overlay -o "lowerdir=/$folder,upperdir=$1/$folder/upper,workdir=$1/$folder/work" overlay "/$folder"
 done
@@ -28,6 +28,10 @@ SYSTEMCTL = """#!/bin/sh
 echo "$*" >>"$0.log"
 [ "$*" != "enable --now dunlin" ] || install -d -o dunlin -g dunlin -m 700 /var/lib/dunlin
 """
+
+# Runs the installed program as the unit does.
+AS_SERVICE = ["setpriv", "--reuid=dunlin", "--regid=dunlin", "--init-groups"]
+AS_SERVICE += ["sh", "-c", 'shift; exec /usr/local/bin/node "$@"', "sh"]
 
 
 class Machine:
@@ -107,11 +111,9 @@ def test_the_documented_steps_make_a_service_that_reads_what_root_makes(machine,
     machine.run(check)
     assert machine.asked_of_systemd() == ["daemon-reload", "enable --now dunlin", "restart dunlin"]
 
-    as_service = ["setpriv", "--reuid=dunlin", "--regid=dunlin", "--init-groups"]
-    installed = ["sh", "-c", 'shift; exec /usr/local/bin/node "$@"', "sh"]
     control = "/var/lib/dunlin/control"
     node = cluster.node(
-        prefix=[*machine.prefix, *as_service, *installed],
+        prefix=[*machine.prefix, *AS_SERVICE],
         environment=machine.variables() | {"DUNLIN_CONTROL_SOCKET": f"{control}/"},
     )
     with Visitor(node, user="alice", password="open sesame") as alice:
@@ -139,3 +141,22 @@ def test_a_check_by_root_says_what_the_user_of_the_service_cannot_read(machine):
     assert "for the user dunlin; --user root" in done.stderr
     machine.run(f"{check} --user root")
     machine.run(f"chmod 640 /etc/dunlin/cluster.keys; {check}")
+
+
+def test_the_documented_steps_move_debians_mosquitto_over(machine, cluster):
+    require(shutil.which("mosquitto_passwd"), "no mosquitto on this machine")
+    machine.run(
+        "cd /etc/mosquitto; mosquitto_passwd -c -b passwd alice sesame; chown mosquitto passwd; chmod 600 passwd\n"
+        "printf 'listener 0 /var/lib/dunlin/s\\npassword_file /etc/mosquitto/passwd\\n' >conf.d/plant.conf"
+    )
+    machine.run(documented_steps()[0].replace("systemctl enable --now dunlin", ""))
+    page = (ROOT / "docs/from-mosquitto.md").read_text()
+    for step in re.findall(r"^```sh\n(.*?)^```", page, re.MULTILINE | re.DOTALL):
+        machine.run(step)
+    assert machine.asked_of_systemd() == ["daemon-reload", "disable --now mosquitto", "enable --now dunlin"]
+    cluster.node(
+        prefix=[*machine.prefix, *AS_SERVICE],
+        environment=machine.variables() | {"DUNLIN_CONTROL_SOCKET": "off"},
+    )
+    machine.run("mosquitto_pub --unix /var/lib/dunlin/s -u alice -P sesame -t a -n -q 1")
+    until(lambda: machine.run("cat /var/log/dunlin/dunlin.log"), "something is logged")

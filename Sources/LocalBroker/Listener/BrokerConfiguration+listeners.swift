@@ -47,7 +47,7 @@ extension BrokerConfiguration {
         public var protocolVersions = ProtocolVersion.allCases
         /// Whether a client may leave its identifier to the broker.
         public var allowsEmptyClientID = true
-        /// What the identifiers begin with that the broker assigns: up to 64 printable ASCII characters.
+        /// What the identifiers begin with that the broker assigns: up to 64 printable ASCII characters without spaces.
         public var assignedClientIDPrefix = "dunlin-"
         /// Whether a client's user name replaces its identifier. Clients without one are refused.
         public var usesUserNameAsClientID = false
@@ -149,7 +149,7 @@ extension BrokerConfiguration.Listener {
     package static let prefixBytesMax = 64
 
     package static func isClientIDPrefix(_ text: String) -> Bool {
-        text.utf8.count <= Self.prefixBytesMax && text.utf8.allSatisfy { (0x20...0x7e).contains($0) }
+        text.utf8.count <= Self.prefixBytesMax && text.utf8.allSatisfy { (0x21...0x7e).contains($0) }
     }
 
     func validate() throws(BrokerError) {
@@ -159,7 +159,7 @@ extension BrokerConfiguration.Listener {
         guard Self.isClientIDPrefix(self.assignedClientIDPrefix) else {
             throw .cannotUse(
                 what: "prefix for client identifiers",
-                reason: "it takes up to \(Self.prefixBytesMax) printable ASCII characters"
+                reason: "it takes up to \(Self.prefixBytesMax) printable ASCII characters without spaces"
             )
         }
     }

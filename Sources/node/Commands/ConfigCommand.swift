@@ -29,13 +29,26 @@ struct ConfigCommand: AsyncParsableCommand {
     )
     var user: String?
 
+    @Option(help: ArgumentHelp("Print the settings of this mosquitto.conf instead, in YAML.", valueName: "file"))
+    var from: FilePath?
+
+    @Option(help: ArgumentHelp("Write those to a new file.", valueName: "file"))
+    var write: FilePath?
+
     @OptionGroup var options: NodeOptions
 
     func validate() throws {
         guard self.check || self.user == nil else { throw ValidationError("'--user' has no effect without '--check'") }
+        guard self.from != nil || self.write == nil else { throw ValidationError("'--write' needs '--from'") }
+        guard self.from != nil else { return }
+        let flags = CommandLineSettings.read(try ProcessArguments.read(), SettingCatalogue(self.options))
+        if let other = self.check ? "check" : flags.entries.first?.key {
+            throw ValidationError("'--\(other)' has no effect beside '--from': use it with the file that this writes")
+        }
     }
 
     func run() async throws {
+        if let path = self.from?.path { return try self.translate(path) }
         // Change the user before the first file is read, as root may read more than the node's user.
         let account = self.check ? try self.takeUser() : nil
         do {

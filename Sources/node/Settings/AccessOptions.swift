@@ -9,6 +9,9 @@ struct AccessOptions: ParsableArguments {
     @Option(help: ArgumentHelp("Rules of who may publish and subscribe to what.", valueName: "file"))
     var aclFile: FilePath?
 
+    @Flag(inversion: .prefixedNo, help: "Hand out a retained message only while its publisher may write to its topic.")
+    var checkRetainSource = false
+
     @Flag(inversion: .prefixedNo, help: "Users of the password file may prove their password by SCRAM-SHA-256.")
     var scram = AccessConfiguration().allowsSCRAM
 
@@ -50,6 +53,7 @@ struct AccessOptions: ParsableArguments {
         configuration.allowsPublicAddresses = self.allowPublic
         configuration.access.passwordFile = self.passwordFile?.path
         configuration.access.aclFile = self.aclFile?.path
+        configuration.access.checksRetainedSource = self.checkRetainSource
         configuration.access.allowsSCRAM = self.scram
         guard self.hasTokens else { return }
         var tokens = JWTConfiguration()
@@ -70,6 +74,9 @@ struct AccessOptions: ParsableArguments {
             conflicts += ["jwt-user-claim", "jwt-audience", "jwt-issuer"].filter(given.contains).map {
                 "\($0) has no effect without tokens: set jwt-secret-file or jwt-key-file too"
             }
+        }
+        if self.checkRetainSource, self.aclFile == nil {
+            conflicts.append("check-retain-source needs acl-file, the rules")
         }
         if self.allowPublic, let anonymous = self.anonymous, anonymous != .everyone {
             let who = anonymous.rawValue

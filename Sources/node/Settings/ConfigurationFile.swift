@@ -1,3 +1,4 @@
+import ArgumentParser
 import Dunlin
 import Yams
 
@@ -21,6 +22,8 @@ struct ConfigurationFile {
     private var layer = SettingLayer()
     private var lines: [String: Int] = [:]
     private var nodeCount = 0
+    /// Whose settings are read, for messages; empty for the node.
+    private var owner = ""
 
     private init(path: String, catalogue: SettingCatalogue) {
         self.path = path
@@ -76,13 +79,15 @@ struct ConfigurationFile {
             let key = prefix + name.map { $0 == "." ? "-" : String($0) }.joined()
             if let setting = self.catalogue[key] {
                 self.read(setting, keyNode, value)
+            } else if key == ListedListener.key, depth == 1 {
+                self.readListeners(keyNode, value)
             } else if let section = value.mapping {
                 self.read(section, prefix: key + "-", depth: depth + 1)
             } else if self.isSection(key), let text = value.scalar?.string, self.isGlued(text) {
                 self.report(value, "a space is missing behind the colon of \(text)")
             } else if !Self.isNull(value) || !self.isSection(key) {
                 let hint = self.catalogue.nearest(to: key).map { "; did you mean \($0)?" } ?? ""
-                self.report(keyNode, "there is no setting \(key)\(hint)")
+                self.report(keyNode, "there is no setting \(key)\(self.owner)\(hint)")
             }
         }
     }
@@ -112,6 +117,28 @@ struct ConfigurationFile {
             self.add(setting, texts, keyNode)
         } else {
             self.report(keyNode, "\(key) takes \(setting.kind == .list ? "a list of texts" : "one value")")
+        }
+    }
+
+    private mutating func readListeners(_ keyNode: Yams.Node, _ value: Yams.Node) {
+        // Parsing nothing throws only if the declaration of the keys is wrong.
+        guard let items = value.sequence, items.count <= ListedListener.countMax,
+            items.allSatisfy({ $0.mapping != nil }),
+            let catalogue = try? SettingCatalogue(ListedListener.parse([]))
+        else {
+            let form = "a list of up to \(ListedListener.countMax), each with a dash in front, as in \"- port: 1883\""
+            return self.report(keyNode, "\(ListedListener.key) takes \(form)")
+        }
+        self.layer.listeners = []
+        for mapping in items.compactMap(\.mapping) {
+            var item = ConfigurationFile(path: self.path, catalogue: catalogue)
+            item.owner = " of a listener"
+            item.read(mapping, prefix: "", depth: 2)
+            item.layer.judge(catalogue)
+            self.layer.problems += item.layer.problems
+            self.layer.listeners?.append(
+                .init(source: .file(self.path, line: mapping.mark?.line), entries: item.layer.entries)
+            )
         }
     }
 

@@ -98,9 +98,9 @@ extension NodeOptions {
     /// Who need not log in to MQTT may see all of it, so the console tells nothing new.
     var consoleAnonymous: ConsoleConfiguration.Anonymous {
         if let anonymous = self.console.consoleAnonymous { return anonymous }
-        let certificatesAreRequired = self.tls.tlsClientCertificates == .required
-        let isOpen = self.access.standingAnonymous(certificatesAreRequired: certificatesAreRequired) != .nobody
-        return isOpen && self.access.aclFile == nil ? .loopback : .nobody
+        let isOpen = self.access.standingAnonymous(certificatesAreRequired: self.requiresCertificates) != .nobody
+        return isOpen && self.access.aclFile == nil && self.listed.allSatisfy { $0.mountPoint == nil }
+            ? .loopback : .nobody
     }
 
     /// Earlier releases had no such port, so another one that is set must not collide with it.

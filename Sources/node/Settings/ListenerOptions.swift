@@ -6,13 +6,18 @@ struct ListenerSettings {
     var name: String
     /// nil for the default of listeners that need a certificate: on if there is one, else off.
     var port: Port?
-    var standardPort: Int
+    var transport: ListedListener.Transport
     var bind: BindAddress?
     var anonymous: AnonymousClients?
     var maxConnections: Maximum
     var proxyProtocol: Bool
-    var isSecure = false
-    var isWebSocket = false
+    /// Nil for the four that have flags.
+    var listed: ListedListener?
+
+    /// What messages call one of its settings.
+    func title(of key: String) -> String {
+        self.listed == nil ? "\(self.name)-\(key)" : "listeners.\(self.name).\(key)"
+    }
 }
 
 /// MQTT over TCP.
@@ -36,7 +41,7 @@ struct MQTTListenerOptions: ParsableArguments {
         ListenerSettings(
             name: "mqtt",
             port: self.mqttPort,
-            standardPort: 1883,
+            transport: .mqtt,
             bind: self.mqttBind,
             anonymous: self.mqttAnonymous,
             maxConnections: self.mqttMaxConnections,
@@ -66,12 +71,11 @@ struct MQTTSListenerOptions: ParsableArguments {
         ListenerSettings(
             name: "mqtts",
             port: self.mqttsPort,
-            standardPort: 8883,
+            transport: .mqtts,
             bind: self.mqttsBind,
             anonymous: self.mqttsAnonymous,
             maxConnections: self.mqttsMaxConnections,
-            proxyProtocol: self.mqttsProxyProtocol,
-            isSecure: true
+            proxyProtocol: self.mqttsProxyProtocol
         )
     }
 }
@@ -108,17 +112,12 @@ struct WSListenerOptions: ParsableArguments {
         ListenerSettings(
             name: "ws",
             port: self.wsPort,
-            standardPort: 8083,
+            transport: .ws,
             bind: self.wsBind,
             anonymous: self.wsAnonymous,
             maxConnections: self.wsMaxConnections,
-            proxyProtocol: self.wsProxyProtocol,
-            isWebSocket: true
+            proxyProtocol: self.wsProxyProtocol
         )
-    }
-
-    var webSocket: BrokerConfiguration.Listener.WebSocketOptions {
-        .init(path: self.wsPath.path, allowedOrigins: self.wsOrigin.isEmpty ? nil : self.wsOrigin)
     }
 }
 
@@ -143,13 +142,11 @@ struct WSSListenerOptions: ParsableArguments {
         ListenerSettings(
             name: "wss",
             port: self.wssPort,
-            standardPort: 8084,
+            transport: .wss,
             bind: self.wssBind,
             anonymous: self.wssAnonymous,
             maxConnections: self.wssMaxConnections,
-            proxyProtocol: self.wssProxyProtocol,
-            isSecure: true,
-            isWebSocket: true
+            proxyProtocol: self.wssProxyProtocol
         )
     }
 }

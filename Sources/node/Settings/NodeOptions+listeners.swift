@@ -1,44 +1,65 @@
 import Dunlin
 
 extension NodeOptions {
-    /// The listeners for MQTT clients, in the order of the `ready` line.
-    var listenerSettings: [ListenerSettings] {
+    /// The listeners that have flags.
+    var flagListeners: [ListenerSettings] {
         [self.mqttListener.settings, self.mqttsListener.settings, self.wsListener.settings, self.wssListener.settings]
     }
+
+    /// The listeners for MQTT clients, in the order of the `ready` line.
+    var listenerSettings: [ListenerSettings] { self.flagListeners + self.listed.map(\.settings) }
 
     /// The same for the broker's configuration, without those that are off.
     ///
     /// - Parameter anyAddress: the host's wildcard address.
     func brokerListeners(anyAddress: String) -> [BrokerConfiguration.Listener] {
-        let tls = self.tls.listenerOptions
-        return self.listenerSettings.compactMap { settings in
+        self.listenerSettings.compactMap { settings in
             guard case .number(let port) = self.port(settings) else { return nil }
+            let listed = settings.listed
+            let path = (listed?.wsPath ?? self.wsListener.wsPath).path
+            let origins = listed?.wsOrigin ?? self.wsListener.wsOrigin
             var listener = BrokerConfiguration.Listener(
                 name: settings.name,
                 host: (settings.bind ?? self.addresses.bind)?.host ?? anyAddress,
                 port: port,
-                tls: settings.isSecure ? tls : nil,
-                webSocket: settings.isWebSocket ? self.wsListener.webSocket : nil,
+                tls: self.tlsOptions(of: settings)?.listenerOptions,
+                webSocket: settings.transport.isWebSocket
+                    ? .init(path: path, allowedOrigins: origins.isEmpty ? nil : origins) : nil,
                 acceptsProxyProtocol: settings.proxyProtocol
             )
             listener.anonymous = (settings.anonymous ?? self.access.anonymous)?.policy
             listener.maximumConnections = settings.maxConnections.count
-            listener.connectRate = self.limits.connectRate.rate
+            listener.connectRate = (listed?.connectRate ?? self.limits.connectRate).rate
+            listener.socketPath = listed?.socket
+            listener.mountPoint = listed?.mountPoint
+            (listed?.clients ?? self.clients).apply(to: &listener)
             return listener
         }
     }
 
+    /// Nil for a listener without TLS.
+    private func tlsOptions(of settings: ListenerSettings) -> TLSOptions? {
+        settings.transport.isSecure ? settings.listed?.tls ?? self.tls : nil
+    }
+
+    /// Whether a listener serves only clients with a certificate.
+    var requiresCertificates: Bool {
+        self.listenerSettings.contains { self.tlsOptions(of: $0)?.tlsClientCertificates == .required }
+    }
+
     /// A listener's port, or its default.
     func port(_ settings: ListenerSettings) -> Port {
-        settings.port ?? (settings.isSecure && self.tls.listenerOptions == nil ? .off : .number(settings.standardPort))
+        settings.port
+            ?? (settings.transport.isSecure && self.tls.listenerOptions == nil
+                ? .off : .number(settings.transport.standardPort))
     }
 
     /// Listeners that lack a certificate, and certificates that no listener uses.
     var listenerConflicts: [String] {
-        let secure = self.listenerSettings.filter(\.isSecure)
+        let secure = self.listenerSettings.filter(\.transport.isSecure)
         guard self.tls.listenerOptions != nil else {
             return secure.compactMap { settings in
-                guard case .number? = settings.port else { return nil }
+                guard case .number? = settings.port, settings.listed == nil else { return nil }
                 return "\(settings.name)-port needs a certificate: set tls-cert and tls-key"
             }
         }
@@ -48,10 +69,18 @@ extension NodeOptions {
         }
     }
 
+    /// Names and sockets that several listeners have.
+    var nameConflicts: [String] {
+        var seen: Set<String> = []
+        return self.listenerSettings.filter { self.port($0) != .off }
+            .flatMap { ["the name \($0.name)", $0.listed?.socket.map { "the socket \($0)" }].compactMap(\.self) }
+            .filter { !seen.insert($0).inserted }.map { "two listeners have \($0): give each one of its own" }
+    }
+
     /// Listeners that cannot be open at the same time.
     var portConflicts: [String] {
         let bind = self.addresses.bind
-        var all = self.listenerSettings.map { ("\($0.name)-port", self.port($0), ($0.bind ?? bind)?.host) }
+        var all = self.listenerSettings.map { ($0.title(of: "port"), self.port($0), ($0.bind ?? bind)?.host) }
         if self.addresses.gossipPort != .off {
             all.append(("gossip-port", self.addresses.gossipPort, bind?.host))
             all.append(("link-port", self.addresses.linkPort, bind?.host))
@@ -68,12 +97,13 @@ extension NodeOptions {
 
     /// Listeners that would refuse every client.
     var anonymousConflicts: [String] {
-        guard !self.access.authenticates, !self.tls.namesClients else { return [] }
+        let namesClients = self.listenerSettings.contains { self.tlsOptions(of: $0)?.namesClients == true }
+        guard !self.access.authenticates, !namesClients else { return [] }
         let keys = self.listenerSettings.compactMap { settings -> String? in
             guard self.port(settings) != .off, (settings.anonymous ?? self.access.anonymous) == .nobody else {
                 return nil
             }
-            return settings.anonymous == nil ? "anonymous" : "\(settings.name)-anonymous"
+            return settings.anonymous == nil ? "anonymous" : settings.title(of: "anonymous")
         }
         return keys.enumerated().filter { keys.firstIndex(of: $1) == $0 }.map {
             "\($1) nobody serves no client, as nothing authenticates any: set password-file, jwt-secret-file or "

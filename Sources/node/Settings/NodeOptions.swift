@@ -21,6 +21,7 @@ struct NodeOptions: ParsableArguments {
     @OptionGroup(title: "TLS") var tls: TLSOptions
     @OptionGroup(title: "Access") var access: AccessOptions
     @OptionGroup(title: "MQTT") var mqtt: ProtocolOptions
+    @OptionGroup(title: "MQTT") var clients: ClientOptions
     @OptionGroup(title: "Storage") var storage: StorageOptions
     @OptionGroup(title: "Copies at other nodes") var replicas: ReplicaOptions
     @OptionGroup(title: "Limits") var limits: LimitOptions
@@ -28,14 +29,20 @@ struct NodeOptions: ParsableArguments {
     @OptionGroup(title: "Control") var control: ControlOptions
     @OptionGroup(title: "Probes and metrics") var console: ConsoleOptions
 
+    /// The listeners of the settings file, which have no flags.
+    var listed: [ListedListener] = []
+
     /// Settings that contradict each other, each with advice. They may come from different sources, so no single flag
     /// is wrong.
     ///
     /// - Parameter given: the settings that have a value from any source.
     func conflicts(given: Set<String>) -> [String] {
-        self.aloneConflicts + self.cluster.conflicts + self.tls.conflicts + self.listenerConflicts + self.portConflicts
-            + self.access.conflicts(given: given) + self.anonymousConflicts + self.limits.conflicts(given: given)
-            + self.storage.conflicts(given: given) + self.replicas.conflicts(given: given) + self.consoleConflicts
+        [
+            self.aloneConflicts, self.cluster.conflicts, self.tls.conflicts, self.listenerConflicts, self.nameConflicts,
+            self.portConflicts, self.access.conflicts(given: given), self.anonymousConflicts, self.mqtt.conflicts,
+            self.limits.conflicts(given: given), self.storage.conflicts(given: given),
+            self.replicas.conflicts(given: given), self.consoleConflicts,
+        ].flatMap(\.self)
     }
 
     /// Settings that need other nodes, on a node that can have none.
@@ -52,10 +59,9 @@ struct NodeOptions: ParsableArguments {
 
     /// Values of settings that follow from others.
     var standing: [String: String] {
-        let certificatesAreRequired = self.tls.tlsClientCertificates == .required
-        let anonymous = self.access.standingAnonymous(certificatesAreRequired: certificatesAreRequired)
+        let anonymous = self.access.standingAnonymous(certificatesAreRequired: self.requiresCertificates)
         var standing = ["anonymous": anonymous.rawValue]
-        for settings in self.listenerSettings {
+        for settings in self.flagListeners {
             standing["\(settings.name)-port"] = self.port(settings).defaultValueDescription
         }
         standing["console-port"] = self.consolePort.defaultValueDescription
@@ -197,6 +203,14 @@ struct ClusterOptions: ParsableArguments {
 struct OutputOptions: ParsableArguments {
     @Option(help: ArgumentHelp("How much is logged.", valueName: "level"))
     var logLevel = LogLevel.info
+
+    @Option(
+        help: ArgumentHelp(
+            "A file for the log, in place of standard error. It is opened again on SIGHUP.",
+            valueName: "file"
+        )
+    )
+    var logFile: FilePath?
 
     @Option(
         help: .number(

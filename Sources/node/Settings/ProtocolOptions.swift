@@ -20,6 +20,12 @@ struct ProtocolOptions: ParsableArguments {
     )
     var maxKeepAlive: Int?
 
+    @Flag(inversion: .prefixedNo, help: "Refuse MQTT 3 clients with a longer keep alive than that, or none.")
+    var maxKeepAliveMqtt3 = false
+
+    @Flag(inversion: .prefixedNo, help: "Clients may publish retained messages.")
+    var retain = BrokerConfiguration.standard.allowsRetained
+
     @Option(
         help: .number(
             "QoS 1 and 2 messages taken from a client and not yet acknowledged.",
@@ -57,12 +63,19 @@ struct ProtocolOptions: ParsableArguments {
     @Option(help: ArgumentHelp("Which member of a shared subscription's group gets a message.", valueName: "how"))
     var shareStrategy = BrokerConfiguration.standard.shareStrategy
 
+    var conflicts: [String] {
+        self.maxKeepAliveMqtt3 && self.maxKeepAlive == nil
+            ? ["max-keep-alive-mqtt3 needs max-keep-alive, the limit"] : []
+    }
+
     func apply(to configuration: inout BrokerConfiguration) {
         switch self.maxSessionExpiry {
         case .seconds(let seconds): configuration.maximumSessionExpiry = seconds
         case .unlimited: configuration.maximumSessionExpiry = .max
         }
         configuration.maximumKeepAlive = self.maxKeepAlive.map(UInt16.init(clamping:))
+        configuration.limitsMQTT3KeepAlive = self.maxKeepAliveMqtt3
+        configuration.allowsRetained = self.retain
         configuration.receiveMaximum = UInt16(clamping: self.receiveMaximum)
         configuration.topicAliasMaximum = UInt16(clamping: self.topicAliasMaximum)
         configuration.outboundTopicAliasMaximum = UInt16(clamping: self.outboundTopicAliases)

@@ -18,6 +18,8 @@ struct SettingCatalogue {
         var text: String?
         /// Describes valid values; nil if that is only known after an error.
         var valid: String?
+        /// What declares the setting, and so reads its values.
+        var parser: any ParsableArguments.Type = NodeOptions.self
     }
 
     /// The key of the file's own path, which the file cannot set.
@@ -28,14 +30,20 @@ struct SettingCatalogue {
     private let indices: [String: Int]
 
     /// - Parameter options: parsed options. Their values become `Setting.text`.
-    init(_ options: NodeOptions) {
+    init(_ options: some ParsableArguments) {
         var settings: [Setting] = []
         Self.collect(options, into: &settings)
+        for index in settings.indices { settings[index].parser = type(of: options) }
         self.settings = settings
         self.indices = Dictionary(uniqueKeysWithValues: settings.enumerated().map { ($1.key, $0) })
     }
 
     subscript(key: String) -> Setting? { self.indices[key].map { self.settings[$0] } }
+
+    /// The command line that says the same as these entries, by key.
+    func arguments(of entries: [String: SettingEntry]) -> [String] {
+        self.settings.flatMap { entries[$0.key]?.arguments($0.kind) ?? [] }
+    }
 
     private static func collect(_ arguments: Any, into settings: inout [Setting]) {
         for child in Mirror(reflecting: arguments).children {

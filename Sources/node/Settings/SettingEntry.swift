@@ -38,13 +38,13 @@ struct SettingEntry: Equatable {
         for value in self.values {
             let alone = SettingEntry(key: self.key, values: [value], source: self.source)
             do {
-                _ = try NodeOptions.parse(alone.arguments(setting.kind))
+                _ = try setting.parser.parse(alone.arguments(setting.kind))
             } catch {
-                let words = NodeOptions.message(for: error)
+                let words = setting.parser.message(for: error)
                 // The message of the value's own parser is at the end.
                 let reason = words.ranges(of: WrongValue.words).last.map { String(words[$0.upperBound...]) }
                 guard let valid = setting.valid ?? reason else { return "\(self.place): \(words)" }
-                let hint = self.withUnit(value, setting.kind).map { "; did you mean \($0)?" } ?? ""
+                let hint = self.withUnit(value, setting).map { "; did you mean \($0)?" } ?? ""
                 return
                     "\(self.place): '\(value)' is not valid; it takes \(valid)\(hint)\(self.severalHint(setting.kind))"
             }
@@ -53,12 +53,12 @@ struct SettingEntry: Equatable {
     }
 
     /// The unit that would make a number valid: for 80 or 0.8 perhaps 80%, for 64 perhaps 64K or 64M.
-    private func withUnit(_ value: String, _ kind: SettingCatalogue.Kind) -> String? {
+    private func withUnit(_ value: String, _ setting: SettingCatalogue.Setting) -> String? {
         guard let number = Double(value), number > 0, number < 1_000_000 else { return nil }
         func isValid(_ candidate: String) -> Bool {
             let entry = SettingEntry(key: self.key, values: [candidate], source: self.source)
             // The error itself does not matter: it only means that this is invalid too.
-            return (try? NodeOptions.parse(entry.arguments(kind))) != nil
+            return (try? setting.parser.parse(entry.arguments(setting.kind))) != nil
         }
         let share = number < 1 ? "\(Int((number * 100).rounded()))%" : "\(value)%"
         if isValid(share) { return share }
@@ -89,6 +89,8 @@ struct SettingEntry: Equatable {
 struct SettingLayer: Equatable {
     var entries: [SettingEntry] = []
     var problems: [String] = []
+    /// Nil unless it is a file with such a list.
+    var listeners: [ListenerList.Item]?
 
     /// Adds the value of an existing setting, or the reason why it is invalid.
     mutating func add(_ setting: SettingCatalogue.Setting, _ values: [String], _ source: SettingEntry.Source) {
@@ -112,7 +114,7 @@ struct SettingLayer: Equatable {
         let settings = self.entries.map { catalogue[$0.key] ?? SettingCatalogue.Setting(key: $0.key, kind: .value) }
         let arguments = zip(self.entries, settings).flatMap { $0.arguments($1.kind) }
         // This error does not matter, as each wrong entry has its own.
-        guard (try? NodeOptions.parse(arguments)) == nil else { return }
+        guard (try? settings[0].parser.parse(arguments)) == nil else { return }
         let problems = zip(self.entries, settings).map { $0.problem($1) }
         self.entries = zip(self.entries, problems).compactMap { $1 == nil ? $0 : nil }
         self.problems += problems.compactMap(\.self)

@@ -13,6 +13,7 @@ struct Settings {
     private(set) var problems: [String]
     /// The source of each value that is not a default, by key.
     private(set) var sources: [String: SettingEntry.Source] = [:]
+    private var listenerItems: [SettingsQuestion.Item] = []
 
     /// Collects the settings.
     ///
@@ -42,8 +43,17 @@ struct Settings {
         var winners: [String: SettingEntry] = [:]
         for entry in file.entries + variables.entries + commandLine.entries { winners[entry.key] = entry }
         self.sources = winners.mapValues(\.source)
-        let merged = catalogue.settings.flatMap { winners[$0.key]?.arguments($0.kind) ?? [] }
+        var merged = catalogue.arguments(of: winners)
+        let list = try file.listeners.map { try ListenerList($0, node: winners) }
+        if list != nil {
+            // Who lists listeners expects no others to be open.
+            let ports = ListedListener.Transport.allCases.map { "\($0)-port" }
+            merged += ports.filter { winners[$0] == nil }.map { "--\($0)=off" }
+        }
         self.options = try NodeOptions.parse(merged)
+        self.options.listed = list?.listeners ?? []
+        self.listenerItems = list?.rows ?? []
+        self.problems += list?.problems ?? []
         self.problems += self.options.conflicts(given: Set(self.sources.keys))
     }
 
@@ -56,7 +66,7 @@ struct Settings {
                 value: setting.text ?? standing[setting.key],
                 from: self.sources[setting.key]?.description
             )
-        }
+        } + self.listenerItems
     }
 
     /// The same in columns.

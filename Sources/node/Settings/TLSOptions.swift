@@ -18,13 +18,19 @@ struct TLSOptions: ParsableArguments {
     @Flag(inversion: .prefixedNo, help: "A client's user name is the common name of its certificate.")
     var tlsUserName = false
 
+    @Flag(inversion: .prefixedNo, help: "That name is the certificate's whole subject.")
+    var tlsWholeSubject = false
+
+    @Option(help: ArgumentHelp("Lists of clients' certificates that are revoked, in PEM or DER.", valueName: "file"))
+    var tlsCrl: FilePath?
+
     @Option(help: ArgumentHelp("The lowest version of TLS.", valueName: "version"))
     var tlsMinVersion = TLSVersion.v12
 
     /// The broker's TLS options; nil without a certificate.
     var listenerOptions: BrokerConfiguration.Listener.TLSOptions? {
         guard let certificate = self.tlsCert, let key = self.tlsKey else { return nil }
-        return .init(
+        var options = BrokerConfiguration.Listener.TLSOptions(
             certificateFile: certificate.path,
             privateKeyFile: key.path,
             authorityFile: self.tlsCa?.path,
@@ -32,6 +38,9 @@ struct TLSOptions: ParsableArguments {
             userNameFromCertificate: self.tlsUserName,
             minimumVersion: self.tlsMinVersion.version
         )
+        options.usesWholeSubject = self.tlsWholeSubject
+        options.revocationFile = self.tlsCrl?.path
+        return options
     }
 
     /// Settings that contradict each other.
@@ -51,6 +60,10 @@ struct TLSOptions: ParsableArguments {
         if self.tlsUserName, self.tlsClientCertificates == .none {
             conflicts.append("tls-user-name needs tls-client-certificates: optional or required")
         }
+        if self.tlsCrl != nil, self.tlsClientCertificates == .none {
+            conflicts.append("tls-crl needs tls-client-certificates: optional or required")
+        }
+        if self.tlsWholeSubject, !self.tlsUserName { conflicts.append("tls-whole-subject needs tls-user-name") }
         return conflicts
     }
 
@@ -59,6 +72,7 @@ struct TLSOptions: ParsableArguments {
         let settings = [
             ("tls-ca", self.tlsCa != nil), ("tls-client-certificates", self.tlsClientCertificates != .none),
             ("tls-user-name", self.tlsUserName), ("tls-min-version", self.tlsMinVersion != .v12),
+            ("tls-whole-subject", self.tlsWholeSubject), ("tls-crl", self.tlsCrl != nil),
         ]
         return settings.filter(\.1).map(\.0)
     }

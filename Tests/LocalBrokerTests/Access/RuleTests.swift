@@ -81,7 +81,7 @@ struct RuleTests {
             let bob = try await broker.user("bob", version)
             let codes = try await bob.subscribe(
                 Subscription(filter: "home/#", maximumQoS: .atLeastOnce),
-                Subscription(filter: "#", maximumQoS: .atLeastOnce),
+                Subscription(filter: "office/#", maximumQoS: .atLeastOnce),
                 Subscription(filter: "own/bob", maximumQoS: .atLeastOnce)
             )
             let refused: ReasonCode = version == .v5 ? .notAuthorized : .unspecifiedError

@@ -290,7 +290,7 @@ struct TokenTests {
                     #expect(answer.reason == .success)
                     try await client.publish("alice/c1", "x")
                     #expect(try await client.subscribe("in/a") == [.grantedQoS1])
-                    #expect(try await client.subscribe("#") == [.notAuthorized])
+                    #expect(try await client.subscribe("out/#") == [.notAuthorized])
                     try await client.disconnect()
                 }
                 try await broker.expectRefused(.credentials("bob", token), .badUserNameOrPassword)

@@ -1,0 +1,48 @@
+import Dunlin
+import Foundation
+
+#if canImport(Glibc)
+import Glibc
+#elseif canImport(Darwin)
+import Darwin
+#endif
+
+/// `node config --from`.
+extension ConfigCommand {
+    func translate(_ path: String) throws {
+        let files = MosquittoFiles(text: { FileText.decode(try FileContents.read($0)) }, names: Self.names(in:))
+        let translation: MosquittoTranslation
+        do {
+            translation = try MosquittoTranslation(path, files)
+        } catch let failure as MosquittoFiles.Failure {
+            try NodeCommandOptions.fail(failure.description)
+        }
+        var said: [String] = []
+        if let target = self.write?.path {
+            // It may have been edited since.
+            guard access(target, F_OK) != 0 else {
+                try NodeCommandOptions.fail("\(target) is there already: delete it, or name another file")
+            }
+            do throws(TextFile.Failure) {
+                try AtomicFile.replace(target, with: translation.yaml)
+            } catch {
+                try NodeCommandOptions.fail("\(target) cannot be written: \(error)")
+            }
+            said = translation.notes + ["Wrote \(target). Next: node config --check --config \(target)"]
+        } else {
+            Output.write(translation.yaml, to: STDOUT_FILENO)
+        }
+        if translation.closedCount > 0 {
+            said.append(
+                "Warning: listeners that stay closed: \(translation.closedCount). Comments in the settings say why."
+            )
+        }
+        Output.write(said.map { $0 + "\n" }.joined(), to: STDERR_FILENO)
+    }
+
+    private static func names(in folder: String) throws -> [String] {
+        // Foundation's words for this are long.
+        guard access(folder.appendingPath("."), R_OK) == 0 else { throw TextFile.Failure.last }
+        return try FileManager.default.contentsOfDirectory(atPath: folder)
+    }
+}

@@ -1,0 +1,81 @@
+/// The lines of a configuration of mosquitto, by what they are about.
+struct MosquittoConfiguration {
+    /// The lines of the broker or of one listener.
+    struct Section {
+        var lines: [MosquittoLine] = []
+
+        /// Of several lines the last one counts.
+        subscript(option: String) -> MosquittoLine? { self.lines.last { $0.option == option } }
+
+        func all(_ option: String) -> [MosquittoLine] { self.lines.filter { $0.option == option } }
+
+        func isOn(_ option: String) -> Bool { self[option]?.isOn == true }
+    }
+
+    private(set) var broker = Section()
+    /// Each begins with the broker's lines, as some of them are for all listeners.
+    private(set) var listeners: [Section] = []
+    /// No line opens a listener, so mosquitto serves its own host only.
+    let isLocalOnly: Bool
+    /// Lines that have no counterpart, with the reason.
+    private(set) var notes: [(line: MosquittoLine, text: String)] = []
+
+    init(_ lines: [MosquittoLine]) {
+        // The first is the default listener. Each file begins with it.
+        var listeners = [Section()]
+        var current: [String: Int] = [:]
+        for var line in lines {
+            let option = MosquittoOption(MosquittoOption.renamed[line.option] ?? line.option)
+            let (scope, note) = Self.judge(line, option)
+            if let note { self.notes.append((line, note)) }
+            guard let scope else { continue }
+            line.option = MosquittoOption.renamed[line.option] ?? line.option
+            if line.option == "listener" {
+                current[line.path] = listeners.count
+                listeners.append(Section())
+            }
+            if scope == .broker || scope == .security && !self.broker.isOn("per_listener_settings") {
+                self.broker.lines.append(line)
+            } else {
+                let isOfDefault = line.option == "port" || line.option == "bind_address"
+                listeners[isOfDefault ? 0 : current[line.path] ?? 0].lines.append(line)
+            }
+        }
+        let hasDefault = listeners[0].lines.contains(where: Self.opensDefaultListener)
+        self.isLocalOnly = !hasDefault && listeners.count == 1
+        if !hasDefault, !self.isLocalOnly {
+            self.notes += listeners.removeFirst().lines.map { ($0, "it stands below no listener, so it has no effect") }
+        }
+        self.listeners = listeners.map { [broker] in Section(lines: broker.lines + $0.lines) }
+    }
+
+    /// - Returns: what the line is about if it counts, and what there is to say of it.
+    private static func judge(_ line: MosquittoLine, _ option: MosquittoOption?) -> (MosquittoOption.Scope?, String?) {
+        guard let option else { return (nil, "mosquitto 2.1 has no such option; is it misspelt?") }
+        guard !line.value.isEmpty else { return (nil, "it has no value, and is left out") }
+        return switch option {
+        case .translated(_, .toggle) where line.isOn == nil: (nil, "it takes true or false, and is left out")
+        case .translated(_, .number) where Int(line.word) == nil: (nil, "it takes a number, and is left out")
+        case .translated(let scope, _): (scope, nil)
+        case .dropped(let advice): (nil, advice)
+        case .droppedIfOn(let advice): (nil, line.isOn == false ? "not needed: it is always so" : advice)
+        case .guarding(let scope, let advice): (scope, advice)
+        case .detail(let owner): (nil, "it belongs to a \(owner)")
+        }
+    }
+
+    /// mosquitto opens port 1883 on all addresses if some option differs from its default before the first `listener`.
+    private static func opensDefaultListener(_ line: MosquittoLine) -> Bool {
+        switch line.option {
+        case "port", "bind_address", "socket_domain", "mount_point", "password_file", "plugin": true
+        case "certfile", "keyfile", "cafile", "capath", "crlfile", "psk_hint": true
+        case "require_certificate", "use_identity_as_username", "use_subject_as_username", "use_username_as_clientid":
+            line.isOn == true
+        case "allow_zero_length_clientid": line.isOn == false
+        case "max_connections": line.word != "-1"
+        case "max_qos": line.word != "2"
+        case "protocol": line.word != "mqtt"
+        default: false
+        }
+    }
+}

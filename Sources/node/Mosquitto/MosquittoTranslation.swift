@@ -1,0 +1,213 @@
+import ArgumentParser
+import Dunlin
+import Support
+
+/// A configuration of mosquitto as a settings file, with a comment for each line that has no counterpart.
+///
+/// Comments name options but never their values: those of bridges and plugins may be passwords.
+struct MosquittoTranslation {
+    private let path: String
+    private let broker: MosquittoConfiguration.Section
+    private var node: TranslatedSettings
+    private var listeners: [TranslatedListener] = []
+    /// What somebody has to read, in the order of the lines.
+    private(set) var notes: [String] = []
+
+    /// - Throws: `MosquittoFiles.Failure` if the configuration cannot be read or is none.
+    init(_ path: String, _ files: MosquittoFiles) throws {
+        let lines = try files.lines(of: path)
+        guard
+            lines.isEmpty
+                || lines.contains(where: { MosquittoOption(MosquittoOption.renamed[$0.option] ?? $0.option) != nil })
+        else {
+            throw MosquittoFiles.Failure(description: "\(path) has no option of mosquitto; name its mosquitto.conf")
+        }
+        let configuration = MosquittoConfiguration(lines)
+        self.path = path
+        self.broker = configuration.broker
+        self.node = TranslatedSettings(SettingCatalogue(try NodeOptions.parse([])))
+        let passwords = configuration.listeners.compactMap { $0["password_file"] }.first
+        let rules = configuration.listeners.compactMap { $0["acl_file"] }.first
+        let catalogue = SettingCatalogue(try ListedListener.parse([]))
+        self.listeners = configuration.listeners.map {
+            TranslatedListener(
+                $0,
+                isLocalOnly: configuration.isLocalOnly,
+                files: [passwords, rules].compactMap(\.self),
+                catalogue
+            )
+        }
+        self.node.set("gossip-port", "off", because: "for a cluster delete this line, and set join")
+        self.translatePasswords(passwords, files)
+        self.translateRules(rules, files)
+        self.translateStorage()
+        self.translateLimits()
+        self.translateLog()
+        for line in lines
+        where ["certfile", "keyfile", "cafile", "crlfile"].contains(line.option) && !line.value.isEmpty {
+            self.check(line, files) { _ in [] }
+        }
+        let notes = configuration.notes + self.node.notes + self.listeners.flatMap(\.settings.notes)
+        var seen: Set<String> = []
+        self.notes = lines.flatMap { line in
+            notes.filter { $0.line.source == line.source }.map { "\(line.source), \(line.option): \($0.text)".escaped }
+        }.filter { seen.insert($0).inserted }
+        let settings = try Settings(arguments: ["--config", "this file"], environment: [:]) { [yaml] _ in yaml }
+        self.notes += settings.problems.map { "To be mended before a node starts: \($0)".escaped }
+    }
+
+    /// How many listeners are written as comments.
+    var closedCount: Int { self.listeners.count { !$0.obstacles.isEmpty } }
+
+    var yaml: String {
+        var lines = ["# Settings of a Dunlin node, made from \(self.path.escaped).", ""] + self.node.lines
+        let isEmpty = self.closedCount == self.listeners.count
+        lines += ["", ListedListener.key + (isEmpty ? ": []  # delete the brackets when you open one" : ":")]
+        for listener in self.listeners {
+            lines += listener.obstacles.map { "  # This listener stays closed: \($0.escaped)." }
+            let indent = listener.obstacles.isEmpty ? "  " : "  #"
+            lines += listener.settings.lines.enumerated().map { indent + ($0 == 0 ? "- " : "  ") + $1 }
+        }
+        if !self.notes.isEmpty {
+            lines += ["", "# Not carried over, or not quite the same:"] + self.notes.map { "# \($0)" }
+        }
+        return lines.joined(separator: "\n") + "\n"
+    }
+
+    // MARK: Files
+
+    /// Notes what there is to say of the file that a line names.
+    private mutating func check(
+        _ line: MosquittoLine?,
+        _ files: MosquittoFiles,
+        _ warnings: (String) throws -> [String]
+    ) {
+        guard let line else { return }
+        if !line.value.hasPrefix("/") {
+            self.node.note(line, "the path counts from the folder in which the node is started")
+        }
+        do {
+            for warning in try warnings(files.text(line.value)) { self.node.note(line, warning) }
+        } catch {
+            self.node.note(line, "\(line.value) cannot be used: \(error)")
+        }
+    }
+
+    private mutating func translatePasswords(_ line: MosquittoLine?, _ files: MosquittoFiles) {
+        self.node.set("password-file", from: line, \.value)
+        self.check(line, files) { try PasswordFile($0).warnings(line?.value ?? "") }
+    }
+
+    private mutating func translateRules(_ line: MosquittoLine?, _ files: MosquittoFiles) {
+        let source = self.broker["check_retain_source"]
+        guard line != nil else { return self.node.note(source, "not needed without rules") }
+        self.node.set("acl-file", from: line, \.value)
+        // Its manual says that it is on by default, but it is not.
+        self.node.setToggle("check-retain-source", from: source)
+        let authenticates = self.listeners.contains(where: \.authenticates)
+        self.check(line, files) { text in
+            guard try ACLFile(text).namesUsers, !authenticates else { return [] }
+            return ["rules for users hold only for clients that prove their name; set password-file"]
+        }
+    }
+
+    // MARK: The broker's options
+
+    private mutating func translateStorage() {
+        let (persistence, location) = (self.broker["persistence"], self.broker["persistence_location"])
+        guard persistence?.isOn == true else {
+            for line in [persistence, location] { self.node.note(line, "not needed: without data nothing is stored") }
+            return
+        }
+        // Debian's folder belongs to the user mosquitto. Any other one may be the only place that outlives a container.
+        let folder = location.flatMap { $0.value.hasPrefix("/var/lib/mosquitto") ? nil : $0.value }
+        self.node.set("data", from: location ?? persistence) { _ in folder?.appendingPath("dunlin") ?? "/var/lib/dunlin"
+        }
+        self.node.note(persistence, "mosquitto's database is not read; a bridge can bring its retained messages over")
+    }
+
+    private mutating func translateLimits() {
+        let broker = self.broker
+        self.translatePacketSize()
+        for key in ["max-inflight", "receive-maximum"] {
+            self.node.set(key, from: broker["max_inflight_messages"]) { $0.limit ?? "\(UInt16.max)" }
+        }
+        self.node.set("max-queued-messages", from: broker["max_queued_messages"]) { $0.limit ?? "\(Int32.max)" }
+        self.node.set("max-queued-bytes", from: broker["max_queued_bytes"], \.limit)
+        if !self.node.has("max-queued-bytes") {
+            self.node.note(broker["max_queued_bytes"], "max-queued-bytes is 64M unless you set it")
+        }
+        self.node.set("max-connections", from: broker["global_max_connections"], \.limit)
+        self.node.set("topic-alias-maximum", from: broker["max_topic_alias"], \.word)
+        self.node.set("outbound-topic-aliases", from: broker["max_topic_alias_broker"], \.word)
+        self.node.set("sys-interval", from: broker["sys_interval"], \.word)
+        self.node.setToggle("queue-qos0", from: broker["queue_qos0_messages"])
+        self.node.setToggle("retain", from: broker["retain_available"])
+        self.node.set("max-session-expiry", from: broker["persistent_client_expiration"]) {
+            Self.seconds($0.word) ?? $0.word
+        }
+        // The largest value is the default of some releases, and is meant as no limit.
+        self.node.set("max-keep-alive", from: broker["max_keepalive"]) { $0.word == "\(UInt16.max)" ? nil : $0.limit }
+        if self.node.has("max-keep-alive") {
+            self.node.set("max-keep-alive-mqtt3", "true", because: "as mosquitto does since 2.0.12")
+        } else {
+            self.node.note(broker["max_keepalive"], "without max-keep-alive there is no limit")
+        }
+        self.node.note(broker["per_listener_settings"], "not needed: each listener says whom it serves")
+    }
+
+    private static let packetBytesMax = 268_435_455
+    /// Room for topic and properties beside a payload.
+    private static let headerBytes = 1024
+
+    private mutating func translatePacketSize() {
+        let (packet, payload) = (self.broker["max_packet_size"], self.broker["message_size_limit"])
+        let limits = [(packet, 0), (payload, Self.headerBytes)].compactMap { line, more in
+            line.map { (line: $0, bytes: min($0.limit.flatMap { Int($0) } ?? .max, Self.packetBytesMax - more) + more) }
+        }
+        guard let least = limits.min(by: { $0.bytes < $1.bytes }) else {
+            return self.node.set(
+                "max-packet-size",
+                "\(Self.packetBytesMax)",
+                because: "as mosquitto 2.0; less is safer"
+            )
+        }
+        self.node.set("max-packet-size", ["\(least.bytes)"], from: least.line)
+        guard payload?.limit != nil else { return }
+        self.node.note(
+            payload,
+            "max-packet-size limits whole packets, and a client that sends a larger one is disconnected"
+        )
+    }
+
+    /// The seconds of a time such as `14d`.
+    private static func seconds(_ text: String) -> String? {
+        let day = 86_400
+        let units: [Character: Int] = ["s": 1, "h": 3600, "d": day, "w": 7 * day, "m": 30 * day, "y": 365 * day]
+        guard let unit = text.last.flatMap({ units[$0] }), let count = Int32(text.dropLast()) else { return nil }
+        return "\(Int64(count) * Int64(unit))"
+    }
+
+    private mutating func translateLog() {
+        let destinations = self.broker.all("log_dest")
+        let file = destinations.last { $0.word == "file" }
+        self.node.set("log-file", from: file) { line in
+            let path = String(line.value.dropFirst(line.word.count).drop(while: \.isWhitespace))
+            // That folder belongs to the user mosquitto.
+            return path.hasPrefix("/var/log/mosquitto") ? "/var/log/dunlin/dunlin.log" : path
+        }
+        for line in destinations where line != file {
+            self.node.note(
+                line,
+                "the log goes to log-file, or else to standard error and so to the journal; the console shows it too"
+            )
+        }
+        let levels: [String: LogLevel] = [
+            "all": .debug, "debug": .debug, "warning": .warning, "error": .error, "none": .critical,
+        ]
+        let wanted = self.broker.all("log_type").map { levels[$0.word] ?? .info }
+        self.node.set("log-level", from: self.broker["log_type"]) { _ in
+            LogLevel.allCases.first(where: wanted.contains)?.rawValue
+        }
+    }
+}

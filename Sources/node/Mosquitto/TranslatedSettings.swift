@@ -1,0 +1,51 @@
+/// Settings of the node or of one listener that come from lines of mosquitto, and their YAML.
+struct TranslatedSettings {
+    private let catalogue: SettingCatalogue
+    private var rows: [(key: String, text: String)] = []
+    /// Lines that could not be carried over as they are, with the reason.
+    private(set) var notes: [(line: MosquittoLine, text: String)] = []
+    /// A value was left out, as its setting does not take it.
+    private(set) var hasGap = false
+
+    init(_ catalogue: SettingCatalogue) {
+        self.catalogue = catalogue
+    }
+
+    var lines: [String] { self.rows.map { "\($0.key): \($0.text)" } }
+
+    func has(_ key: String) -> Bool { self.rows.contains { $0.key == key } }
+
+    /// Sets what no line says.
+    mutating func set(_ key: String, _ value: String, because reason: String? = nil) {
+        self.rows.append((key, Self.scalar(value) + (reason.map { "  # \($0)" } ?? "")))
+    }
+
+    /// Sets what a line says, if there is such a line and the setting takes it.
+    mutating func set(_ key: String, from line: MosquittoLine?, _ value: (MosquittoLine) -> String?) {
+        if let line, let value = value(line) { self.set(key, [value], from: line) }
+    }
+
+    mutating func setToggle(_ key: String, from line: MosquittoLine?) {
+        self.set(key, from: line) { $0.isOn.map { "\($0)" } }
+    }
+
+    mutating func set(_ key: String, _ values: [String], from line: MosquittoLine) {
+        guard let setting = self.catalogue[key] else { preconditionFailure("there is no setting \(key)") }
+        if let problem = SettingEntry(key: key, values: values, source: .variable(key)).problem(setting) {
+            self.hasGap = true
+            return self.note(line, "it is left out, as for \(problem)")
+        }
+        let text = values.map(Self.scalar).joined(separator: ", ")
+        self.rows.append((key, (setting.kind == .list ? "[\(text)]" : text) + "  # \(line.option)"))
+    }
+
+    mutating func note(_ line: MosquittoLine?, _ text: String) {
+        if let line { self.notes.append((line, text)) }
+    }
+
+    private static func scalar(_ text: String) -> String {
+        let isPlain = text.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "/._-".contains($0)) }
+        guard !isPlain || ["", "-", "null"].contains(text.lowercased()) else { return text }
+        return "'\(text.replacing("'", with: "''"))'"
+    }
+}
