@@ -74,11 +74,12 @@ let package = Package(
     targets: [
         .target(name: "Support", dependencies: [nioCore, nioSSL, crypto, cryptoExtras], swiftSettings: settings),
         .target(name: "Protocol", dependencies: [nioCore], swiftSettings: settings),
+        .systemLibrary(name: "CDunlinPrefetch"),
         .target(
             name: "LocalBroker",
             dependencies: [
                 "Protocol", "Support", nioCore, nioPosix, nioTLS, nioSSL, x509, swiftASN1, crypto, cryptoExtras, jwtKit,
-                grdb, sqlite, logging, serviceLifecycle,
+                grdb, sqlite, logging, serviceLifecycle, "CDunlinPrefetch",
             ],
             swiftSettings: settings
         ),

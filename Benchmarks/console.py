@@ -13,7 +13,10 @@ import contextlib
 import http.client
 import itertools
 import json
+import os
 import pathlib
+import select
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -24,6 +27,8 @@ from typing import Any
 from cluster import MQLOAD, ROOT, Node, Report
 
 KEPT, CONNECTED = 100_000, 10_000
+# Messages are timed so often with questions and without, in turn: one p99 says more of the machine than of the node.
+ROUNDS = 12
 # What a page that shows the cluster and a list of clients asks for, and what people search.
 PATHS = [
     "/metrics",
@@ -44,7 +49,7 @@ def load(node: Any, *arguments: str) -> list[str]:
 def latency(node: Any) -> float:
     """The 99th percentile of messages from one client to another, in milliseconds."""
     done = subprocess.run(
-        [*load(node, "pair", "-p", "20", "-q", "1", "-r", "2000", "-d", "10"), "--json"], capture_output=True, text=True
+        [*load(node, "pair", "-p", "20", "-q", "1", "-r", "2000", "-d", "3"), "--json"], capture_output=True, text=True
     )
     if done.returncode != 0:
         sys.exit(f"mqload: {done.stderr}")
@@ -60,14 +65,18 @@ def asking(node: Any, times: dict[str, list[float]]) -> Iterator[None]:
     """Asks again and again, ten times a second, as a few people who look would do."""
     command = [sys.executable, __file__, "--ask", node.ready["console"]]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout is not None
+        process.stdout.readline()
         yield
-        times.update(json.loads(process.communicate("")[0]))
+        for path, seconds in json.loads(process.communicate("")[0]).items():
+            times.setdefault(path, []).extend(seconds)
 
 
 def ask(address: str) -> dict[str, list[float]]:
     """Asks until the end of the standard input."""
-    import select
-
+    # It stands for another machine, and must not take a core from the clients whose messages are timed.
+    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+    print(flush=True)
     connection = http.client.HTTPConnection(address, timeout=10)
     times: dict[str, list[float]] = {path: [] for path in PATHS}
     for path in itertools.cycle(PATHS):
@@ -92,15 +101,18 @@ def measure(options: argparse.Namespace, report: Report) -> None:
                 kept = load(node, *storm, "-c", str(CONNECTED), "--keep", "--hold", "0")
                 subprocess.run([*kept, "--prefix", f"kept{number}-"], check=True, capture_output=True)
             with subprocess.Popen(
-                [*load(node, *storm, "-c", str(CONNECTED), "--hold", "120"), "--prefix", "held"],
+                [*load(node, *storm, "-c", str(CONNECTED), "--hold", "300"), "--prefix", "held"],
                 stdout=subprocess.DEVNULL,
             ) as held:
                 while node.status()["broker"]["clients_connected"] < CONNECTED:
                     time.sleep(0.5)
-                quiet, before = latency(node), resident(node)
+                before, rounds = resident(node), []
                 times: dict[str, list[float]] = {}
-                with asking(node, times):
-                    busy = latency(node)
+                for _ in range(ROUNDS):
+                    alone = latency(node)
+                    with asking(node, times):
+                        rounds.append((alone, latency(node)))
+                quiet, busy = (statistics.median(column) for column in zip(*rounds, strict=True))
                 grown = (resident(node) - before) / 2**20
                 held.kill()
         finally:
@@ -108,7 +120,7 @@ def measure(options: argparse.Namespace, report: Report) -> None:
     clients = f"{KEPT:,} kept sessions, {CONNECTED:,} connections"
     for path, seconds in times.items():
         report.add_times(f"`{path}` with {clients}", 100, seconds)
-    shown = f"{busy:.2f} ms against {quiet:.2f} ms"
+    shown = f"{busy:.3f} ms against {quiet:.3f} ms"
     report.add("p99 of messages while somebody asks", shown, "at most a tenth more", busy <= 1.1 * quiet)
     report.add("memory for the answers", f"{grown:.1f} MiB", "≤ 16 MiB", grown <= 16)
 

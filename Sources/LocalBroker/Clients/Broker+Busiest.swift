@@ -123,24 +123,15 @@ extension Shard {
         _ filter: ClientSelection.Filter
     ) -> (clients: [BusyClient], next: Int?) {
         var clients: [BusyClient] = []
-        var slot = start
-        var slice = LoopSlice(stepsMax: Self.listingStep)
-        let slots = self.delivery.slots
-        while slot < slots.count {
-            var steps = 1
-            if let session = slots[slot] {
-                let traffic = self.traffic(of: session)
-                let queued = session.state.log.waitingCount + session.state.log.unfinishedCount
-                let amount = BusyClient.amount(known.order, traffic, queuedMessages: queued)
-                if known.mayTake(amount, session.clientID), let client = self.describe(session, filter) {
-                    clients.append(BusyClient(client: client, traffic: traffic))
-                    steps += Self.descriptionCost
-                }
-            }
-            slot += 1
-            guard slice.step(steps) else { break }
+        let next = self.walkSessions(from: start, stepsMax: Self.listingStep) { session in
+            let traffic = self.traffic(of: session)
+            let queued = session.state.log.waitingCount + session.state.log.unfinishedCount
+            let amount = BusyClient.amount(known.order, traffic, queuedMessages: queued)
+            guard known.mayTake(amount, session.clientID), let client = self.describe(session, filter) else { return 0 }
+            clients.append(BusyClient(client: client, traffic: traffic))
+            return Self.descriptionCost
         }
-        return (clients, slot < slots.count ? slot : nil)
+        return (clients, next)
     }
 
     /// Nil while the client is away.

@@ -126,22 +126,13 @@ extension Shard {
         _ filter: ClientSelection.Filter
     ) -> (clients: [ClientStatus], next: Int?) {
         var clients: [ClientStatus] = []
-        var slot = first
-        var slice = LoopSlice(stepsMax: Self.listingStep)
-        let slots = self.delivery.slots
-        while slot < slots.count {
-            var steps = 1
-            if let session = slots[slot] {
-                steps += session.clientID.text.utf8.count / Self.searchedBytes
-                if let client = self.describe(session, filter) {
-                    clients.append(client)
-                    steps += Self.descriptionCost
-                }
-            }
-            slot += 1
-            guard slice.step(steps) else { break }
+        let next = self.walkSessions(from: first, stepsMax: Self.listingStep) { session in
+            let steps = session.clientID.text.utf8.count / Self.searchedBytes
+            guard let client = self.describe(session, filter) else { return steps }
+            clients.append(client)
+            return steps + Self.descriptionCost
         }
-        return (clients, slot < slots.count ? slot : nil)
+        return (clients, next)
     }
 
     /// Ends a listing, and returns what it has still to say of this shard.

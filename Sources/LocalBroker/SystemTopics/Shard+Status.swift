@@ -10,22 +10,15 @@ extension Shard {
         var status = ShardStatus()
         var slot = 0
         return self.inSlices {
-            guard self.count(from: &slot, into: &status) else { return nil }
-            status.statistics = self.statistics
-            return status
+            // A copy, as each access to a captured variable is checked.
+            var sum = status
+            guard let next = self.walkSessions(from: slot, stepsMax: Self.statusStep, { sum.add($0) }) else {
+                sum.statistics = self.statistics
+                return sum
+            }
+            (slot, status) = (next, sum)
+            return nil
         }
-    }
-
-    /// - Returns: whether the last slot is counted.
-    private func count(from slot: inout Int, into status: inout ShardStatus) -> Bool {
-        let slots = self.delivery.slots
-        var slice = LoopSlice(stepsMax: Self.statusStep)
-        while slot < slots.count {
-            let filters = slots[slot].map { status.add($0) } ?? 0
-            slot += 1
-            guard slice.step(1 + filters) else { break }
-        }
-        return slot >= slots.count
     }
 }
 
