@@ -128,3 +128,16 @@ def test_the_longest_list_fits_into_gossip(cluster, tmp_path):
     (tmp_path / "n.yaml").write_text("listeners:\n" + "".join(f"- {{name: {n:x<16}, port: 0}}\n" for n in range(12)))
     flags = ["--config", str(tmp_path / "n.yaml"), "--replicas", "1", "--zone", "z" * 64]
     assert len([name for name in cluster.node(flags=flags).ready if name.endswith("xx")]) == 12
+
+
+@pytest.mark.parametrize(
+    ("flag", "name", "words"),
+    [("--tls-crl", "ca.pem", "it holds no list"), ("--log-file", "missing/log", "it needs a folder")],
+)
+def test_a_file_that_cannot_be_used_is_named_by_a_check_and_by_a_start(tmp_path, flag, name, words):
+    authority = make_authority(tmp_path, [HOST])
+    (tmp_path / "n.yaml").write_text("gossip-port: off\nconsole-port: off\nlisteners: [{port: 0, transport: mqtts}]")
+    flags = [*authority.flags, "--tls-ca", authority.certificate, "--tls-client-certificates", "required"]
+    for command in (CHECK, [BINARY]):
+        done = run(*command, *flags, "--config", tmp_path / "n.yaml", flag, tmp_path / name)
+        assert done.returncode == 1 and words in done.stderr and name in done.stderr

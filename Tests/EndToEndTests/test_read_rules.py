@@ -5,6 +5,7 @@ import signal
 import pytest
 
 from dunlin import Client, until
+from test_api import found
 from test_node_status import wait_for_links
 from wire import PUBACK, PUBLISH, PUBREL, SUBACK, Raw, packet, subscribe, text, u16
 
@@ -112,3 +113,10 @@ def test_every_node_judges_a_retained_message_by_its_publisher(cluster, rules):
     for content, expected in [(before.replace("topic #", "topic plant/b"), "plant/b"), (before, "plant/a")]:
         change(rules, content, *nodes)
         until(lambda expected=expected: {first_retained(node) for node in nodes} == {expected}, f"{expected} is first")
+
+
+def test_the_console_does_not_count_a_client_that_may_not_read_the_topic(cluster, rules):
+    node = cluster.node(ports={"console": 0}, flags=["--acl-file", str(rules), "--console-anonymous", "loopback"])
+    with Client(node) as reader:
+        reader.subscribe("#")
+        assert [len(found(node, "subscriptions", topic=topic)["items"]) for topic in ("plant/a", "office/a")] == [1, 0]

@@ -37,12 +37,15 @@ extension Broker {
     package func subscribers(to filter: String) async -> TopicReceivers {
         let bytes = Array(filter.utf8)
         // Read as a topic, a filter matches itself. Others match it too, so many may have to be looked through.
-        return await self.receivers(of: RouteTrie.sharedFilter(bytes) ?? bytes, countMax: .max) { $0 == bytes }
+        return await self.receivers(of: RouteTrie.sharedFilter(bytes) ?? bytes, isFilter: true, countMax: .max) {
+            $0 == bytes
+        }
     }
 
     /// - Parameter countMax: no more subscribers of the topic are looked through.
     private func receivers(
         of topic: [UInt8],
+        isFilter: Bool = false,
         countMax: Int,
         by isWanted: @escaping @Sendable ([UInt8]) -> Bool
     ) async -> TopicReceivers {
@@ -50,7 +53,8 @@ extension Broker {
         guard let found = await self.ask(0, { $0.subscribers(to: topic, countMax: countMax) }) else { return receivers }
         let places = Dictionary(grouping: found.prefix(countMax)) { Int($0.shard) }
         for (shard, places) in places {
-            receivers.clients += await self.ask(shard) { $0.receivers(in: places, by: isWanted) } ?? []
+            receivers.clients +=
+                await self.ask(shard) { $0.receivers(in: places, reading: isFilter ? nil : topic, by: isWanted) } ?? []
         }
         receivers.clients.sort { $0.client.id < $1.client.id }
         receivers.hasMore = found.count > countMax || receivers.clients.count > TopicReceivers.countMax
@@ -84,13 +88,18 @@ extension Shard {
     }
 
     /// - Returns: one more than can be listed at most.
-    fileprivate func receivers(in places: [SubscriberID], by isWanted: ([UInt8]) -> Bool) -> [TopicReceiver] {
+    fileprivate func receivers(
+        in places: [SubscriberID],
+        reading topic: [UInt8]?,
+        by isWanted: ([UInt8]) -> Bool
+    ) -> [TopicReceiver] {
         var receivers: [TopicReceiver] = []
         for place in places where receivers.count <= TopicReceivers.countMax {
             // The session may have ended meanwhile.
             guard Int(place.slot) < self.delivery.slots.count, let session = self.delivery.slots[Int(place.slot)] else {
                 continue
             }
+            if topic?.withUnsafeBytes({ self.mayRead($0, session) }) == false { continue }
             let filters = session.state.subscriptions.keys.filter { isWanted($0.bytes) }
             guard !filters.isEmpty, let client = self.describe(session, ClientSelection.Filter()) else { continue }
             let texts = filters.map { String(decoding: $0.bytes, as: UTF8.self) }
