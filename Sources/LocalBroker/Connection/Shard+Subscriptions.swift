@@ -34,6 +34,7 @@ extension Shard {
         change.isOwed = session.state.storedNumber != 0 && !self.shared.retained.isEmpty
         change.reasons.reserveCapacity(count)
         change.operations.reserveCapacity(count)
+        change.retained.reserveCapacity(count)
         change.route = Route(
             subscriber: session.subscriberID,
             options: Self.options(ofEachRouteOf: session),
@@ -60,6 +61,7 @@ extension Shard {
         return options
     }
 
+    @inline(__always)
     private func add(
         _ request: SubscriptionRequest,
         to session: Session,
@@ -191,15 +193,24 @@ extension Shard {
         // Also if nothing changes, since the packet before may have made that change.
         let promise = session.state.storedNumber == 0 ? nil : self.awaitStorage(for: connection)
         guard !operations.isEmpty else { return self.goOn(after: promise, for: connection, body) }
+        let hasSubscribed = operations.contains { if case .subscribe = $0 { true } else { false } }
+        // Not while earlier changes wait, so that answers keep their order.
+        if self.awaitedRouteChanges == 0, self.shared.peerCount.load(ordering: .relaxed) == 0,
+            self.shared.routes.applyAtOnce(operations)
+        {
+            if hasSubscribed { session.lacksEarlier(self.shared) }
+            return self.goOn(after: promise, for: connection, body)
+        }
+        self.awaitedRouteChanges += 1
         let waiting = (session: session, connection: connection, promise: promise, body: body)
         let bound = NIOLoopBound(waiting, eventLoop: self.eventLoop)
         let shared = self.shared
         let mailbox = shared.mailboxes[self.index]
-        let hasSubscribed = operations.contains { if case .subscribe = $0 { true } else { false } }
         let goOn: @Sendable () -> Void = {
             mailbox.post(
                 .command { shard in
                     let (session, connection, promise, body) = bound.value
+                    shard.awaitedRouteChanges -= 1
                     if hasSubscribed { session.lacksEarlier(shard.shared) }
                     shard.goOn(after: promise, for: connection, body)
                 }

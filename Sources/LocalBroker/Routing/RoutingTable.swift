@@ -120,6 +120,17 @@ package final class RoutingTable: @unchecked Sendable {
         self.advance()
     }
 
+    /// Applies a batch before it returns, if that is possible: the caller is the only reader and is outside of the table,
+    /// the batch is short, and no other one waits. That spares the callbacks, which cost more than a change.
+    ///
+    /// - Returns: false if nothing was done.
+    func applyAtOnce(_ operations: [RouteOperation]) -> Bool {
+        guard self.onlyReader?.isCurrent() == true, self.outstanding.load(ordering: .sequentiallyConsistent) == 0,
+            self.isVacant(copy: self.published())
+        else { return false }
+        return self.writer.withLockIfAvailable { $0.applyWhole(operations, to: self.left) } == true
+    }
+
     /// Goes on with work that waits. Cheap when there is none.
     ///
     /// - Returns: whether nothing is pending: every batch is in both copies.

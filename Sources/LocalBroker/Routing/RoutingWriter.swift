@@ -65,6 +65,16 @@ struct RoutingWriter {
         copy.apply(self.operations, cursor: &self.cursor, budget: &budget, changes: &self.changes)
     }
 
+    /// All phases for a table of one copy. Returns false if the batch is too long for one step.
+    func applyWhole(_ operations: [RouteOperation], to copy: RouteTrie) -> Bool {
+        guard operations.count <= self.changesMax else { return false }
+        var (cursor, budget) = (RouteCursor(), Int.max)
+        var changes: [RouteChange]? = self.onChange == nil ? nil : []
+        _ = copy.apply(operations, cursor: &cursor, budget: &budget, changes: &changes)
+        if let changes, !changes.isEmpty { self.onChange?(changes) }
+        return true
+    }
+
     mutating func publish(_ outcome: inout Outcome) {
         if let changes = self.changes, !changes.isEmpty {
             self.onChange?(changes)

@@ -190,7 +190,7 @@ final class Session {
     var endDue = NIODeadline.distantFuture
     var timerReach = TimerReach()
     /// Routes have named its slot. So a delivery may be on its way even after they are removed.
-    var wasSubscribed = false
+    @exclusivity(unchecked) var wasSubscribed = false
     /// By which other nodes know the client as a publisher.
     private(set) lazy var publisherHash = Array(self.clientID.text.utf8).withUnsafeBytes { StableHash.hash($0) }
     /// Decides which messages it takes while it moves between nodes.

@@ -8,7 +8,7 @@ import Protocol
 /// The unit of work is the tick, not the packet. All sockets that are ready are read and their messages delivered; the
 /// tick's end then posts once to each other shard and writes once to each connection.
 ///
-/// Fields used for every message, here and in `Connection`, are exempt from the runtime's exclusivity check, which took
+/// Fields used for every message, here, in `Connection` and in what that owns, are exempt from the runtime's exclusivity check, which took
 /// a quarter of a QoS 0 message's time. The check would find nothing: one loop owns the fields, and code that changes
 /// one in place (a matcher, an encoder, an outbox) touches nothing else. In `template`, `append` defers whatever could
 /// publish again.
@@ -25,6 +25,8 @@ final class Shard {
     /// Listings of the clients that are in progress.
     var listings: [ClientListing] = []
     var freeSlots: [UInt32] = []
+    /// Changes of subscriptions that are not answered until the routing table has them.
+    var awaitedRouteChanges = 0
     @exclusivity(unchecked) var statistics = ShardStatistics()
     @exclusivity(unchecked) var limits: ShardLimits
     /// Connections that hold too much while memory is short, still to be dealt with.
@@ -63,7 +65,7 @@ final class Shard {
     private var lateConnections = CircularBuffer<Connection>(initialCapacity: 1)
     @exclusivity(unchecked) private var overdueConnections: [Connection] = []
     private var dirtyOutlets: [PeerOutlet] = []
-    private var spareBuffers: [ByteBuffer] = []
+    @exclusivity(unchecked) private var spareBuffers: [ByteBuffer] = []
     private var inbox: [ShardMessage] = []
     private var isTickScheduled = false
     /// More was collected while the tick's end was running.

@@ -57,8 +57,12 @@ package enum ShortPackets {
         VariableByteInteger.write(2 + (version == .v5 ? 1 : 0) + reasons.count, into: &buffer)
         buffer.writeInteger(packetID)
         if version == .v5 { buffer.writeInteger(0 as UInt8) }
-        for reason in reasons {
-            buffer.writeInteger(version != .v5 && reason.isError ? 0x80 : reason.rawValue)
+        // In one step, as a write for each code takes a good part of the time of a subscription.
+        buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: reasons.count) { codes in
+            for (index, reason) in reasons.enumerated() {
+                codes[index] = version != .v5 && reason.isError ? 0x80 : reason.rawValue
+            }
+            return reasons.count
         }
     }
 

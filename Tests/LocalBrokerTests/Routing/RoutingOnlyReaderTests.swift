@@ -32,6 +32,25 @@ struct RoutingOnlyReaderTests {
         #expect(table.poll())
     }
 
+    @Test("a batch is applied at once only if it is short, overtakes none, and the reader is outside")
+    func atOnce() {
+        let table = RoutingTable.onlyReader(seed: 1)
+        let reader = table.reader(0)
+        table.limitSteps(changesMax: 2) {}
+        let short: [RouteOperation] = [.add("a", sessionID(1))]
+        let long: [RouteOperation] = (0..<10).map { .add("b/\($0)", sessionID(1)) }
+        #expect(!table.applyAtOnce(long))
+        reader.enter()
+        #expect(!table.applyAtOnce(short))
+        reader.leave()
+        table.apply(long)
+        #expect(!table.applyAtOnce(short))
+        while !table.poll() {}
+        #expect(table.applyAtOnce(short))
+        #expect(reader.subscribers("a") == [sessionID(1)])
+        #expect(!RoutingTable(readers: 1, seed: 1).applyAtOnce(short))
+    }
+
     @Test("it takes half the memory of a table in two copies")
     func memory() {
         let two = RoutingTable(readers: 1, seed: 1)
