@@ -37,12 +37,12 @@ final class ClientAccess {
     var exchangeTask: Task<Void, Never>?
 
     /// Whether rules or the authorizer apply to the client.
-    private(set) var hasRules: Bool
+    @exclusivity(unchecked) private(set) var hasRules: Bool
     /// The application's hooks; nil if there are none, or as long as `mayHaveHooks`.
-    private(set) var hooks: ClientHooks?
+    @exclusivity(unchecked) private(set) var hooks: ClientHooks?
     /// Whether hooks have yet to be looked for: see `Connection.hooks(of:)`. If there are some, the client's `ClientInfo` is made
     /// when it connects.
-    private(set) var mayHaveHooks: Bool
+    @exclusivity(unchecked) private(set) var mayHaveHooks: Bool
     /// The last topic that the client was allowed to publish to, with the kind of message and how long that holds.
     private var lastTopic: [UInt8] = []
     private var lastKind: UInt8 = 0
@@ -51,7 +51,7 @@ final class ClientAccess {
     private var answers: [Answer] = []
     private var nextAnswer = 0
     /// Answers for the packet that waits for them.
-    private var heldAnswers: [TopicQuestion: Bool] = [:]
+    @exclusivity(unchecked) private var heldAnswers: [TopicQuestion: Bool] = [:]
     /// The authorizer or a hook is being asked, and the client's packets wait.
     var isAsking = false
     /// The client has closed, but its last packets wait for answers: until then at most.

@@ -25,6 +25,7 @@ extension Connection {
         var permission = Permission.passes
         if let hooks { permission = self.review(message, packet, session, hooks, access) }
         if permission != .waits { access.releaseHeld() }
+        self.isJudgedByTopicOnly = !access.hasRules && hooks?.isBusy != true
         return permission
     }
 
@@ -176,6 +177,7 @@ extension Connection {
     /// Removes the will and subscriptions that the rules do not allow any more. A session that is still on its way is
     /// checked when it arrives.
     func reauthorizeTopics() {
+        self.isJudgedByTopicOnly = false
         defer { self.judgeMessages() }
         guard let rules = self.clientAccess?.rules else { return }
         if let will = self.will, !will.topic.withUnsafeBytes({ rules.allowsPublish(to: $0) }) {

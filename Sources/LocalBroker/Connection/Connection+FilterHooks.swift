@@ -78,6 +78,7 @@ extension Connection {
     /// From now on the client's packets wait.
     private func hold(for hooks: ClientHooks, _ access: ClientAccess) {
         hooks.isRunning = true
+        self.isJudgedByTopicOnly = false
         access.isAsking = true
         self.stall(for: hooks)
     }

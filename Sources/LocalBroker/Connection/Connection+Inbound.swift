@@ -127,7 +127,8 @@ extension Connection {
             self.refuse(packet, .topicNameInvalid, "the topic has too many levels or bytes")
             return true
         }
-        if let access = self.clientAccess {
+        if !self.isJudgedByTopicOnly || self.delivery.hookTopics.contains(message.topic), let access = self.clientAccess
+        {
             switch self.permission(for: message, packet, session, access) {
             case .passes: break
             case .waits: return false

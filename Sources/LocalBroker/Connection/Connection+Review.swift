@@ -29,7 +29,7 @@ extension Connection {
         _ hooks: ClientHooks,
         _ access: ClientAccess
     ) -> Permission {
-        let isAsked = hooks.topics.contains(message.topic)
+        let isAsked = self.delivery.hookTopics.contains(message.topic)
         guard isAsked || hooks.review != nil else { return .passes }
         if case .immediate(let body)? = hooks.publish?.form { return self.judge(message, packet, session, body) }
         return self.collect(message, packet, session, hooks, access, isAsked: isAsked)
@@ -54,8 +54,10 @@ extension Connection {
         let arrival = self.shard.nowMilliseconds
         let outcome: HookSeries<Judgement>.Outcome
         do {
-            var changed = try Judgement.message(message, arrival: arrival)
+            let original = try Judgement.message(message, arrival: arrival)
+            var changed = original
             let verdict = try body(&changed, self.clientInfo())
+            if case .accept = verdict, changed.isUnchanged(from: original) { return .passes }
             let size = message.topic.count + message.properties.count + message.payload.count
             let bytesMax = max(self.shard.shared.configuration.maximumPacketSize, size)
             outcome = .success(
@@ -117,9 +119,11 @@ extension Connection {
                 preconditionFailure("a message that was collected is missing")
             }
             guard entry.isAsked else { return Judgement(verdict: .accept, record: record) }
-            var message = try Judgement.message(in: record, arrival: arrival)
+            let original = try Judgement.message(in: record, arrival: arrival)
+            var message = original
             let verdict = try await body(&message, client)
             guard verdict == .accept else { return Judgement(verdict: verdict) }
+            if message.isUnchanged(from: original) { return Judgement(verdict: .accept, record: record) }
             return .accept(message, arrival: arrival, bytesMax: max(sizeMax, record.readableBytes))
         } then: { connection, outcomes in
             review.add(outcomes)

@@ -78,7 +78,9 @@ final class Connection: ChannelInboundHandler {
     /// The CONNECT whose client is being authenticated.
     var login: Login?
     /// The client's rights; nil if nothing restricts it and it has proved nothing.
-    var clientAccess: ClientAccess?
+    @exclusivity(unchecked) var clientAccess: ClientAccess?
+    /// It has no rules, and no hook is being asked. So messages to other topics than the hook's need no look at `clientAccess`.
+    @exclusivity(unchecked) var isJudgedByTopicOnly = false
     /// How many QoS 2 messages of the client may be unreleased, in addition to those of earlier connections. In MQTT 3
     /// there is no limit but the number of identifiers. [MQTT-3.3.4-7]
     var receivedLimit = Int.max
@@ -455,49 +457,6 @@ final class Connection: ChannelInboundHandler {
         let will = self.will.take()
         if let session = self.session.take() { self.shard.onDisconnected(session, will: will) }
     }
-
-    // MARK: Outbound bytes
-
-    /// Adds bytes to what the client is sent at the end of the tick.
-    ///
-    /// Does not write: that can fail and close the connection, which may publish a will in the middle of the current
-    /// publish. If much has been collected, it is written right after that publish.
-    @inline(__always)
-    func append(_ body: (inout ByteBuffer) -> Void) {
-        if self.outbound.storageCapacity == 0 { self.outbound = self.takeBuffer() }
-        body(&self.outbound)
-        self.shard.statistics.packetsSent &+= 1
-        if !self.isDirty { self.shard.markDirty(self) }
-        if self.outbound.readableBytes >= Self.flushThreshold { self.onLargeOutbound() }
-    }
-
-    /// Adds a packet unless it is larger than the client accepts. [MQTT-3.1.2-24]
-    func appendIfTaken(_ body: (inout ByteBuffer) -> Void) -> Bool {
-        let start = self.outbound.writerIndex
-        self.append(body)
-        guard self.outbound.writerIndex - start > self.maximumPacketSize else { return true }
-        self.outbound.moveWriterIndex(to: start)
-        self.shard.statistics.packetsSent &-= 1
-        return false
-    }
-
-    /// Encodes a packet of the broker's own, which must be valid.
-    func encode(_ packet: Packet, into buffer: inout ByteBuffer) {
-        do throws(ProtocolError) {
-            try packet.encode(into: &buffer, version: self.version)
-        } catch {
-            preconditionFailure("an own packet cannot be encoded: \(error)")
-        }
-    }
-
-    /// Whether queued messages may be moved into the connection: the socket takes more, and not too much is waiting
-    /// here.
-    var isTaking: Bool {
-        self.isWritable && self.outbound.readableBytes < Self.flushThreshold && self.core.phase == .connected
-    }
-
-    /// Bytes that wait for the end of the tick or for the socket.
-    var backlog: Int { self.outbound.readableBytes }
 }
 
 @available(*, unavailable)

@@ -74,6 +74,8 @@ final class Delivery {
 
     /// Nil if the application has none.
     let hook: DeliveryHook?
+    /// Those of the publish hook, where they can be compared with a message's topic without counting a reference.
+    let hookTopics: HookTopics
 
     init(_ shard: Shard) {
         self.shard = shard
@@ -82,6 +84,7 @@ final class Delivery {
         self.outboxes = Array(repeating: Outbox(), count: shard.shared.shardCount)
         self.shareChooser = ShareChooser(strategy: shard.shared.configuration.shareStrategy, start: shard.index)
         self.hook = DeliveryHook(shard.shared.configuration.hooks)
+        self.hookTopics = shard.shared.configuration.hooks.publish?.topics ?? HookTopics([])
     }
 
     // MARK: The message at hand

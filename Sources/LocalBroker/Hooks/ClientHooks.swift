@@ -4,16 +4,14 @@ import Protocol
 /// The application's hooks as one client meets them, and what they are being asked about. Owned by the connection's event loop.
 final class ClientHooks {
     let publish: PublishHook?
-    /// Those of `publish`, where they can be compared with a message's topic without counting a reference.
-    let topics: HookTopics
     let subscribe: (@Sendable (inout Subscription, ClientInfo) async throws -> SubscribeVerdict)?
     let unsubscribe: (@Sendable (String, ClientInfo) async throws -> SubscribeVerdict)?
     let timeout: TimeAmount
 
     /// Messages that are collected for the publish hook, or are with it.
-    var review: PublishReview?
+    @exclusivity(unchecked) var review: PublishReview?
     /// A task asks a hook. All packets of the client wait, except acknowledgements.
-    var isRunning = false
+    @exclusivity(unchecked) var isRunning = false
     /// The connection is stalled for this, and for no other reason.
     var hasStalled = false
     /// Bytes of the client wait unread behind what the hook is asked about.
@@ -26,7 +24,6 @@ final class ClientHooks {
     init?(_ hooks: BrokerHooks) {
         guard !hooks.isEmpty else { return nil }
         self.publish = hooks.publish
-        self.topics = hooks.publish?.topics ?? HookTopics([])
         self.subscribe = hooks.subscribe
         self.unsubscribe = hooks.unsubscribe
         self.timeout = .seconds(Int64(max(1, hooks.timeoutSeconds)))
@@ -68,16 +65,16 @@ final class PublishReview {
 
     /// By the broker's clock, in milliseconds. Expiry intervals begin here.
     let arrival: UInt64
-    private(set) var entries: [Entry] = []
-    private(set) var records = ByteBuffer()
+    @exclusivity(unchecked) private(set) var entries: [Entry] = []
+    @exclusivity(unchecked) private(set) var records = ByteBuffer()
     /// How many of the entries are QoS 2 messages, and their identifiers.
     private(set) var receipts = PacketIDSet()
     /// Held by its task, which ends even if nobody takes the verdicts.
     weak var series: HookSeries<Judgement>?
     /// What has been judged is not published yet, as the publisher must wait.
     var isPaused = false
-    private var outcomes = CircularBuffer<HookSeries<Judgement>.Outcome>(initialCapacity: 1)
-    private var settledCount = 0
+    @exclusivity(unchecked) private var outcomes = CircularBuffer<HookSeries<Judgement>.Outcome>(initialCapacity: 1)
+    @exclusivity(unchecked) private var settledCount = 0
 
     init(arrival: UInt64) {
         self.arrival = arrival

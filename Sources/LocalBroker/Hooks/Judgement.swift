@@ -84,3 +84,11 @@ extension Judgement {
         return judgement
     }
 }
+
+extension Message {
+    /// Most hooks only look, and then the message need not be checked and encoded again.
+    func isUnchanged(from original: Message) -> Bool {
+        // Strings are equal also if they are only canonically equivalent.
+        self == original && self.topic.utf8.elementsEqual(original.topic.utf8)
+    }
+}
