@@ -9,6 +9,8 @@ extension TakeoverCore {
     /// There is a stand-in for a dead node. It is asked for sessions as soon as there is a link to it.
     package mutating func onStandIn(_ name: String, of owner: NodeID, now: NIODeadline) -> [Action] {
         self.standIns[owner] = name
+        // It may have handed over all sessions and be gone again by the time that a client comes.
+        if self.isKnown(owner) { self.goneSince[owner.name] = nil }
         return self.linked.contains(name) ? self.askStandIn(name, now: now) : []
     }
 

@@ -266,7 +266,7 @@ package struct TakeoverCore: Sendable {
     var holds: [String: Int] = [:]
     /// Stand-ins of dead nodes, by whom they stand in for.
     var standIns: [NodeID: String] = [:]
-    /// When members that have copies were declared dead, as long as they may be alive.
+    /// When members that have copies were declared dead, as long as they may be alive and have had no stand-in.
     var goneSince: [String: NIODeadline] = [:]
     var moves = RecentMoves()
     /// Sessions that this node gives away; nil unless it is about to end.

@@ -48,6 +48,15 @@ struct StandInWaitTests {
         )
     }
 
+    @Test("nobody waits for a dead node whose stand-in has come and gone")
+    func succeeded() {
+        var core = self.cutOff()
+        _ = core.onStandIn("a~7", of: self.owner, now: self.now)
+        _ = core.onPeerGone("a~7", now: self.now)
+        let late = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
+        #expect(self.finishes(late.actions, late.number))
+    }
+
     @Test("that wait counts from the death, so later clients are served at once")
     func longBreak() {
         var core = self.cutOff()
