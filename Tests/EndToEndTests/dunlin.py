@@ -147,6 +147,12 @@ class Node:
         self.process.kill()
         self.process.wait()
 
+    def pause(self):
+        """SIGSTOP; returns when all threads stand still. On a busy machine some go on for a while."""
+        self.process.send_signal(signal.SIGSTOP)
+        flags = os.WSTOPPED | os.WNOHANG | os.WNOWAIT
+        until(lambda: os.waitid(os.P_PID, self.process.pid, flags), f"{self.name} stands still")
+
     def terminate(self, seconds=PATIENCE):
         """SIGTERM; returns the exit status."""
         self.process.send_signal(signal.SIGTERM)

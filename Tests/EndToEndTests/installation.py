@@ -34,7 +34,7 @@ class ConfiguredNode(Node):
         self.path, self.ports = path, {}
 
     def command(self) -> list[str]:
-        return [BINARY, "--config", str(self.path), "--console-port", "off"]
+        return [BINARY, "--config", str(self.path), "--console-port", "off", "--control-socket", "off"]
 
 
 class Installation:

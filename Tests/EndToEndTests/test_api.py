@@ -112,7 +112,7 @@ def test_a_node_that_hangs_is_named_and_does_not_hold_up_the_others(cluster):
     for _ in range(3):
         nodes.append(cluster.node(join=nodes[:1], ports=FREE, flags=["--gossip-profile", "wan"]))
     until(lambda: len(found(nodes[0], "nodes")["items"]) == 3, "all nodes answer")
-    nodes[2].process.send_signal(signal.SIGSTOP)
+    nodes[2].pause()
     try:
         answer = found(nodes[0], "nodes")
         assert [item["node"]["name"] for item in answer["items"]] == ["n1", "n2"]

@@ -99,7 +99,7 @@ def test_what_a_killed_node_could_not_send_on_is_sent_on_when_its_publisher_repe
         settle(subscriber, "q", [home])
         with RawSession(home, "publisher") as publisher:
             start = home.log_length()
-            away.process.send_signal(signal.SIGSTOP)
+            away.pause()
             home.wait_for_log("link lost", start)
             for number in range(1, 4):
                 publish(publisher, number)
@@ -142,7 +142,7 @@ def test_so_it_is_for_a_session_that_has_since(cluster, tmp_path, has_come):
         settle(subscriber, "q", [home])
     with RawSession(home, "publisher") as publisher:
         start = home.log_length()
-        away.process.send_signal(signal.SIGSTOP)
+        away.pause()
         home.wait_for_log("link lost", start)
         publisher.send(PUBLISH | 4, message)
         with Client(home, "watcher", clean=False, expiry=3600) as watcher:

@@ -55,7 +55,7 @@ def test_a_host_falls_silent_under_load_and_its_node_starts_again(cluster, netwo
 def stopped(nodes):
     """What is on the disks now is what a kill would leave."""
     for node in nodes:
-        node.process.send_signal(signal.SIGSTOP)
+        node.pause()
     try:
         yield
     finally:

@@ -242,7 +242,7 @@ def test_the_address_leaves_a_node_that_is_not_ready_if_the_other_one_is(network
     client = connect(network.hosts[2])
     # Neither answers: the address stays where it is.
     for gateway in (other, owner):
-        gateway.node.process.send_signal(signal.SIGSTOP)
+        gateway.node.pause()
         gateway.wait_for_priority(50)
     assert (owner.has_address(), other.has_address()) == (True, False)
     other.node.process.send_signal(signal.SIGCONT)

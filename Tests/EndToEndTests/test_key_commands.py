@@ -248,7 +248,7 @@ def test_a_member_that_does_not_answer_is_named(cluster, nodes, key):
     first, second = nodes
     # By its path: which name the stopped node has cannot be asked.
     socket = str(first.control / f"{first.gossip}.sock")
-    second.process.send_signal(signal.SIGSTOP)
+    second.pause()
     try:
         done = command("key", "add", new_key(), "--node", socket)
     finally:

@@ -141,7 +141,7 @@ def test_a_killed_node_is_not_found_and_its_socket_is_taken_over(cluster):
 
 def test_a_stopped_process_does_not_hold_up_the_command(cluster):
     first, second = cluster.grow(2)
-    first.process.send_signal(signal.SIGSTOP)
+    first.pause()
     try:
         done = command("members", "--json", "--node", second.name, folder=first.control)
         assert json.loads(done.stdout)["node"] == second.name

@@ -95,7 +95,7 @@ def test_a_member_that_hangs_or_is_out_of_reach_is_said(cluster, tmp_path):
     nodes += [cluster.node(join=nodes[:1], flags=["--gossip-profile", "wan"]) for _ in range(2)]
     first, _, third = nodes
     wait_for_links(*nodes)
-    third.process.send_signal(signal.SIGSTOP)
+    third.pause()
     try:
         answer = check(first, status=1)
     finally:

@@ -237,7 +237,7 @@ def test_a_client_waits_for_its_session_while_the_node_with_it_hangs_and_nobody_
         mover.subscribe(topic, 2)
         settle(mover, topic, [second])
     start = second.log_length()
-    first.process.send_signal(signal.SIGSTOP)
+    first.pause()
     moved = []
     mover = threading.Thread(target=lambda: moved.append(Client(second, name, clean=False, expiry=300)), daemon=True)
     mover.start()
