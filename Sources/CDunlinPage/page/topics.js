@@ -50,7 +50,7 @@ async function level(under, chosen, view, after) {
     last.replaceWith(...further);
     further[0]?.querySelector("a").focus();
   };
-  const last = next && h("li", {}, h("button", { onclick: goOn }, texts.more));
+  const last = next && h("li", {}, h("button", { onclick: goOn }, texts.moreTopics));
   return h("ul", {}, await Promise.all(entries), last);
 }
 

@@ -257,7 +257,7 @@ export const words = {
     listen: "Listen",
     listening: (filter) => `Listening to ${filter}`,
     fast: "More than 2,000 messages a second come here, so the page has stopped listening. Choose a smaller branch.",
-    more: "More topics",
+    moreTopics: "More topics",
     below: (topic) => `Topics below ${topic}`,
     login: (reason) => `The broker says: ${reason}. Give the name and the password of an MQTT user who may subscribe to this.`,
     ended: (reason) => `Not listening: ${reason}.`,
