@@ -118,7 +118,7 @@ let package = Package(
             name: "Dunlin",
             dependencies: [
                 "DunlinControl", "LocalBroker", "Protocol", "Cluster", "Gossip", "Support", nioCore, logging,
-                logging, serviceLifecycle,
+                serviceLifecycle,
             ],
             swiftSettings: settings
         ),

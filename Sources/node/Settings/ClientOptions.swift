@@ -6,7 +6,7 @@ struct ClientOptions: ParsableArguments {
     private static let standard = BrokerConfiguration.Listener(host: "", port: 0)
 
     @Option(help: ArgumentHelp("The highest QoS that is served.", valueName: "qos"))
-    var maxQos = QoSLevel.two
+    var maxQos = MessageQoS.two
 
     @Option(
         help: ArgumentHelp(
@@ -34,20 +34,7 @@ struct ClientOptions: ParsableArguments {
     }
 }
 
-/// The value of `--max-qos`.
-enum QoSLevel: String, SettingValue, CaseIterable {
-    case zero = "0"
-    case one = "1"
-    case two = "2"
-
-    var qos: QoS {
-        switch self {
-        case .zero: .atMostOnce
-        case .one: .atLeastOnce
-        case .two: .exactlyOnce
-        }
-    }
-}
+extension MessageQoS: SettingValue {}
 
 /// A value of `--protocol-version`.
 enum MQTTVersion: String, SettingValue, CaseIterable {
