@@ -58,6 +58,11 @@ OPEN = """async ([address, content]) => {
 }"""
 
 
+def beside(node: Any, command: list[str]) -> list[str]:
+    """The command on the node's cores."""
+    return ["taskset", "-c", ",".join(map(str, os.sched_getaffinity(node.process.pid))), *command]
+
+
 @contextlib.contextmanager
 def running(command: list[str]) -> Iterator[None]:
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
@@ -75,13 +80,13 @@ def browser(cores: list[int], directory: pathlib.Path) -> Iterator[Page]:
     starter = directory / "chromium"
     starter.write_text(f'#!/bin/sh\nexec chrt --idle 0 taskset -c {",".join(map(str, cores))} chromium "$@"\n')
     starter.chmod(0o700)
-    own = os.sched_getaffinity(0)
-    # playwright's driver is told of every frame of a WebSocket, so it belongs to that machine too.
+    # playwright's driver and this script are told of every frame of a WebSocket, so they belong to that machine too.
     os.sched_setaffinity(0, cores)
-    with sync_playwright() as playwright:
-        os.sched_setaffinity(0, own)
-        with contextlib.closing(playwright.chromium.launch(executable_path=starter)) as chromium:
-            yield chromium.new_page()
+    with (
+        sync_playwright() as playwright,
+        contextlib.closing(playwright.chromium.launch(executable_path=starter)) as chromium,
+    ):
+        yield chromium.new_page()
 
 
 def show(page: Page, view: str) -> float:
@@ -121,7 +126,7 @@ def measure_views(page: Page, minutes: float, report: Report) -> None:
 
 def latency(node: Any, page: Page) -> float:
     """The 99th percentile of messages from one client to another, in milliseconds."""
-    command = load(node, *MESSAGES, "-d", "3", "--warmup", "20", "--json")
+    command = beside(node, load(node, *MESSAGES, "-d", "3", "--warmup", "20", "--json"))
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         # What the browser tells playwright piles up unless this waits there.
         while process.poll() is None:
@@ -148,7 +153,7 @@ def measure_latency(node: Any, page: Page, rounds: int, report: Report) -> None:
     quiet = statistics.median(results.pop("closed"))
     for view, values in results.items():
         busy = statistics.median(values)
-        shown = f"{busy:.2f} ms against {quiet:.2f} ms ({rounds})"
+        shown = f"{busy:.3f} ms against {quiet:.3f} ms ({rounds})"
         report.add(f"p99 of messages while {view} is open", shown, "at most a tenth more", busy <= 1.1 * quiet)
 
 
@@ -167,7 +172,7 @@ def measure(options: argparse.Namespace, directory: pathlib.Path, report: Report
         storm = load(node, "storm", "--sub-each", "--conn-window", "200", "-c", str(CLIENTS), "--hold", longest)
         with running([*storm, "--prefix", "held"]), browser(cores[half:], directory) as page:
             until(lambda: node.status()["broker"]["clients_connected"] > CLIENTS, "all clients are connected", 120)
-            with running(load(node, *MESSAGES, "-d", longest)):
+            with running(beside(node, load(node, *MESSAGES, "-d", longest))):
                 page.goto(f"http://{node.ready['console']}/{VIEWS['Publish'][0]}")
                 page.locator(f"main {VIEWS['Publish'][1]}").first.wait_for()
                 measure_views(page, options.minutes, report)

@@ -90,8 +90,11 @@ final class WebSocketDoor: ChannelInboundHandler, RemovableChannelHandler {
             eventLoop: context.eventLoop
         )
         ClientBootstrap(group: context.eventLoop)
+            .channelOption(.recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: ReadPacer.bulkBytes))
             .channelInitializer { channel in
-                channel.eventLoop.makeCompletedFuture { try channel.pipeline.syncOperations.addHandler(ends.value.far) }
+                channel.eventLoop.makeCompletedFuture {
+                    try channel.pipeline.syncOperations.addHandlers(ReadPacer(), ends.value.far)
+                }
             }
             .withConnectedSocket(socket)
             .assumeIsolated()
