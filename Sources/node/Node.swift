@@ -13,7 +13,8 @@ import Darwin
 @main
 struct Node: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "node",
+        // The Debian package has the other name, as Node.js owns this one on many hosts.
+        commandName: CommandLine.arguments.first?.split(separator: "/").last == "dunlin" ? "dunlin" : "node",
         abstract: "Dunlin: a clustered MQTT broker.",
         discussion: """
             Without arguments a node serves MQTT clients on port 1883 of all addresses. Nodes that name each other \
