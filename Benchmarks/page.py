@@ -41,6 +41,7 @@ VIEWS = {
     # It listens to all messages of the load, which is the most that it takes.
     "Topics": ("#topics?filter=bench/%23", "td"),
     "Retained": ("#retained", "td"),
+    "Topics of one sender": ("#topics?filter=bench/pr/1/%23", "td"),
     "Log": ("#log", ".lines a"),
     "a node": ("#node?name=n1", "dl"),
     "Publish": ("#publish", "textarea"),
@@ -139,7 +140,7 @@ def latency(node: Any, page: Page) -> float:
 
 def measure_latency(node: Any, page: Page, rounds: int, report: Report) -> None:
     """Short rounds in changing order, so that what else the machine does is the same for all."""
-    cases = ["closed", "Overview", "Clients", "Topics"]
+    cases = ["closed", "Overview", "Clients", "Topics of one sender", "Topics"]
     results: dict[str, list[float]] = {case: [] for case in cases}
     for number in range(rounds):
         first = number % len(cases)
