@@ -40,8 +40,6 @@ let cryptoExtras: Target.Dependency = .product(name: "CryptoExtras", package: "s
 let x509: Target.Dependency = .product(name: "X509", package: "swift-certificates")
 let swiftASN1: Target.Dependency = .product(name: "SwiftASN1", package: "swift-asn1")
 let jwtKit: Target.Dependency = .product(name: "JWTKit", package: "jwt-kit")
-let grdb: Target.Dependency = .product(name: "GRDB", package: "GRDB.swift")
-let sqlite: Target.Dependency = .product(name: "GRDBSQLite", package: "GRDB.swift")
 let logging: Target.Dependency = .product(name: "Logging", package: "swift-log")
 let serviceLifecycle: Target.Dependency = .product(name: "ServiceLifecycle", package: "swift-service-lifecycle")
 
@@ -63,11 +61,9 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-certificates", from: "1.19.0"),
         .package(url: "https://github.com/apple/swift-asn1", from: "1.7.0"),
         .package(url: "https://github.com/vapor/jwt-kit", from: "5.7.1"),
-        .package(url: "https://github.com/groue/GRDB.swift", from: "7.10.0"),
         .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
         .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
-        .package(url: "https://github.com/jpsim/Yams", from: "6.2.2"),
         // For `swift package generate-documentation`.
         .package(url: "https://github.com/swiftlang/swift-docc-plugin", from: "1.5.0"),
     ],
@@ -75,11 +71,12 @@ let package = Package(
         .target(name: "Support", dependencies: [nioCore, nioSSL, crypto, cryptoExtras], swiftSettings: settings),
         .target(name: "Protocol", dependencies: [nioCore], swiftSettings: settings),
         .systemLibrary(name: "CDunlinPrefetch"),
+        .systemLibrary(name: "CDunlinSQLite", providers: [.apt(["libsqlite3-dev"])]),
         .target(
             name: "LocalBroker",
             dependencies: [
                 "Protocol", "Support", nioCore, nioPosix, nioTLS, nioSSL, x509, swiftASN1, crypto, cryptoExtras, jwtKit,
-                grdb, sqlite, logging, serviceLifecycle, "CDunlinPrefetch",
+                logging, serviceLifecycle, "CDunlinPrefetch", "CDunlinSQLite",
             ],
             swiftSettings: settings
         ),
@@ -134,6 +131,11 @@ let package = Package(
             path: "Sources/Console",
             swiftSettings: settings
         ),
+        .systemLibrary(
+            name: "CDunlinYAML",
+            pkgConfig: "yaml-0.1",
+            providers: [.apt(["libyaml-dev"]), .brew(["libyaml"])]
+        ),
         .executableTarget(
             name: "node",
             dependencies: [
@@ -142,7 +144,7 @@ let package = Package(
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 logging, serviceLifecycle,
                 .product(name: "UnixSignals", package: "swift-service-lifecycle"),
-                .product(name: "Yams", package: "Yams"),
+                "CDunlinYAML",
             ],
             swiftSettings: settings
         ),
@@ -168,7 +170,7 @@ let package = Package(
             name: "LocalBrokerTests",
             dependencies: [
                 "TestSupport", "LocalBroker", "Protocol", "Support", nioCore, nioPosix, nioEmbedded, nioSSL, nioHTTP1,
-                nioWebSocket, x509, crypto, jwtKit, grdb, logging, serviceLifecycle,
+                nioWebSocket, x509, crypto, jwtKit, logging, serviceLifecycle,
             ],
             swiftSettings: testSettings
         ),

@@ -1,6 +1,11 @@
-import Foundation
 import LocalBroker
 import NIOCore
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
 
 /// A broker with the sessions of a dead node, in the process of the node that had a copy of them.
 ///

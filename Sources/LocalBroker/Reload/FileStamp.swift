@@ -1,4 +1,8 @@
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
 import Foundation
+#endif
 
 /// Tells whether a file was replaced, rewritten or removed, without reading it.
 struct FileStamp: Sendable, Equatable {

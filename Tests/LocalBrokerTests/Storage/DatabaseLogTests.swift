@@ -1,5 +1,4 @@
 import Foundation
-import GRDB
 import TestSupport
 import Testing
 
@@ -114,7 +113,7 @@ struct DatabaseLogTests {
                 )
             }
             try await self.put(0..<3000, into: storage)
-            let isFlagged = try await storage.inDatabase { try Bool.fetchOne($0, sql: "SELECT is_apart FROM log") }
+            let isFlagged = try await storage.inDatabase { try $0.integer("SELECT is_apart FROM log") == 1 }
             #expect(isFlagged == true)
             try await storage.inDatabase { try $0.execute(sql: "DROP TRIGGER failure") }
             try await storage.close()
@@ -129,8 +128,8 @@ struct DatabaseLogTests {
             try await self.put(0..<10, into: storage)
             let target = directory + "/copy"
             try FileManager.default.createDirectory(atPath: target, withIntermediateDirectories: false)
-            let source = try DatabaseQueue(path: "\(directory)/\(SQLiteStorage.fileName)")
-            let copy = try DatabaseQueue(path: "\(target)/\(SQLiteStorage.fileName)")
+            let source = try Database(path: "\(directory)/\(SQLiteStorage.fileName)")
+            let copy = try Database(path: "\(target)/\(SQLiteStorage.fileName)")
             try source.backup(to: copy)
             try source.close()
             try copy.close()

@@ -1,5 +1,4 @@
 import Foundation
-import GRDB
 import TestSupport
 import Testing
 
@@ -65,7 +64,7 @@ struct SQLiteStorageTests {
         try await TemporaryDirectory.with { directory in
             try await self.fill(directory, 1)
             let queue = try DatabaseQueue(path: self.path(directory))
-            try await queue.writeWithoutTransaction { try $0.execute(sql: "PRAGMA user_version = 99") }
+            try await queue.run { try $0.execute(sql: "PRAGMA user_version = 99") }
             try queue.close()
             await #expect(
                 throws: StorageError.newerFormat(
@@ -96,7 +95,7 @@ struct SQLiteStorageTests {
             )
             try await storage.close()
             let queue = try DatabaseQueue(path: self.path(directory))
-            try await queue.writeWithoutTransaction {
+            try await queue.run {
                 try $0.execute(
                     sql: """
                         ALTER TABLE subscription DROP COLUMN retained_from; ALTER TABLE delivery DROP COLUMN size;
@@ -119,7 +118,7 @@ struct SQLiteStorageTests {
     func foreignDatabase() async throws {
         try await TemporaryDirectory.with { directory in
             let queue = try DatabaseQueue(path: self.path(directory))
-            try await queue.writeWithoutTransaction { try $0.execute(sql: "CREATE TABLE theirs (a)") }
+            try await queue.run { try $0.execute(sql: "CREATE TABLE theirs (a)") }
             try queue.close()
             let error = await #expect(throws: StorageError.self) { try await SQLiteStorage.open(directory: directory) }
             #expect(error?.description.contains("another program") == true)
@@ -258,7 +257,7 @@ struct SQLiteStorageTests {
 
 extension SQLiteStorage {
     fileprivate func synchronous() async throws -> Int? {
-        try await self.inDatabase { try Int.fetchOne($0, sql: "PRAGMA synchronous") }
+        try await self.inDatabase { try $0.integer("PRAGMA synchronous") }
     }
 
     fileprivate func limitPages(to count: Int) async throws {

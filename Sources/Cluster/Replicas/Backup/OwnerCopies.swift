@@ -1,6 +1,11 @@
-import Foundation
 import LocalBroker
 import Logging
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
 
 /// The copies of one owner's storage: the newest, and while that is being filled an older whole one.
 struct OwnerCopies: Sendable {

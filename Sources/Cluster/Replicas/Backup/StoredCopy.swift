@@ -1,5 +1,10 @@
-import Foundation
 import LocalBroker
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
 
 /// What a copy says of itself. Each write stores it together with the changes.
 struct CopyHead: Hashable, Sendable {
@@ -86,7 +91,7 @@ struct StoredCopy: Sendable {
         try FileManager.default.createDirectory(
             atPath: directory,
             withIntermediateDirectories: true,
-            attributes: [.posixPermissions: 0o750]
+            attributes: [.posixPermissions: 0o750 as UInt]
         )
         self.storage = try await SQLiteStorage.open(directory: directory)
     }
@@ -177,13 +182,9 @@ struct StoredCopy: Sendable {
     /// The size of its files, or of the messages in memory.
     private var bytes: UInt64 {
         guard let directory = self.directory else { return UInt64(self.messageBytes) }
-        let manager = FileManager.default
-        // A file may be gone again.
-        let names = (try? manager.contentsOfDirectory(atPath: directory)) ?? []
-        return names.reduce(0) { sum, name in
-            let attributes = try? manager.attributesOfItem(atPath: "\(directory)/\(name)")
-            return sum + ((attributes?[.size] as? NSNumber)?.uint64Value ?? 0)
-        }
+        // It may be gone again.
+        let names = (try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []
+        return names.reduce(0) { $0 + UInt64(FileCopy.size(of: "\(directory)/\($1)")) }
     }
 
     /// Stops using it. It stays where it is.

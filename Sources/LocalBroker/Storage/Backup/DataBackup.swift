@@ -1,6 +1,3 @@
-import Foundation
-import GRDB
-
 #if canImport(Glibc)
 import Glibc
 #elseif canImport(Musl)
@@ -72,12 +69,12 @@ package struct DataBackup: Sendable, Equatable {
             return try body()
         } catch let error as DatabaseError {
             let reason =
-                switch error.resultCode {
-                case .SQLITE_FULL: "the file system of the copy is full"
-                case .SQLITE_CANTOPEN: "it cannot be opened: its user, or root, has to make the copy"
-                case .SQLITE_CORRUPT, .SQLITE_NOTADB:
+                switch error.kind {
+                case .full: "the file system of the copy is full"
+                case .cannotOpen: "it cannot be opened: its user, or root, has to make the copy"
+                case .damaged:
                     "it is damaged: a node that is started with it keeps what can be read"
-                default: "\(error.message ?? "unknown") (SQLite \(error.extendedResultCode.rawValue))"
+                default: error.description
                 }
             throw BackupError("\(database) cannot be copied: \(reason)")
         }

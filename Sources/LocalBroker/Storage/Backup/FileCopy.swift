@@ -1,4 +1,8 @@
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
 import Foundation
+#endif
 
 #if canImport(Glibc)
 import Glibc
@@ -9,7 +13,7 @@ import Darwin
 #endif
 
 /// Copies files and directories for their new owner alone. Links are copied and not followed.
-enum FileCopy {
+package enum FileCopy {
     private static let partBytes = 1 << 20
 
     /// - Returns: the size of what was copied.
@@ -89,8 +93,9 @@ enum FileCopy {
     }
 
     /// 0 if there is no such file.
-    static func size(of path: String) -> Int {
-        (try? FileManager.default.attributesOfItem(atPath: path))?[.size] as? Int ?? 0
+    package static func size(of path: String) -> Int {
+        var status = stat()
+        return lstat(path, &status) == 0 ? Int(status.st_size) : 0
     }
 
     /// The path without links; nil if there is nothing.

@@ -1,6 +1,3 @@
-import Foundation
-import GRDB
-
 #if canImport(Glibc)
 import Glibc
 #elseif canImport(Musl)
@@ -65,7 +62,7 @@ enum DamagedDatabase {
     }
 
     private static func synchroniseNames(_ path: String) throws {
-        let parent = NSString(string: path).deletingLastPathComponent
+        let parent = path.lastIndex(of: "/").map { String(path[...$0]) } ?? "."
         let directory = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         guard directory >= 0 else { throw Self.failure() }
         defer { close(directory) }
@@ -86,8 +83,8 @@ enum DamagedDatabase {
 
     /// Copies everything that can be read into a new database.
     static func salvage(_ path: String, into target: Database) throws {
-        // If it is not a database at all, nothing can be read.
-        guard let source = try? DatabaseQueue(path: path) else { return }
+        // If it cannot be opened, nothing can be read.
+        guard let source = try? Database(path: path) else { return }
         for table in StorageTable.allCases {
             let isWhole = try Self.copy(table, from: source, isBackward: false, to: target)
             // Read from the other end too, to get the values after the damage.
@@ -106,7 +103,7 @@ enum DamagedDatabase {
     /// - Returns: whether all could be read.
     private static func copy(
         _ table: StorageTable,
-        from source: DatabaseQueue,
+        from source: Database,
         isBackward: Bool,
         to target: Database
     ) throws -> Bool {
@@ -115,9 +112,7 @@ enum DamagedDatabase {
         while true {
             let values: [StoredValue]
             do {
-                values = try source.inDatabase { [key, limit] source in
-                    try SQLiteRows.read(table, from: key, isBackward: isBackward, limit: limit, source)
-                }
+                values = try SQLiteRows.read(table, from: key, isBackward: isBackward, limit: limit, source)
             } catch is DatabaseError {
                 guard limit > 1 else { return false }
                 // Read one by one up to the damage.
@@ -127,7 +122,6 @@ enum DamagedDatabase {
             guard let last = values.last else { return true }
             try target.inTransaction {
                 for value in values { try SQLiteStatements.apply(.put(value), to: target) }
-                return .commit
             }
             key = last.key
         }

@@ -1,6 +1,3 @@
-import Foundation
-import GRDB
-
 /// A connection to the database of a data directory.
 struct DatabaseAccess: Sendable {
     let queue: DatabaseQueue
@@ -15,17 +12,16 @@ struct DatabaseAccess: Sendable {
     /// - Throws: `DatabaseError`, or `StorageError` if this release cannot use the database.
     static func open(_ path: String, isDraft: Bool = false) throws -> DatabaseAccess {
         let isWithoutLog = DatabaseLog.isMissing(of: path)
-        var configuration = Configuration()
-        configuration.journalMode = .wal
-        configuration.busyMode = .timeout(5)
-        configuration.label = "dunlin.storage"
-        let queue = try DatabaseQueue(path: path, configuration: configuration)
+        let queue = try DatabaseQueue(path: path)
         return try queue.inDatabase { database in
+            guard try database.text("PRAGMA journal_mode = WAL") == "wal" else {
+                throw StorageError.notUsable(path: path, reason: "SQLite cannot keep a write-ahead log there")
+            }
             let lacksLog = try isWithoutLog && DatabaseLog.isNeeded(by: database)
             try SQLiteSchema.migrate(database, path: path)
-            // GRDB sets this to NORMAL when it turns on WAL.
+            // Some builds of SQLite have another default.
             try database.execute(sql: "PRAGMA synchronous = FULL")
-            let log = isDraft ? nil : DatabaseLog(of: database)
+            let log = isDraft ? nil : try DatabaseLog(of: database)
             // If this fails, it is tried again after the next write.
             try? log?.checkpoint(database)
             return DatabaseAccess(queue: queue, log: log, lacksLog: lacksLog)
@@ -36,19 +32,14 @@ struct DatabaseAccess: Sendable {
     ///
     /// - Returns: nil if there is no database, or it would have to be migrated first.
     static func openToRead(_ path: String) -> DatabaseAccess? {
-        guard Self.size(of: path) > 0 else { return nil }
+        guard FileCopy.size(of: path) > 0 else { return nil }
         let isWithoutLog = DatabaseLog.isMissing(of: path)
-        var reading = Configuration()
-        reading.readonly = true
-        reading.label = "dunlin.storage"
-        // With exclusive access the index needs no file.
-        var alone = Configuration()
-        alone.label = "dunlin.storage"
-        alone.prepareDatabase { try $0.execute(sql: "PRAGMA locking_mode = EXCLUSIVE") }
-        let first = Self.size(of: path + "-wal") > 0 ? path : Self.unchanging(path)
-        for (path, configuration) in [(first, reading), (path, alone)] {
+        let first = FileCopy.size(of: path + "-wal") > 0 ? path : Self.unchanging(path)
+        for (path, access) in [(first, Database.Access.readOnly), (path, .readWrite)] {
             // The reason for a failure is known: there is no room.
-            guard let queue = try? DatabaseQueue(path: path, configuration: configuration) else { continue }
+            guard let queue = try? DatabaseQueue(path: path, access) else { continue }
+            // With exclusive access the index needs no file.
+            if access == .readWrite { try? queue.inDatabase { try $0.execute(sql: "PRAGMA locking_mode = EXCLUSIVE") } }
             guard let isPresent = try? queue.inDatabase(SQLiteSchema.isPresent) else { continue }
             let lacksLog = isWithoutLog && (try? queue.inDatabase(DatabaseLog.isNeeded)) == true
             return isPresent ? DatabaseAccess(queue: queue, log: nil, lacksLog: lacksLog) : nil
@@ -58,12 +49,7 @@ struct DatabaseAccess: Sendable {
 
     /// A name that tells SQLite that nobody writes to the database, so that it looks for no log.
     private static func unchanging(_ path: String) -> String {
-        let name = path.addingPercentEncoding(withAllowedCharacters: .urlPathAllowed) ?? path
+        let name = path.utf8.map { ($0 < 16 ? "%0" : "%") + String($0, radix: 16) }.joined()
         return "file:\(name)?immutable=1"
-    }
-
-    /// The size of a file in bytes. A missing file counts as empty.
-    static func size(of path: String) -> Int {
-        (try? FileManager.default.attributesOfItem(atPath: path))?[.size] as? Int ?? 0
     }
 }

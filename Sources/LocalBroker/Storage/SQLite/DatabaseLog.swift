@@ -1,5 +1,4 @@
-import GRDB
-import GRDBSQLite
+import CDunlinSQLite
 import Synchronization
 
 #if canImport(Glibc)
@@ -34,12 +33,12 @@ final class DatabaseLog: Sendable {
     /// Does the checkpoints from now on, in place of SQLite.
     ///
     /// - Parameter database: must be in WAL mode.
-    init(of database: Database) {
+    init(of database: Database) throws {
         // The connection may outlive everything that knows this object. So it keeps the object, which is small, for
         // ever.
         let context = Unmanaged.passRetained(self).toOpaque()
         sqlite3_wal_hook(
-            database.sqliteConnection,
+            try database.connection,
             { context, _, _, pages in
                 guard let context else { return SQLITE_OK }
                 let log = Unmanaged<DatabaseLog>.fromOpaque(context).takeUnretainedValue()
@@ -82,9 +81,8 @@ final class DatabaseLog: Sendable {
     }
 
     private func setFlag(_ isApart: Bool, _ database: Database) throws {
-        try database.inTransaction(.immediate) {
+        try database.inTransaction {
             try database.execute(sql: "DELETE FROM log; INSERT INTO log VALUES (\(isApart ? 1 : 0))")
-            return .commit
         }
     }
 
@@ -94,7 +92,7 @@ final class DatabaseLog: Sendable {
     /// is opened.
     static func isMissing(of path: String) -> Bool {
         // An empty log is left by an attempt to open the database without room.
-        guard DatabaseAccess.size(of: path + "-wal") == 0, let file = fopen(path, "r") else { return false }
+        guard FileCopy.size(of: path + "-wal") == 0, let file = fopen(path, "r") else { return false }
         defer { fclose(file) }
         var header = [UInt8](repeating: 0, count: 20)
         guard fread(&header, 1, header.count, file) == header.count else { return false }
@@ -104,11 +102,12 @@ final class DatabaseLog: Sendable {
 
     /// Whether a database without its log lacks something.
     static func isNeeded(by database: Database) throws -> Bool {
-        let tables = try String.fetchAll(database, sql: "SELECT name FROM sqlite_master WHERE type = 'table'")
+        var tables: [String?] = []
+        try database.forEachRow("SELECT name FROM sqlite_master WHERE type = 'table'") { tables.append($0.text(0)) }
         // All tables of a new database are only in its log at first.
         if tables.isEmpty { return true }
         // Earlier releases set no flag.
         guard try SQLiteSchema.isOurs(database), tables.contains("log") else { return false }
-        return try Bool.fetchOne(database, sql: "SELECT is_apart FROM log") ?? false
+        return try database.integer("SELECT is_apart FROM log") == 1
     }
 }

@@ -1,5 +1,3 @@
-import GRDB
-
 /// Copies the database of a data directory as it is at one moment, while any process may write to it.
 enum SQLiteBackup {
     /// Copies 16 MiB at a time and then waits until they are on the disk. With much more, a running node's writes would
@@ -18,27 +16,18 @@ enum SQLiteBackup {
         keepsRetained: Bool,
         onSize: (Int) throws -> Void
     ) throws -> String {
-        var configuration = Configuration()
-        configuration.readonly = true
-        configuration.busyMode = .timeout(5)
-        configuration.label = "dunlin.backup"
-        let source = try DatabaseQueue(path: path, configuration: configuration)
-        let copy = try DatabaseQueue(path: target)
+        let source = try Database(path: path, .readOnly)
+        let copy = try Database(path: target)
         var node = ""
-        try source.inDatabase { source in
-            // One transaction, so that all steps see the same state. Without it a step that finds later writes would
-            // start again. Writers do not wait for it.
-            try source.inTransaction(.deferred) {
-                node = try self.judge(source, path)
-                try onSize(try self.size(of: source) + self.bytesBeside)
-                try copy.inDatabase { copy in
-                    try source.backup(to: copy, pagesPerStep: self.pagesPerStep) { _ in try FileCopy.settle(target) }
-                }
-                return .commit
-            }
+        // One transaction, so that all steps see the same state. Without it a step that finds later writes would
+        // start again. Writers do not wait for it.
+        try source.inTransaction(.deferred) {
+            node = try self.judge(source, path)
+            try onSize(try self.size(of: source) + self.bytesBeside)
+            try source.backup(to: copy, pagesPerStep: self.pagesPerStep) { try FileCopy.settle(target) }
         }
         try source.close()
-        try copy.inDatabase { try self.settle($0, keepsRetained: keepsRetained) }
+        try self.settle(copy, keepsRetained: keepsRetained)
         try copy.close()
         return node
     }
@@ -47,30 +36,30 @@ enum SQLiteBackup {
     ///
     /// - Returns: the name of the node.
     private static func judge(_ source: Database, _ path: String) throws -> String {
-        guard try Int32.fetchOne(source, sql: "PRAGMA application_id") == SQLiteSchema.applicationID else {
+        guard try SQLiteSchema.isOurs(source) else {
             throw BackupError("\(path) is no database of a node")
         }
-        let found = try Int.fetchOne(source, sql: "PRAGMA user_version") ?? 0
+        let found = try source.integer("PRAGMA user_version") ?? 0
         guard found <= SQLiteSchema.version else {
             let error = StorageError.newerFormat(path: path, found: found, known: SQLiteSchema.version)
             throw BackupError("\(error)")
         }
-        return try String.fetchOne(source, sql: "SELECT value FROM setting WHERE name = 'name'") ?? ""
+        return try source.text("SELECT value FROM setting WHERE name = 'name'") ?? ""
     }
 
     /// The size in bytes in the present transaction, including what is still in the log.
     private static func size(of database: Database) throws -> Int {
-        let pages = try Int.fetchOne(database, sql: "PRAGMA page_count") ?? 0
-        let pageSize = try Int.fetchOne(database, sql: "PRAGMA page_size") ?? 0
+        let pages = try database.integer("PRAGMA page_count") ?? 0
+        let pageSize = try database.integer("PRAGMA page_size") ?? 0
         return pages * pageSize
     }
 
     /// Makes the copy independent of a log, and removes what would be wrong in an older state.
     private static func settle(_ copy: Database, keepsRetained: Bool) throws {
-        let result = try String.fetchOne(copy, sql: "PRAGMA quick_check(1)")
-        guard result == "ok" else { throw DatabaseError(resultCode: .SQLITE_CORRUPT, message: result) }
+        let result = try copy.text("PRAGMA quick_check(1)")
+        guard result == "ok" else { throw DatabaseError.damage(result ?? "its check says nothing") }
         // No log beside it.
-        _ = try String.fetchOne(copy, sql: "PRAGMA journal_mode = DELETE")
+        _ = try copy.text("PRAGMA journal_mode = DELETE")
         // Wills would say that clients are gone which may still be connected. And with old receipts, a new message with
         // the same packet identifier would be taken for a repeated one and dropped.
         for table in ["will", "receipt"] + (keepsRetained ? [] : ["retained"]) {

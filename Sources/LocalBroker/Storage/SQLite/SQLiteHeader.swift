@@ -1,4 +1,10 @@
-import Foundation
+#if canImport(Glibc)
+import Glibc
+#elseif canImport(Musl)
+import Musl
+#elseif canImport(Darwin)
+import Darwin
+#endif
 
 /// What a database's header says.
 struct SQLiteHeader: Equatable {
@@ -19,10 +25,11 @@ struct SQLiteHeader: Equatable {
     ///
     /// - Returns: nil if there is no file or it is not a database.
     init?(ofFile path: String) {
-        guard let file = FileHandle(forReadingAtPath: path) else { return nil }
-        defer { try? file.close() }
-        guard let bytes = try? file.read(upToCount: 100) else { return nil }
-        self.init([UInt8](bytes))
+        guard let file = fopen(path, "r") else { return nil }
+        defer { fclose(file) }
+        var bytes = [UInt8](repeating: 0, count: 100)
+        guard fread(&bytes, 1, bytes.count, file) == bytes.count else { return nil }
+        self.init(bytes)
     }
 
     /// - Parameter bytes: the first hundred; see SQLite's description of its file format.

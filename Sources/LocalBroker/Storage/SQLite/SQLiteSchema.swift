@@ -1,5 +1,3 @@
-import GRDB
-
 /// The tables, and the migrations between formats.
 enum SQLiteSchema {
     /// Identifies a database file of this broker: "DNLN".
@@ -15,21 +13,21 @@ enum SQLiteSchema {
     ]
 
     static func isOurs(_ database: Database) throws -> Bool {
-        try Int32.fetchOne(database, sql: "PRAGMA application_id") == self.applicationID
+        try database.integer("PRAGMA application_id") == Int(self.applicationID)
     }
 
     /// Whether this release can read the database without a migration.
     static func isPresent(_ database: Database) throws -> Bool {
-        try self.isOurs(database) && Int.fetchOne(database, sql: "PRAGMA user_version") == self.version
+        try self.isOurs(database) && database.integer("PRAGMA user_version") == self.version
     }
 
     /// Migrates a database to the present format.
     ///
     /// - Throws: `StorageError` if it was written by a later release or by another program.
     static func migrate(_ database: Database, path: String) throws {
-        let found = try Int.fetchOne(database, sql: "PRAGMA user_version") ?? 0
-        let isEmpty = try Int.fetchOne(database, sql: "SELECT count(*) FROM sqlite_master") == 0
-        let identifier = try Int32.fetchOne(database, sql: "PRAGMA application_id") ?? 0
+        let found = try database.integer("PRAGMA user_version") ?? 0
+        let isEmpty = try database.integer("SELECT count(*) FROM sqlite_master") == 0
+        let identifier = Int32(truncatingIfNeeded: try database.integer("PRAGMA application_id") ?? 0)
         try Self.judge(SQLiteHeader(applicationID: identifier, version: found, isEmpty: isEmpty), path: path)
         guard found < Self.version else { return }
         try database.inTransaction {
@@ -37,7 +35,6 @@ enum SQLiteSchema {
             try database.execute(
                 sql: "PRAGMA application_id = \(Self.applicationID); PRAGMA user_version = \(Self.version)"
             )
-            return .commit
         }
     }
 

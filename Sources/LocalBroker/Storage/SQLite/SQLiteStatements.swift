@@ -1,25 +1,37 @@
-import Foundation
-import GRDB
-
 /// The statements that carry out changes. Each is prepared once by the connection that it runs on.
 enum SQLiteStatements {
+    /// Messages and deliveries go in the order of their keys: rows that are appended fill their pages, so fewer are written.
+    static func apply(_ changes: [StorageChange], to database: Database) throws {
+        var order: [(session: UInt64, message: UInt64, index: Int)] = []
+        var others: [Int] = []
+        for index in changes.indices {
+            switch changes[index] {
+            case .put(.message(let message)): order.append((0, message.number, index))
+            case .delete(.message(let number)): order.append((0, number, index))
+            case .put(.delivery(let delivery)): order.append((delivery.session, delivery.message, index))
+            case .delete(.delivery(let session, let message)): order.append((session, message, index))
+            default: others.append(index)
+            }
+        }
+        for index in order.sorted(by: { $0 < $1 }).map(\.index) + others { try self.apply(changes[index], to: database) }
+    }
+
     static func apply(_ change: StorageChange, to database: Database) throws {
         switch change {
         case .put(let value): try self.put(value, into: database)
         case .delete(let key): try self.delete(key, from: database)
         case .deleteSession(let number):
-            for statement in [
+            for statement: StaticString in [
                 "DELETE FROM session WHERE number = ?", "DELETE FROM subscription WHERE session = ?",
                 "DELETE FROM delivery WHERE session = ?", "DELETE FROM receipt WHERE session = ?",
                 "DELETE FROM will WHERE session = ?",
             ] {
-                try self.run(statement, [number.stored], database)
+                try database.run(statement, [number.stored])
             }
         case .deleteRetained(let topic, let stamp):
-            try self.run(
+            try database.run(
                 "DELETE FROM retained WHERE topic = ? AND stamp <= ?",
-                [topic.stored, stamp.storedInOrder],
-                database
+                [topic.stored, stamp.storedInOrder]
             )
         }
     }
@@ -27,118 +39,108 @@ enum SQLiteStatements {
     private static func put(_ value: StoredValue, into database: Database) throws {
         switch value {
         case .setting(let value):
-            try self.run("INSERT OR REPLACE INTO setting VALUES (?, ?)", [value.name, value.value], database)
+            try database.run("INSERT OR REPLACE INTO setting VALUES (?, ?)", [value.name.stored, value.value.stored])
         case .session(let value):
-            try self.run(
+            try database.run(
                 "INSERT OR REPLACE INTO session VALUES (?, ?, ?, ?, ?)",
                 [
-                    value.number.stored, value.clientID, value.userName, value.expirySeconds,
+                    value.number.stored, value.clientID.stored, value.userName?.stored ?? .null, value.expirySeconds.stored,
                     value.disconnectedAt.stored,
-                ],
-                database
+                ]
             )
         case .subscription(let value):
-            try self.run(
+            try database.run(
                 "INSERT OR REPLACE INTO subscription VALUES (?, ?, ?, ?, ?, ?)",
                 [
-                    value.session.stored, value.filter.stored, value.options, value.identifier, value.share,
-                    value.retainedFrom?.stored,
-                ],
-                database
+                    value.session.stored, value.filter.stored, value.options.stored, value.identifier.stored, value.share.stored,
+                    value.retainedFrom?.stored ?? .null,
+                ]
             )
         case .message(let value):
-            try self.run(
+            try database.run(
                 "INSERT OR REPLACE INTO message VALUES (?, ?)",
-                [value.number.stored, value.record.stored],
-                database
+                [value.number.stored, value.record.stored]
             )
         case .delivery(let value):
-            try self.run(
+            try database.run(
                 "INSERT OR REPLACE INTO delivery VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
                 [
-                    value.session.stored, value.message.stored, value.qos, value.packetID, value.isReceived,
-                    value.retain, value.share, value.identifier, value.size,
-                ],
-                database
+                    value.session.stored, value.message.stored, value.qos.stored, value.packetID.stored, value.isReceived.stored,
+                    value.retain.stored, value.share.stored, value.identifier.stored, value.size.stored,
+                ]
             )
         case .receipt(let value):
-            try self.run(
+            try database.run(
                 "INSERT OR REPLACE INTO receipt VALUES (?, ?)",
-                [value.session.stored, value.packetID],
-                database
+                [value.session.stored, value.packetID.stored]
             )
         case .will(let value):
-            try self.run(
+            try database.run(
                 "INSERT OR REPLACE INTO will VALUES (?, ?, ?, ?, ?)",
                 [
-                    value.session.stored, value.record.stored, value.expirySeconds, value.delaySeconds,
+                    value.session.stored, value.record.stored, value.expirySeconds?.stored ?? .null, value.delaySeconds.stored,
                     value.dueAt.stored,
-                ],
-                database
+                ]
             )
         case .retained(let value):
-            try self.run(
+            try database.run(
                 """
                 INSERT INTO retained VALUES (?, ?, ?) ON CONFLICT (topic) DO UPDATE
                 SET record = excluded.record, stamp = excluded.stamp WHERE excluded.stamp >= stamp
                 """,
-                [value.topic.stored, value.record.stored, value.stamp.storedInOrder],
-                database
+                [value.topic.stored, value.record.stored, value.stamp.storedInOrder]
             )
         }
     }
 
     private static func delete(_ key: StorageKey, from database: Database) throws {
         switch key {
-        case .setting(let name): try self.run("DELETE FROM setting WHERE name = ?", [name], database)
-        case .session(let number): try self.run("DELETE FROM session WHERE number = ?", [number.stored], database)
+        case .setting(let name): try database.run("DELETE FROM setting WHERE name = ?", [name.stored])
+        case .session(let number): try database.run("DELETE FROM session WHERE number = ?", [number.stored])
         case .subscription(let session, let filter):
-            try self.run(
+            try database.run(
                 "DELETE FROM subscription WHERE session = ? AND filter = ?",
-                [session.stored, filter.stored],
-                database
+                [session.stored, filter.stored]
             )
-        case .message(let number): try self.run("DELETE FROM message WHERE number = ?", [number.stored], database)
+        case .message(let number): try database.run("DELETE FROM message WHERE number = ?", [number.stored])
         case .delivery(let session, let message):
-            try self.run(
+            try database.run(
                 "DELETE FROM delivery WHERE session = ? AND message = ?",
-                [session.stored, message.stored],
-                database
+                [session.stored, message.stored]
             )
         case .receipt(let session, let packetID):
-            try self.run(
+            try database.run(
                 "DELETE FROM receipt WHERE session = ? AND packet_id = ?",
-                [session.stored, packetID],
-                database
+                [session.stored, packetID.stored]
             )
-        case .will(let session): try self.run("DELETE FROM will WHERE session = ?", [session.stored], database)
-        case .retained(let topic): try self.run("DELETE FROM retained WHERE topic = ?", [topic.stored], database)
+        case .will(let session): try database.run("DELETE FROM will WHERE session = ?", [session.stored])
+        case .retained(let topic): try database.run("DELETE FROM retained WHERE topic = ?", [topic.stored])
         }
-    }
-
-    private static func run(
-        _ sql: String,
-        _ arguments: [(any DatabaseValueConvertible)?],
-        _ database: Database
-    ) throws {
-        let statement = try database.cachedStatement(sql: sql)
-        statement.setUncheckedArguments(StatementArguments(arguments))
-        try statement.execute()
     }
 }
 
 extension UInt64 {
-    /// For numbers that the broker assigns: they never come near the limit.
-    var stored: Int64 { Int64(bitPattern: self) }
-
     /// Keeps the order of all numbers. For stamps, which a peer may set to anything.
-    var storedInOrder: Int64 { Int64(bitPattern: self ^ 1 << 63) }
+    var storedInOrder: DatabaseValue { (self ^ 1 << 63).stored }
 
     init(stored: Int64) { self.init(bitPattern: stored) }
 
     init(storedInOrder: Int64) { self = UInt64(bitPattern: storedInOrder) ^ 1 << 63 }
 }
 
+extension FixedWidthInteger {
+    /// For numbers that the broker assigns: they never come near the limit.
+    var stored: DatabaseValue { .integer(Int64(truncatingIfNeeded: self)) }
+}
+
+extension Bool {
+    var stored: DatabaseValue { .integer(self ? 1 : 0) }
+}
+
+extension String {
+    var stored: DatabaseValue { .text(self) }
+}
+
 extension [UInt8] {
-    var stored: Data { Data(self) }
+    var stored: DatabaseValue { .blob(self) }
 }

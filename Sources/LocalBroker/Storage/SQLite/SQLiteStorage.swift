@@ -1,5 +1,3 @@
-import Foundation
-import GRDB
 import Synchronization
 
 /// Stores everything in an SQLite database, in a directory that one process uses at a time.
@@ -66,11 +64,11 @@ public final class SQLiteStorage: Storage {
             let access = try DatabaseAccess.open(path)
             if let reason = try await Self.check(access.queue) {
                 try access.queue.close()
-                throw DatabaseError(resultCode: .SQLITE_CORRUPT, message: reason)
+                throw DatabaseError.damage(reason)
             }
             return SQLiteStorage(directory, access, lock: lock)
-        } catch let error as DatabaseError where Self.isDamage(error) {
-            return try await Self.replace(directory, lock, reason: error.message ?? "\(error.resultCode)")
+        } catch let error as DatabaseError where error.kind == .damaged {
+            return try await Self.replace(directory, lock, reason: error.message)
         } catch let error as DatabaseError {
             guard let obstacle = WriteObstacle.find(in: directory) else {
                 throw StorageError.notUsable(path: directory, reason: Self.reason(error))
@@ -107,7 +105,7 @@ public final class SQLiteStorage: Storage {
         }
         do {
             if let reason = try await Self.check(access.queue) {
-                throw DatabaseError(resultCode: .SQLITE_CORRUPT, message: reason)
+                throw DatabaseError.damage(reason)
             }
             return SQLiteStorage(directory, access, lock: lock)
         } catch is DatabaseError {
@@ -120,25 +118,14 @@ public final class SQLiteStorage: Storage {
 
     /// Looks for damage for a bounded time; nil if none was found.
     private static func check(_ queue: DatabaseQueue) async throws -> String? {
-        let alarm = Task {
-            // SQLite has no timeout of its own, so a task interrupts the check.
-            try await Task.sleep(for: Self.checkTime)
-            queue.interrupt()
-        }
-        let result: String?
         do {
-            result = try await queue.writeWithoutTransaction { try String.fetchOne($0, sql: "PRAGMA quick_check(1)") }
-        } catch let error as DatabaseError where error.resultCode == .SQLITE_INTERRUPT {
+            let result = try await queue.run { database in
+                try database.within(Self.checkTime) { try database.text("PRAGMA quick_check(1)") }
+            }
+            return result == "ok" ? nil : result ?? "its check says nothing"
+        } catch let error as DatabaseError where error.kind == .interrupted {
             return nil
         }
-        // It must not interrupt what follows.
-        alarm.cancel()
-        _ = await alarm.result
-        return result == "ok" ? nil : result ?? "its check says nothing"
-    }
-
-    private static func isDamage(_ error: DatabaseError) -> Bool {
-        error.resultCode == .SQLITE_CORRUPT || error.resultCode == .SQLITE_NOTADB
     }
 
     /// Copies what can be read into a new database, which then replaces the damaged one. At each moment one of the two
@@ -152,7 +139,7 @@ public final class SQLiteStorage: Storage {
         do {
             let draft = try DamagedDatabase.beginDraft(path)
             let queue = try DatabaseAccess.open(draft, isDraft: true).queue
-            try await queue.writeWithoutTransaction { try DamagedDatabase.salvage(path, into: $0) }
+            try await queue.run { try DamagedDatabase.salvage(path, into: $0) }
             // Closing has moved the whole log into the database.
             try queue.close()
             try DamagedDatabase.makeSuccessor(of: path)
@@ -178,7 +165,7 @@ public final class SQLiteStorage: Storage {
             throw StorageError.notUsable(path: path, reason: "it is damaged and cannot be renamed: \(error)")
         }
         let access = try DatabaseAccess.open(path)
-        let kept = try await access.queue.writeWithoutTransaction { try DamagedDatabase.count($0) }
+        let kept = try await access.queue.run { try DamagedDatabase.count($0) }
         return SQLiteStorage(directory, access, lock: lock, damage: Damage(reason: reason, path: aside, kept: kept))
     }
 
@@ -187,22 +174,21 @@ public final class SQLiteStorage: Storage {
     public func write(_ changes: [StorageChange], isDurable: Bool) async throws {
         do {
             let access = try self.accessToWrite()
-            try await access.queue.writeWithoutTransaction { database in
+            try await access.queue.run { database in
                 try self.setFull(isDurable, database)
-                try database.inTransaction(.immediate) {
-                    for change in changes { try SQLiteStatements.apply(change, to: database) }
+                try database.inTransaction {
+                    try SQLiteStatements.apply(changes, to: database)
                     // A transaction that writes nothing synchronises nothing.
                     if changes.isEmpty { try database.execute(sql: "PRAGMA user_version = \(SQLiteSchema.version)") }
-                    return .commit
                 }
                 // The changes are safe in the log, so a failed checkpoint is no failure.
                 if let log = access.log, log.isDue { try? log.checkpoint(database) }
             }
         } catch let error as DatabaseError {
             // The connection was opened when nothing could be written, and stays read-only. It must be replaced.
-            if error.resultCode == .SQLITE_READONLY { self.state.withLock { $0.access.log = nil } }
+            if error.kind == .readOnly { self.state.withLock { $0.access.log = nil } }
             // SQLite knows only one of the errors that mean a lack of room.
-            if error.resultCode == .SQLITE_FULL { throw StorageError.full(reason: Self.reason(error)) }
+            if error.kind == .full { throw StorageError.full(reason: Self.reason(error)) }
             if let obstacle = WriteObstacle.find(in: self.directory) { throw StorageError.full(reason: obstacle.text) }
             throw StorageError.failed(reason: Self.reason(error))
         }
@@ -236,7 +222,7 @@ public final class SQLiteStorage: Storage {
 
     public func read(_ table: StorageTable, after key: StorageKey?, limit: Int) async throws -> [StoredValue] {
         do {
-            return try await self.queue.writeWithoutTransaction { database in
+            return try await self.queue.run { database in
                 try SQLiteRows.read(table, from: key, limit: limit, database)
             }
         } catch let error as DatabaseError {
@@ -246,7 +232,7 @@ public final class SQLiteStorage: Storage {
 
     public func messages(_ numbers: [UInt64]) async throws -> [Stored.Message] {
         do {
-            return try await self.queue.writeWithoutTransaction { database in
+            return try await self.queue.run { database in
                 var messages: [Stored.Message] = []
                 for start in stride(from: 0, to: numbers.count, by: Self.lookupCount) {
                     messages += try SQLiteRows.messages(numbers[start...].prefix(Self.lookupCount), database)
@@ -263,7 +249,7 @@ public final class SQLiteStorage: Storage {
         let access = self.access
         if let log = access.log {
             // If this fails, the data are complete all the same, and the next start gives no warning.
-            try? await access.queue.writeWithoutTransaction { try log.end($0) }
+            try? await access.queue.run { try log.end($0) }
         }
         do {
             try access.queue.close()
@@ -274,18 +260,18 @@ public final class SQLiteStorage: Storage {
 
     /// For tests: runs on the connection's thread.
     func inDatabase<Result: Sendable>(_ body: @escaping @Sendable (Database) throws -> Result) async throws -> Result {
-        try await self.queue.writeWithoutTransaction(body)
+        try await self.queue.run(body)
     }
 
     private static let isClosed =
         "the database \(SQLiteStorage.fileName) cannot be opened; its user must be able to read and write it"
 
     private static func reason(_ error: DatabaseError) -> String {
-        switch error.resultCode {
-        case .SQLITE_FULL: WriteObstacle.full.text
-        case .SQLITE_READONLY: "the database \(Self.fileName) or its directory is read-only"
-        case .SQLITE_CANTOPEN: Self.isClosed
-        default: "\(error.message ?? "unknown") (SQLite \(error.extendedResultCode.rawValue))"
+        switch error.kind {
+        case .full: WriteObstacle.full.text
+        case .readOnly: "the database \(Self.fileName) or its directory is read-only"
+        case .cannotOpen: Self.isClosed
+        default: error.description
         }
     }
 }

@@ -1,0 +1,2 @@
+// SQLite's interface, as a Swift module.
+#include <sqlite3.h>

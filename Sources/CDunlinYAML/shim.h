@@ -1,0 +1,2 @@
+// libyaml's parser, as a Swift module.
+#include <yaml.h>

@@ -1,0 +1,147 @@
+import CDunlinSQLite
+
+/// A connection to an SQLite database, for one thread at a time.
+///
+/// This is SQLite's C interface and little more. The Swift libraries for it need all of Foundation, which doubles the size
+/// of the program.
+final class Database {
+    enum Access {
+        /// Creates the file if there is none.
+        case readWrite
+        /// The path may be a `file:` URI.
+        case readOnly
+    }
+
+    enum Transaction: String {
+        case deferred = "BEGIN DEFERRED"
+        case immediate = "BEGIN IMMEDIATE"
+    }
+
+    /// How long a statement waits for other connections.
+    private static let busyMilliseconds: CInt = 5000
+    /// How many instructions of its virtual machine SQLite carries out between two looks at a deadline.
+    private static let progressSteps: CInt = 1000
+
+    private var handle: OpaquePointer?
+    private var statements: [String: Statement] = [:]
+    /// By the addresses of their texts, which saves hashing these for each row.
+    private var literalStatements: [UnsafePointer<UInt8>: Statement] = [:]
+
+    /// Nothing is read yet, so a file that is no database fails at the first statement.
+    init(path: String, _ access: Access = .readWrite) throws {
+        let flags =
+            switch access {
+            case .readWrite: SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE
+            case .readOnly: SQLITE_OPEN_READONLY | SQLITE_OPEN_URI
+            }
+        try self.check(sqlite3_open_v2(path, &self.handle, flags | SQLITE_OPEN_NOMUTEX, nil))
+        sqlite3_extended_result_codes(self.handle, 1)
+        sqlite3_busy_timeout(self.handle, Self.busyMilliseconds)
+    }
+
+    deinit {
+        // It closes when its last statement is gone.
+        sqlite3_close_v2(self.handle)
+    }
+
+    /// For SQLite's functions.
+    var connection: OpaquePointer {
+        get throws {
+            guard let handle = self.handle else { throw DatabaseError(SQLITE_MISUSE, "the database is closed") }
+            return handle
+        }
+    }
+
+    func close() throws {
+        self.statements = [:]
+        self.literalStatements = [:]
+        try self.check(sqlite3_close_v2(self.handle))
+        self.handle = nil
+    }
+
+    // MARK: Statements
+
+    /// Runs one statement or several.
+    func execute(sql: String) throws {
+        try self.check(sqlite3_exec(try self.connection, sql, nil, nil, nil))
+    }
+
+    /// Runs a statement that is prepared only once.
+    func run(_ sql: StaticString, _ arguments: [DatabaseValue]) throws {
+        if let statement = self.literalStatements[sql.utf8Start] { return try statement.run(arguments) { _ in } }
+        self.literalStatements[sql.utf8Start] = try Statement("\(sql)", of: self)
+        try self.run(sql, arguments)
+    }
+
+    /// Runs a query that is prepared only once.
+    func forEachRow(_ sql: String, _ arguments: [DatabaseValue] = [], _ body: (Row) throws -> Void) throws {
+        let statement = try self.statements[sql] ?? Statement(sql, of: self)
+        self.statements[sql] = statement
+        try statement.run(arguments, body)
+    }
+
+    /// The first column of a query's only row.
+    func integer(_ sql: String) throws -> Int? { try self.value(sql) { $0.integer(0) } }
+
+    /// The first column of a query's only row.
+    func text(_ sql: String) throws -> String? { try self.value(sql) { $0.text(0) } }
+
+    /// Not cached: some pragmas take effect when they are prepared.
+    private func value<Value>(_ sql: String, _ read: (Row) -> Value?) throws -> Value? {
+        var value: Value?
+        try Statement(sql, of: self).run([]) { value = value ?? read($0) }
+        return value
+    }
+
+    /// Commits what `body` has done, or nothing of it.
+    func inTransaction(_ kind: Transaction = .immediate, _ body: () throws -> Void) throws {
+        try self.execute(sql: kind.rawValue)
+        do {
+            try body()
+            try self.execute(sql: "COMMIT")
+        } catch {
+            // After some errors SQLite has rolled back by itself, and then this fails.
+            try? self.execute(sql: "ROLLBACK")
+            throw error
+        }
+    }
+
+    /// Statements of `body` that still run after this time fail with `SQLITE_INTERRUPT`.
+    func within<Value>(_ time: Duration, _ body: () throws -> Value) throws -> Value {
+        let connection = try self.connection
+        var deadline = ContinuousClock.now + time
+        // SQLite has the pointer only until this closure returns.
+        return try withUnsafeMutablePointer(to: &deadline) { deadline in
+            sqlite3_progress_handler(
+                connection,
+                Self.progressSteps,
+                { deadline in deadline?.load(as: ContinuousClock.Instant.self) ?? .now <= .now ? 1 : 0 },
+                deadline
+            )
+            defer { sqlite3_progress_handler(connection, 0, nil, nil) }
+            return try body()
+        }
+    }
+
+    /// Replaces the content of another database by that of this one.
+    func backup(to target: Database, pagesPerStep: CInt = -1, afterStep: () throws -> Void = {}) throws {
+        guard let backup = sqlite3_backup_init(try target.connection, "main", try self.connection, "main") else {
+            throw DatabaseError(sqlite3_extended_errcode(target.handle), of: target.handle)
+        }
+        // It only repeats the error of a step.
+        defer { sqlite3_backup_finish(backup) }
+        var code = SQLITE_OK
+        while code != SQLITE_DONE {
+            code = sqlite3_backup_step(backup, pagesPerStep)
+            guard code == SQLITE_OK || code == SQLITE_DONE else { throw DatabaseError(code, of: nil) }
+            try afterStep()
+        }
+    }
+
+    func check(_ code: CInt) throws {
+        if code != SQLITE_OK { throw DatabaseError(code, of: self.handle) }
+    }
+}
+
+@available(*, unavailable)
+extension Database: Sendable {}

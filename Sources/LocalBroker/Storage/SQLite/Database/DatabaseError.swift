@@ -1,0 +1,43 @@
+import CDunlinSQLite
+
+/// A failure of SQLite.
+struct DatabaseError: Error, CustomStringConvertible {
+    /// The failures that have a remedy of their own.
+    enum Kind {
+        case damaged
+        case full
+        case readOnly
+        case cannotOpen
+        case interrupted
+        case other
+    }
+
+    /// The extended result code.
+    let code: CInt
+    let message: String
+
+    init(_ code: CInt, _ message: String) {
+        self.code = code
+        self.message = message
+    }
+
+    /// - Parameter connection: has just failed, and knows more than the code says.
+    init(_ code: CInt, of connection: OpaquePointer?) {
+        self.init(code, String(cString: connection == nil ? sqlite3_errstr(code) : sqlite3_errmsg(connection)))
+    }
+
+    static func damage(_ message: String) -> DatabaseError { DatabaseError(SQLITE_CORRUPT, message) }
+
+    var kind: Kind {
+        switch self.code & 0xff {
+        case SQLITE_CORRUPT, SQLITE_NOTADB: .damaged
+        case SQLITE_FULL: .full
+        case SQLITE_READONLY: .readOnly
+        case SQLITE_CANTOPEN: .cannotOpen
+        case SQLITE_INTERRUPT: .interrupted
+        default: .other
+        }
+    }
+
+    var description: String { "\(self.message) (SQLite \(self.code))" }
+}

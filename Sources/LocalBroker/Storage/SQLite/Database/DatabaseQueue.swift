@@ -1,0 +1,28 @@
+import Dispatch
+import Synchronization
+
+/// A connection for tasks, whose threads must not wait for a disk.
+final class DatabaseQueue: Sendable {
+    private let database: Mutex<Database>
+    private let queue = DispatchQueue(label: "dunlin.storage")
+
+    init(path: String, _ access: Database.Access = .readWrite) throws {
+        self.database = Mutex(try Database(path: path, access))
+    }
+
+    /// Runs `body` on the caller's thread.
+    func inDatabase<Value: Sendable>(_ body: @Sendable (Database) throws -> Value) rethrows -> Value {
+        try self.database.withLock { try body($0) }
+    }
+
+    /// Runs `body` on another thread.
+    func run<Value: Sendable>(_ body: @escaping @Sendable (Database) throws -> Value) async throws -> Value {
+        try await withCheckedThrowingContinuation { continuation in
+            self.queue.async { continuation.resume(with: Result { try self.inDatabase(body) }) }
+        }
+    }
+
+    func close() throws {
+        try self.inDatabase { try $0.close() }
+    }
+}

@@ -1,0 +1,82 @@
+import CDunlinSQLite
+
+/// The value of a statement's parameter.
+enum DatabaseValue {
+    case null
+    case integer(Int64)
+    case text(String)
+    case blob([UInt8])
+}
+
+/// A prepared statement.
+final class Statement {
+    private var handle: OpaquePointer?
+
+    init(_ sql: String, of database: Database) throws {
+        try database.check(sqlite3_prepare_v2(try database.connection, sql, -1, &self.handle, nil))
+    }
+
+    deinit {
+        sqlite3_finalize(self.handle)
+    }
+
+    /// - Parameter body: called for each row, which is valid until it returns.
+    func run(_ arguments: [DatabaseValue], _ body: (Row) throws -> Void) throws {
+        let handle = self.handle
+        defer {
+            sqlite3_reset(handle)
+            // A large message must not stay in memory.
+            sqlite3_clear_bindings(handle)
+        }
+        for index in arguments.indices {
+            let code = self.bind(arguments[index], at: CInt(index + 1))
+            guard code == SQLITE_OK else { throw DatabaseError(code, of: nil) }
+        }
+        while true {
+            switch sqlite3_step(handle) {
+            case SQLITE_ROW: try body(Row(statement: handle))
+            case SQLITE_DONE: return
+            case let code: throw DatabaseError(code, of: sqlite3_db_handle(handle))
+            }
+        }
+    }
+
+    private func bind(_ value: DatabaseValue, at index: CInt) -> CInt {
+        // SQLITE_TRANSIENT, a macro that Swift does not import. With it SQLite copies the bytes at once.
+        let copies = unsafeBitCast(-1, to: sqlite3_destructor_type.self)
+        switch value {
+        case .null: return sqlite3_bind_null(self.handle, index)
+        case .integer(let number): return sqlite3_bind_int64(self.handle, index, number)
+        case .text(let text):
+            return sqlite3_bind_text64(self.handle, index, text, UInt64(text.utf8.count), copies, UInt8(SQLITE_UTF8))
+        case .blob(let bytes):
+            // An empty array may have no address, which SQLite would take for NULL.
+            guard !bytes.isEmpty else { return sqlite3_bind_zeroblob(self.handle, index, 0) }
+            return sqlite3_bind_blob64(self.handle, index, bytes, UInt64(bytes.count), copies)
+        }
+    }
+}
+
+/// A row of a query's result. A column is nil if it is missing, has another type or is out of range, as in a damaged database.
+struct Row {
+    fileprivate let statement: OpaquePointer?
+
+    @inline(__always)
+    func integer<Number: FixedWidthInteger>(_ column: CInt) -> Number? {
+        let value = sqlite3_column_value(self.statement, column)
+        return sqlite3_value_type(value) == SQLITE_INTEGER ? Number(exactly: sqlite3_value_int64(value)) : nil
+    }
+
+    func text(_ column: CInt) -> String? { self.buffer(column).map { String(decoding: $0, as: UTF8.self) } }
+
+    func bytes(_ column: CInt) -> [UInt8]? { self.buffer(column).map { [UInt8]($0) } }
+
+    /// SQLite's own memory, so it must be copied before the next row is read.
+    private func buffer(_ column: CInt) -> UnsafeRawBufferPointer? {
+        let type = sqlite3_column_type(self.statement, column)
+        guard type == SQLITE_BLOB || type == SQLITE_TEXT else { return nil }
+        let start = sqlite3_column_blob(self.statement, column)
+        let count = start == nil ? 0 : sqlite3_column_bytes(self.statement, column)
+        return UnsafeRawBufferPointer(start: start, count: Int(count))
+    }
+}
