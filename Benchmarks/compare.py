@@ -2,7 +2,8 @@
 """Compares a Dunlin node with Debian's mosquitto by processor time per delivered message, and prints a Markdown table.
 
 Both brokers take every cell in turn (A B, A B, A B), each with a process of its own, and the table shows medians.
-Only the Python standard library is needed, mosquitto, and a C compiler for mqload.
+Only the Python standard library is needed, mosquitto, and a C compiler for mqload; for the cells of TLS and
+WebSocket also OpenSSL (Debian: openssl, libssl-dev).
 
     Benchmarks/compare.py                      all cells, three rounds (about ten minutes)
     Benchmarks/compare.py --cells 'pair.*q1'   some of them
@@ -16,11 +17,15 @@ whether Dunlin is dearer by more than a bound:
 
 A cell is dearer only if the whole 95 % interval of the median ratio lies above the bound. The exit status is 0 if none is,
 3 if one is, 1 if a message was lost, doubled or reordered, or a broker did not run.
+
+With --summary as well there are only --rounds, and one table: every broker's median and Dunlin's ratio to the best peer.
+It judges nothing. A peer that is given by its command is left out of the cells of TLS and WebSocket.
 """
 
 import argparse
 import contextlib
 import functools
+import getpass
 import json
 import os
 import pathlib
@@ -28,17 +33,15 @@ import re
 import shlex
 import shutil
 import socket
-import statistics
 import subprocess
 import sys
 import tempfile
 import time
-from dataclasses import dataclass, field
 
+from cells import Cell, Runs, cells, median, summary
 from paired import Comparison
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
-MQLOAD = ROOT / ".build/mqload"
 
 MOSQUITTO_CONFIGURATION = """\
 listener {port} 127.0.0.1
@@ -47,83 +50,6 @@ max_queued_messages 0
 max_inflight_messages 100
 set_tcp_nodelay true
 """
-
-
-@dataclass
-class Figure:
-    """One line of the table: processor time (or memory) and the rate that belongs to it, by mqload's names."""
-
-    cost: str = "cpu_us_per_unit"
-    rate: str | None = "deliver_rate"
-    title: str = ""
-
-
-@dataclass
-class Cell:
-    name: str
-    title: str
-    arguments: str
-    # At most this share of mosquitto's processor time; None where nothing is asked.
-    target: float | None = None
-    # Every message crosses a link between two nodes. mosquitto runs the cell on one broker for orientation.
-    crosses_link: bool = False
-    # Bytes of resident memory per idle connection are measured instead of messages.
-    storm: bool = False
-    figures: list[Figure] = field(default_factory=lambda: [Figure()])
-
-
-def cells(seconds):
-    many = f"-p 100 -d {seconds}"
-    result = []
-    for qos in (0, 1, 2):
-        for size in (64, 256):
-            target = 0.15 if qos < 2 else None
-            tail = f"-q {qos} -s {size}"
-            name = f"q{qos}-{size}"
-            result.append(Cell(f"fanin-{name}", f"fanin, QoS {qos}, {size} B", f"fanin {many} -c 1 {tail}", target))
-            result.append(Cell(f"pair-{name}", f"pair, QoS {qos}, {size} B", f"pair {many} {tail}", target))
-    for qos in (0, 1, 2):
-        arguments = f"fanout -p 1 -c 1000 -w 16 -d {seconds} -s 64 -q {qos}"
-        result.append(Cell(f"fanout-q{qos}-64", f"fanout to 1000, QoS {qos}, 64 B", arguments, 0.2))
-    result.append(
-        Cell("open-q0", "open loop, pair, QoS 0, 256 B, 20 k/s", "pair -p 100 -q 0 -s 256 -r 20k -d 3 --warmup 50", 1.0)
-    )
-    result.append(
-        Cell("open-q1", "open loop, pair, QoS 1, 256 B, 5 k/s", "pair -p 100 -q 1 -s 256 -r 5k -d 3 --warmup 10", 1.0)
-    )
-    for qos in (0, 1, 2):
-        for scenario in ("pair -p 100", "fanin -p 100 -c 1"):
-            kind = scenario.split()[0]
-            arguments = f"{scenario} -q {qos} -s 176 --fill json -d {seconds} --settle 1000"
-            title = f"{kind} across a link, QoS {qos}, 176 B JSON"
-            result.append(Cell(f"link-{kind}-q{qos}", title, arguments, crosses_link=True))
-    result.append(
-        Cell("shared", "2 shared groups of 10, QoS 1, 64 B", "shared -p 10 -c 20 -g 2 -q 1 -s 64 -n 100k", 0.5)
-    )
-    result.append(
-        Cell(
-            "retained",
-            "100,000 retained messages, QoS 1, 64 B",
-            "retained -n 100k -q 1 -s 64",
-            0.5,
-            figures=[Figure(title="stored", rate="publish_rate"), Figure("retained_out_cpu_us", title="handed out")],
-        )
-    )
-    result.append(
-        Cell(
-            "manysubs",
-            "100,000 wildcard filters of 1000 clients",
-            f"manysubs -c 1000 -m 100 -p 10 -s 64 -d {seconds}",
-            0.5,
-            figures=[Figure("subscribe_cpu_us", "subscribe_rate", "subscribe"), Figure(title="publish")],
-        )
-    )
-    result.append(
-        Cell("churn", "subscribe and unsubscribe in turn", "churn -c 100 -n 200k", 0.5, figures=[Figure(rate="ops_rate")])
-    )
-    idle = [Figure("rss_bytes_per_connection", "connect_rate")]
-    result.append(Cell("storm", "10,000 idle connections", "storm -c 10k --hold 3", storm=True, figures=idle))
-    return result
 
 
 def free_port(address="127.0.0.1"):
@@ -169,10 +95,26 @@ class Brokers:
             process.wait()
 
 
-def start_mosquitto(options, _cell, directory, executable=None):
+def make_certificate(directory: pathlib.Path) -> tuple[str, str]:
+    """A certificate and its key. With P-256, as the signature of RSA would hide all else that a handshake costs."""
+    certificate, key = str(directory / "certificate.pem"), str(directory / "key.pem")
+    command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost".split()
+    subprocess.run([*command, "-out", certificate, "-keyout", key], check=True, capture_output=True)
+    return certificate, key
+
+
+def start_mosquitto(options, cell, directory, executable=None):
     port = free_port()
     configuration = directory / "mosquitto.conf"
-    configuration.write_text(MOSQUITTO_CONFIGURATION.format(port=port))
+    settings = MOSQUITTO_CONFIGURATION.format(port=port)
+    if cell.listener == "mqtts":
+        certificate, key = make_certificate(directory)
+        # Started by root it would become a user who may not read the key.
+        settings += f"certfile {certificate}\nkeyfile {key}\nuser {getpass.getuser()}\n"
+    elif cell.listener == "ws":
+        # 2.0 does not start with WebSocket alone, and ignores the address unless it is told the family.
+        settings += f"protocol websockets\nsocket_domain ipv4\nlistener {free_port()} 127.0.0.1\n"
+    configuration.write_text(settings)
     command = [*options.pin_broker, executable or options.mosquitto, "-c", str(configuration)]
     process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     wait_for_listener(process, "127.0.0.1", port)
@@ -195,13 +137,18 @@ def start_dunlin(options, cell, directory, executable=None):
     for number in range(1, 3 if cell.crosses_link else 2):
         command = [*options.pin_broker, executable, "--bind", f"127.0.0.{number}", "--name", f"n{number}"]
         command += ["--mqtt-port", "0", "--gossip-port", "0", "--link-port", "0", *seed]
+        if cell.listener == "mqtts":
+            certificate, key = make_certificate(directory)
+            command += ["--tls-cert", certificate, "--tls-key", key, "--mqtts-port", "0", "--wss-port", "off"]
+        elif cell.listener == "ws":
+            command += ["--ws-port", "0"]
         with open(directory / f"n{number}.log", "wb") as log:
             process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, text=True)
         ready = dict(field.split("=", 1) for field in process.stdout.readline().split() if "=" in field)
         if "mqtt" not in ready:
             sys.exit(f"{executable} does not start: {(directory / f'n{number}.log').read_text()}")
         processes.append(process)
-        hosts.append(ready["mqtt"])
+        hosts.append(ready[cell.listener])
         seed = ["--join", ready.get("gossip", "")]
     return Brokers(processes, hosts)
 
@@ -236,21 +183,28 @@ def peer(text):
     )
 
 
-def make_mqload():
-    source = ROOT / "Benchmarks/mqload/mqload.c"
-    if not MQLOAD.exists() or MQLOAD.stat().st_mtime < source.stat().st_mtime:
-        MQLOAD.parent.mkdir(exist_ok=True)
+@functools.cache
+def make_mqload(tls: bool) -> pathlib.Path:
+    """The build with TLS and WebSocket is a program of its own, so that plain TCP needs no OpenSSL."""
+    sources = ROOT / "Benchmarks/mqload"
+    program = ROOT / ".build" / ("mqload-tls" if tls else "mqload")
+    if not program.exists() or any(program.stat().st_mtime < file.stat().st_mtime for file in sources.iterdir()):
+        program.parent.mkdir(exist_ok=True)
         # Tests may run it, or make it as well, at this moment.
-        made = MQLOAD.with_name(f"mqload-{os.getpid()}")
-        subprocess.run(["cc", "-O2", "-o", made, source, "-lpthread", "-lm"], check=True)
-        made.replace(MQLOAD)
+        made = program.with_name(f"mqload-{os.getpid()}")
+        more = ["-DMQLOAD_TLS", "-lssl", "-lcrypto"] if tls else []
+        if subprocess.run(["cc", "-O2", "-o", made, sources / "mqload.c", "-lpthread", "-lm", *more]).returncode:
+            sys.exit(f"{program.name} cannot be built" + (": it needs libssl-dev" if tls else ""))
+        made.replace(program)
+    return program
 
 
 def measure(options, start, cell):
+    mqload = make_mqload(cell.listener != "mqtt")
     with tempfile.TemporaryDirectory() as directory:
         brokers = start(options, cell, pathlib.Path(directory))
         try:
-            command = [*options.pin_load, str(MQLOAD), *cell.arguments.split(), *brokers.arguments(cell), "--json"]
+            command = [*options.pin_load, str(mqload), *cell.arguments.split(), *brokers.arguments(cell), "--json"]
             done = subprocess.run(command, capture_output=True, text=True)
             if done.returncode not in (0, 1):
                 sys.exit(f"{' '.join(command)} failed:\n{done.stderr}")
@@ -260,42 +214,41 @@ def measure(options, start, cell):
     broken = [word for word in ("lost", "duplicates", "out_of_order", "closed") if figures.get(word)]
     if done.returncode != 0 or broken:
         options.failures.append(f"{' '.join(command)}\n{done.stderr}")
-    return [(figures[figure.cost], figures[figure.rate] if figure.rate else None) for figure in cell.figures]
+    return figures
 
 
-def verdict(cell, ours, theirs):
-    if cell.target is None:
-        return ""
-    return f"≤ {cell.target:g}: {'met' if ours / theirs <= cell.target else '**missed**'}"
+def run_in_turn(options: argparse.Namespace, chosen: list[Cell], peers: list, count: int, word: str) -> Runs:
+    brokers = [("Dunlin", start_dunlin), *peers]
+    results: Runs = {}
+    for number in range(count):
+        for cell in chosen:
+            # Who goes first changes, so that a machine that gets slower or faster favours nobody.
+            for name, start in brokers if number % 2 == 0 else reversed(brokers):
+                if cell.listener != "mqtt" and getattr(start, "func", start) is start_command:
+                    continue
+                print(f"{word} {number + 1} of {count}: {cell.name} {name}", file=sys.stderr)
+                results.setdefault((cell.name, name), []).append(measure(options, start, cell))
+    return results
 
 
 def compare_with_peers(options, chosen):
     """Prints a table for each peer. Returns whether Dunlin is dearer in any cell."""
-    brokers = [("Dunlin", start_dunlin), *options.peer]
-    results = {(cell.name, name): [] for cell in chosen for name, _ in brokers}
-    for number in range(options.pairs):
-        for cell in chosen:
-            # Who goes first changes, so that a machine that gets slower or faster favours nobody.
-            for name, start in brokers if number % 2 == 0 else reversed(brokers):
-                print(f"pair {number + 1} of {options.pairs}: {cell.name} {name}", file=sys.stderr)
-                results[cell.name, name].append(measure(options, start, cell))
-
+    results = run_in_turn(options, chosen, options.peer, options.pairs, "pair")
     dearer = False
     for name, _ in options.peer:
         print(f"| cell | Dunlin | {name} | median ratio | 95 % interval | dearer by more than {options.bound:g} % |")
         print("|---|---|---|---|---|---|")
         for cell in chosen:
-            for line, figure in enumerate(cell.figures):
-                title = f"{cell.title}: {figure.title}" if figure.title else cell.title
-                costs = [[run[line][0] for run in results[cell.name, who]] for who in ("Dunlin", name)]
+            for figure in cell.figures if (cell.name, name) in results else []:
+                runs = [results[cell.name, who] for who in ("Dunlin", name)]
+                costs = [[run.get(figure.cost, 0) for run in each] for each in runs]
                 if min(min(cost) for cost in costs) <= 0:
                     sys.exit(f"{cell.name} took too little to be measured: give more --seconds")
                 result = Comparison.of(*costs)
                 dearer = dearer or result.is_dearer(options.bound)
-                ours, theirs = (statistics.median(cost) / (1024 if cell.storm else 1) for cost in costs)
-                unit = "KiB" if cell.storm else "µs"
+                ours, theirs = (figure.show(each) for each in runs)
                 print(
-                    f"| {title} | {ours:.2f} {unit} | {theirs:.2f} {unit} | {result.ratio:.3f} "
+                    f"| {cell.heading(figure)} | {ours} | {theirs} | {result.ratio:.3f} "
                     f"| {result.low:.3f} to {result.high:.3f} | {result.verdict(options.bound)} |"
                 )
         print()
@@ -303,9 +256,22 @@ def compare_with_peers(options, chosen):
 
 
 def rate(value):
-    if value is None:
+    if not value:
         return ""
     return f"{value / 1000:,.0f} k/s" if value >= 10_000 else f"{value / 1000:,.1f} k/s"
+
+
+def compare_with_mosquitto(options: argparse.Namespace, chosen: list[Cell]) -> None:
+    results = run_in_turn(options, chosen, [("mosquitto", start_mosquitto)], options.rounds, "round")
+    print("| cell | Dunlin | mosquitto | ratio | target | Dunlin, rate | mosquitto, rate |")
+    print("|---|---|---|---|---|---|---|")
+    for cell in chosen:
+        runs = [results[cell.name, who] for who in ("Dunlin", "mosquitto")]
+        for figure in cell.figures:
+            ours, theirs = (median(each, figure.cost) for each in runs)
+            row = [cell.heading(figure), *map(figure.show, runs), f"{ours / theirs:.2f}" if theirs > 0 else ""]
+            row += [cell.verdict(figure, ours, theirs), *(rate(median(each, figure.rate)) for each in runs)]
+            print(f"| {' | '.join(row)} |")
 
 
 def report_failures(options):
@@ -332,11 +298,16 @@ def main():
         metavar="NAME=PATH",
         help="a build of Dunlin, a mosquitto, or the command of any broker with {port} in it; may be repeated",
     )
+    pairs.add_argument("--summary", action="store_true", help="one table of all brokers, from --rounds instead of pairs")
     pairs.add_argument("--pairs", type=int, default=15, help="how often both run (default: 15)")
     pairs.add_argument(
         "--bound", type=float, default=2, metavar="PERCENT", help="how much dearer Dunlin may be (default: 2)"
     )
     options = parser.parse_args()
+    if options.summary and not options.peer:
+        parser.error("--summary takes at least one --peer")
+    if options.rounds < 1:
+        parser.error("--rounds takes at least 1")
     # With fewer pairs the interval is wider than such a bound, or there is none.
     least = 15 if abs(options.bound) < 10 else 6
     if options.pairs < least:
@@ -357,43 +328,19 @@ def main():
         sys.exit(f"no broker at {options.node}: `scripts/run` builds it, --node names another")
     if not options.mosquitto and not options.peer:
         sys.exit("no mosquitto: apt-get install mosquitto")
-    make_mqload()
-
-    if options.peer:
-        dearer = compare_with_peers(options, chosen)
-        report_failures(options)
-        sys.exit(3 if dearer else 0)
-    peers = (start_dunlin, start_mosquitto)
-    results = {(cell.name, start): [] for cell in chosen for start in peers}
-    for number in range(options.rounds):
-        for cell in chosen:
-            for start in peers:
-                print(f"round {number + 1}: {cell.name} {start.__name__.removeprefix('start_')}", file=sys.stderr)
-                results[cell.name, start].append(measure(options, start, cell))
-
-    def median(cell, start, line, column):
-        values = [figures[line][column] for figures in results[cell.name, start]]
-        return None if None in values else statistics.median(values)
-
-    print("| cell | Dunlin, CPU µs | mosquitto, CPU µs | ratio | target | Dunlin, rate | mosquitto, rate |")
-    print("|---|---|---|---|---|---|---|")
+    # What cannot be built shall fail now, not after minutes.
     for cell in chosen:
-        for line, figure in enumerate(cell.figures):
-            title = f"{cell.title}: {figure.title}" if figure.title else cell.title
-            ours, theirs = (median(cell, start, line, 0) for start in peers)
-            our_rate, their_rate = (rate(median(cell, start, line, 1)) for start in peers)
-            if cell.storm:
-                met = "met" if ours <= 10 * 1024 else "**missed**"
-                print(
-                    f"| {title} | {ours / 1024:.2f} KiB each | {theirs / 1024:.2f} KiB each | | ≤ 10 KiB: {met} "
-                    f"| {our_rate} | {their_rate} |"
-                )
-            else:
-                print(
-                    f"| {title} | {ours:.2f} | {theirs:.2f} | {ours / theirs:.2f} | {verdict(cell, ours, theirs)} "
-                    f"| {our_rate} | {their_rate} |"
-                )
+        make_mqload(cell.listener != "mqtt")
+
+    dearer = False
+    if options.summary:
+        print(summary(chosen, names, run_in_turn(options, chosen, options.peer, options.rounds, "round")))
+    elif options.peer:
+        dearer = compare_with_peers(options, chosen)
+    else:
+        compare_with_mosquitto(options, chosen)
     report_failures(options)
+    sys.exit(3 if dearer else 0)
 
 
 if __name__ == "__main__":
