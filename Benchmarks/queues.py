@@ -10,11 +10,13 @@ Only the Python standard library and a release build of node are needed.
 
 import argparse
 import contextlib
+import os
 import pathlib
 import shutil
 import socket
 import struct
 import subprocess
+import sys
 import tempfile
 import time
 
@@ -23,18 +25,23 @@ PAYLOAD = b"x" * 100
 
 
 class Node:
-    def __init__(self, binary, directory, sync):
-        self._command = [
-            binary, "--bind", "127.0.0.1", "--mqtt-port", "0", "--ws-port", "off", "--gossip-port", "off", "--shards", "1",
-            "--data", directory, "--sync", sync,
-        ]
+    def __init__(self, binary, *flags):
+        self._command = [binary, "--bind", "127.0.0.1", "--mqtt-port", "0", "--console-port", "0", "--shards", "1", *flags]
+        for unused in ("--ws-port", "--gossip-port"):
+            if unused not in flags:
+                self._command += [unused, "off"]
         self.start()
 
     def start(self):
         """Starts the node; returns the seconds until it answered a CONNECT."""
         began = time.monotonic()
-        self._process = subprocess.Popen(self._command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
-        ready = self._process.stdout.readline()
+        # The log is kept in memory: in a file it would count as written by the node.
+        with open(os.memfd_create("log"), "w+") as log:
+            self._process = subprocess.Popen(self._command, stdout=subprocess.PIPE, stderr=log, text=True)
+            ready = self._process.stdout.readline()
+            if not ready:
+                log.seek(0)
+                sys.exit(f"{' '.join(self._command)} does not start:\n{log.read()}")
         port = next(word for word in ready.split() if word.startswith("mqtt=")).rsplit(":", 1)[1]
         self.address = ("127.0.0.1", int(port))
         Client(self, "first").close()
@@ -44,12 +51,20 @@ class Node:
         self._process.kill()
         self._process.wait()
 
+    def stop(self) -> int:
+        """Lets the node end in order; returns the bytes that it wrote in all its life."""
+        self._process.terminate()
+        _, status, usage = os.wait4(self._process.pid, 0)
+        self._process.returncode = os.waitstatus_to_exitcode(status)
+        assert self._process.returncode == 0, f"the node ended with {self._process.returncode}"
+        return usage.ru_oublock * 512
+
     def _proc(self, file, field):
         text = pathlib.Path(f"/proc/{self._process.pid}/{file}").read_text()
         return next(int(line.split()[1]) for line in text.splitlines() if line.startswith(field))
 
-    def resident_mebibytes(self):
-        return self._proc("status", "VmRSS:") / 1024
+    def resident_mebibytes(self, field="VmRSS:"):
+        return self._proc("status", field) / 1024
 
     def written_bytes(self):
         return self._proc("io", "write_bytes:")
@@ -72,7 +87,7 @@ class Client:
     """A client of MQTT 3.1.1 with a kept session."""
 
     def __init__(self, node, name):
-        self._socket = socket.create_connection(node.address)
+        self._socket = socket.create_connection(node.address, timeout=300)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._socket.sendall(packet(0x10, text("MQTT") + b"\x04\x00\x00\x00" + text(name)))
         assert self._take(4)[3] == 0
@@ -91,12 +106,12 @@ class Client:
     def end_subscribe(self):
         assert self._take(5)[4] == 1
 
-    def publish(self, topics, window, retain=False):
+    def publish(self, topics, window, retain=False, payload=PAYLOAD):
         """Publishes to the topics at QoS 1, so many at a time, and waits until all are acknowledged."""
         missing, free, part, identifier = 0, window, b"", 0
         for topic in topics:
             identifier = identifier % 65_535 + 1
-            part += packet(0x32 | retain, text(topic) + struct.pack("!H", identifier) + PAYLOAD)
+            part += packet(0x32 | retain, text(topic) + struct.pack("!H", identifier) + payload)
             missing += 1
             free -= 1
             if free == 0:
@@ -108,6 +123,25 @@ class Client:
                 free = count
         self._socket.sendall(part)
         self._take(4 * missing)
+
+    def publish_steadily(self, topic: str, payload: bytes, count: int, rate: float, window: int) -> None:
+        """Publishes at QoS 1 by the clock, waiting for acknowledgements only when the window is full and at the end."""
+        began = time.monotonic()
+        for index in range(count):
+            if index >= window:
+                self._take(4)
+            time.sleep(max(0, began + index / rate - time.monotonic()))
+            self._socket.sendall(packet(0x32, text(topic) + struct.pack("!H", index % 65_535 + 1) + payload))
+        self._take(4 * min(count, window))
+
+    def receive(self, topic: str, payload: bytes, count: int) -> None:
+        """Takes this message so many times at QoS 1, and acknowledges each at once."""
+        whole = packet(0x32, text(topic) + bytes(2) + payload)
+        identifier = len(whole) - len(payload) - 2
+        for _ in range(count):
+            message = self._take(len(whole))
+            assert message.startswith(whole[:identifier]) and message.endswith(payload), "another packet came"
+            self._socket.sendall(packet(0x40, message[identifier : identifier + 2]))
 
     def close(self):
         self._socket.sendall(b"\xe0\x00")
@@ -128,7 +162,7 @@ def make_sessions(node, count):
 def running(options, sync):
     directory = tempfile.mkdtemp(dir=options.directory)
     try:
-        node = Node(options.node, directory, sync)
+        node = Node(options.node, "--data", directory, "--sync", sync)
         try:
             yield node
         finally:

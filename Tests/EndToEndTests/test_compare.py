@@ -1,4 +1,4 @@
-"""`Benchmarks/compare.py --peer` with short runs: what it starts, prints and returns, not what is measured."""
+"""`compare.py --peer` and `gateway.py` with short runs: what they start, print and return, not what is measured."""
 
 import shlex
 import shutil
@@ -56,3 +56,42 @@ def test_a_wrong_use_says_what_is_right(arguments, words):
     done = compare(*arguments)
     assert done.returncode in (1, 2)
     assert words in done.stderr
+
+
+def table(done):
+    assert done.returncode == 0, done.stderr
+    return [[field.strip() for field in line.split("|")[1:-1]] for line in done.stdout.splitlines()[2:]]
+
+
+def test_a_summary_leaves_a_peer_out_where_it_has_no_listener():
+    peers = [f"--peer=mosquitto={MOSQUITTO}", f"--peer=plain={shlex.quote(MOSQUITTO)} -p {{port}}"]
+    rows = table(compare("--cells", "fanin-q0-64|ws-q1|tls-q1", *peers, "--summary", "--rounds", "1"))
+    assert [bool(plain) for _, _, _, plain, _ in rows] == [True, False, False]
+    assert all(ours and theirs and ratio for _, ours, theirs, _, ratio in rows)
+
+
+def gateway(*arguments):
+    command = [sys.executable, ROOT / "Benchmarks/gateway.py", "--node", BINARY, *arguments]
+    return subprocess.run(command, capture_output=True, text=True, env=ENVIRONMENT)
+
+
+def test_wear_counts_what_a_node_writes_when_it_stops():
+    delivered, waiting = table(gateway("wear", "--seconds", "0.5", "--delays", "default"))
+    assert (delivered[1], waiting[1]) == ("10 delivered at once", "10 waiting")
+    in_all, before_the_stop = (int(figure.replace(",", "")) for figure in waiting[2:])
+    assert in_all > before_the_stop
+
+
+def test_kept_data_is_used_again_only_for_the_same_messages(tmp_path):
+    start = ["start", "--rounds", "1", "--keep", tmp_path, "--messages"]
+    assert table(gateway(*start, "100"))[0][0] == "100 for 1"
+    filled = (tmp_path / "filled").stat().st_mtime_ns
+    assert table(gateway(*start, "100"))[0][0] == "100 for 1"
+    assert (tmp_path / "filled").stat().st_mtime_ns == filled
+    assert "has other data than 200 for 1" in gateway(*start, "200").stderr
+
+
+def test_the_footprint_is_size_and_memory():
+    figures = {title: float(value) for title, value in table(gateway("footprint"))}
+    assert figures["stripped program"] > 0
+    assert figures["empty node, resident"] > figures["empty node, of that not from files"] > 0
