@@ -1,7 +1,6 @@
 import Cluster
 public import Dunlin
 import DunlinControl
-import Foundation
 import Gossip
 import LocalBroker
 import Logging
@@ -10,6 +9,12 @@ import NIOHTTP1
 public import ServiceLifecycle
 import Support
 import Synchronization
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
 
 /// Answers by HTTP how a node is: to Prometheus, to probes and to scripts.
 ///

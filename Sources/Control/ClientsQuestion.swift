@@ -1,7 +1,12 @@
-import Foundation
 package import LocalBroker
 import NIOCore
 import Support
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
 
 /// Who is connected to the node, and whose sessions does it keep? The answer is printed by `node clients --json`;
 /// docs/operations.md describes it.

@@ -1,5 +1,10 @@
-import Foundation
 import Support
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
 
 /// Answers a node's control commands. Complete when the control socket opens.
 package struct ControlAnswers: Sendable {

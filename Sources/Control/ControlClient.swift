@@ -1,6 +1,17 @@
-import Foundation
 package import NIOCore
 import Support
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+#if canImport(Glibc)
+import Glibc
+#elseif canImport(Darwin)
+import Darwin
+#endif
 
 /// Asks a node by its control socket.
 package struct ControlClient {

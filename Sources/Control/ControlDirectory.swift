@@ -1,4 +1,10 @@
+import Support
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
 import Foundation
+#endif
 
 #if canImport(Glibc)
 import Glibc
@@ -91,19 +97,18 @@ package struct ControlDirectory: Equatable {
 
     /// nil if nothing has that name. A symbolic link counts itself, and is not a folder.
     private var owner: Owner? {
-        guard let attributes = try? FileManager.default.attributesOfItem(atPath: self.path) else { return nil }
-        let mode = attributes[.posixPermissions] as? Int ?? 0o777
+        guard let facts = FileFacts(self.path) else { return nil }
+        let mode = facts.mode ?? 0o777
         return Owner(
-            userID: (attributes[.ownerAccountID] as? Int).flatMap(UInt32.init(exactly:)) ?? .max,
-            isDirectory: attributes[.type] as? FileAttributeType == .typeDirectory,
+            userID: facts.owner.flatMap(UInt32.init(exactly:)) ?? .max,
+            isDirectory: facts.kind == .directory,
             isClosed: mode & 0o022 == 0
         )
     }
 
     /// The system's own text, without Foundation's paraphrase.
     package static func reason(_ error: any Error) -> String {
-        let underlying = (error as NSError).userInfo[NSUnderlyingErrorKey] as? NSError
-        guard let underlying, underlying.domain == NSPOSIXErrorDomain else { return error.localizedDescription }
-        return String(cString: strerror(Int32(underlying.code)))
+        guard let underlying = (error as? CocoaError)?.underlying as? POSIXError else { return FileFailure.text(error) }
+        return String(cString: strerror(underlying.code.rawValue))
     }
 }

@@ -1,4 +1,8 @@
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
 import Foundation
+#endif
 
 /// The protocol of a node's control socket: the client writes one line of JSON, the node answers with one line and
 /// closes.

@@ -1,4 +1,10 @@
+import Support
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
 import Foundation
+#endif
 
 /// Where does the node keep its data? Asked by `node backup`, which reads the files itself.
 package struct DataQuestion: ControlQuestion {
@@ -42,10 +48,8 @@ extension DataQuestion.Answer {
 
     private static func place(of directory: String) -> [Int]? {
         // Follow symbolic links.
-        let attributes = try? FileManager.default.attributesOfItem(atPath: "\(directory)/.")
-        guard let device = attributes?[.systemNumber] as? Int, let file = attributes?[.systemFileNumber] as? Int else {
-            return nil
-        }
+        let facts = FileFacts("\(directory)/.")
+        guard let device = facts?.device, let file = facts?.inode else { return nil }
         return [device, file]
     }
 }

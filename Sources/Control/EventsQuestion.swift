@@ -1,5 +1,10 @@
-import Foundation
 package import LocalBroker
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
 
 /// What has happened at the node lately: who has come and gone, who was refused, what was dropped, which nodes were lost?
 package struct EventsQuestion: ControlQuestion {
@@ -121,7 +126,7 @@ package struct LogQuestion: ControlQuestion {
     package func answer(from lines: RecentEntries<String>) -> Answer {
         let limit = min(max(1, self.limit ?? Self.limitMax), Self.limitMax)
         let (found, next) = lines.read(after: self.after, limit: limit) { line in
-            self.search.map { line.contains($0) } ?? true
+            self.search.map { !$0.isEmpty && line.contains($0) } ?? true
         }
         return Answer(items: found.map { Item(line: $0.entry) }, next: next)
     }

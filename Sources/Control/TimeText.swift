@@ -1,4 +1,8 @@
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
 import Foundation
+#endif
 
 /// Times in answers: ISO 8601 with milliseconds, in UTC.
 package enum TimeText {

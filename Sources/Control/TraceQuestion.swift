@@ -1,4 +1,3 @@
-import Foundation
 package import LocalBroker
 import Support
 
@@ -71,7 +70,7 @@ extension TraceQuestion.Item {
         self.dup = isPublish ? packet.isDuplicate : nil
         let isCut = packet.payloadSize > packet.payload.count
         self.payload = isPublish ? PayloadText.text(packet.payload, isCut: isCut) : nil
-        self.payloadBase64 = isPublish && self.payload == nil ? Data(packet.payload).base64EncodedString() : nil
+        self.payloadBase64 = isPublish && self.payload == nil ? Base64.encode(packet.payload) : nil
         self.payloadSize = isPublish ? packet.payloadSize : nil
         self.text = packet.text
     }

@@ -1,5 +1,5 @@
-import Foundation
 import Gossip
+import Support
 import Synchronization
 
 /// The file with the keys of the gossip ring. The keys in force are always those that were last read from it.
@@ -66,7 +66,6 @@ final class ClusterKeyFile: Sendable {
     /// Whether other users of this host, who need not, can read the file.
     var isOpenToEveryone: Bool {
         // This is only for a warning, so ignore files without permissions, such as pipes.
-        let mode = (try? FileManager.default.attributesOfItem(atPath: self.path))?[.posixPermissions] as? Int
-        return (mode ?? 0) & 0o004 != 0
+        (FileFacts(self.path)?.mode ?? 0) & 0o004 != 0
     }
 }

@@ -5,7 +5,11 @@ import DunlinControl
 import Gossip
 import Logging
 
-import class Foundation.ProcessInfo
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
 
 #if canImport(Glibc)
 import Glibc

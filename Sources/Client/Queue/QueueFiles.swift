@@ -1,6 +1,12 @@
-import Foundation
 import NIOCore
+import Support
 import Synchronization
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
 
 #if canImport(Glibc)
 import Glibc
@@ -41,7 +47,7 @@ final class QueueFiles: Sendable {
                 attributes: [.posixPermissions: 0o700]
             )
         } catch {
-            throw Self.error("the queue's directory \(directory) cannot be made: \(error.localizedDescription)")
+            throw Self.error("the queue's directory \(directory) cannot be made: \(FileFailure.text(error))")
         }
         let lock = Platform.open(directory, O_RDONLY | O_CLOEXEC, 0)
         guard lock >= 0 else { throw Self.error("the queue's directory \(directory) cannot be opened: \(Self.reason)") }
@@ -83,7 +89,7 @@ final class QueueFiles: Sendable {
             return try FileManager.default.contentsOfDirectory(atPath: directory)
                 .compactMap { $0.hasSuffix(".queue") ? UInt64($0.dropLast(6)) : nil }.sorted()
         } catch {
-            throw Self.error("the queue's directory \(directory) cannot be read: \(error.localizedDescription)")
+            throw Self.error("the queue's directory \(directory) cannot be read: \(FileFailure.text(error))")
         }
     }
 
@@ -91,7 +97,7 @@ final class QueueFiles: Sendable {
         do {
             return ByteBuffer(bytes: try Data(contentsOf: URL(fileURLWithPath: path)))
         } catch {
-            throw Self.error("the queue's file \(path) cannot be read: \(error.localizedDescription)")
+            throw Self.error("the queue's file \(path) cannot be read: \(FileFailure.text(error))")
         }
     }
 

@@ -1,5 +1,5 @@
-import Foundation
 import NIOSSL
+import Support
 
 /// How a client of `mqtts://` and `wss://` proves who the server is, and who it is itself.
 public struct ClientTLS: Hashable, Sendable {
@@ -65,8 +65,8 @@ public struct ClientTLS: Hashable, Sendable {
     }
 
     private static func isDirectory(_ path: String) -> Bool {
-        var isDirectory: ObjCBool = false
-        return FileManager.default.fileExists(atPath: path, isDirectory: &isDirectory) && isDirectory.boolValue
+        // The dot makes the system follow a symbolic link.
+        !path.isEmpty && FileFacts("\(path)/.")?.kind == .directory
     }
 
     private static func reading<T>(_ what: String, _ body: () throws -> T) throws(MQTTError) -> T {

@@ -1,8 +1,13 @@
 import Cluster
 import Dunlin
 import DunlinControl
-import Foundation
 import NIOCore
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
 
 /// Asks this node and others, who answer in the same words.
 struct ClusterQuestions: Sendable {

@@ -1,6 +1,5 @@
 import Dunlin
 import DunlinControl
-import Foundation
 import LocalBroker
 import NIOCore
 import Protocol

@@ -1,5 +1,10 @@
-import Foundation
 import LocalBroker
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
 
 /// What somebody sends to log in: a name with its password, or the key of a link.
 struct ConsoleLogin: Decodable {

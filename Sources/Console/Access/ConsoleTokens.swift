@@ -1,5 +1,10 @@
 import Crypto
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
 import Foundation
+#endif
 
 /// The tokens of a file. Only their hashes are kept, which are compared: how long that takes tells nothing of a token.
 struct ConsoleTokens: Sendable, Equatable {

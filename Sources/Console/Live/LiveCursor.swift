@@ -1,5 +1,10 @@
-import Foundation
 import Support
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
 
 /// Up to where somebody has read what happens, at each node.
 struct LiveCursor: Equatable, Sendable {

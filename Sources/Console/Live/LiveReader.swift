@@ -1,5 +1,4 @@
 import DunlinControl
-import Foundation
 
 /// A part of what has happened at a node.
 protocol LiveAnswer: Sendable {

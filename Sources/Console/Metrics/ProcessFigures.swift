@@ -1,5 +1,11 @@
-import Foundation
 import LocalBroker
+import Support
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
 
 #if canImport(Glibc)
 import Glibc
@@ -33,7 +39,7 @@ struct ProcessFigures: Sendable {
     /// Only Linux has this directory. Since version 6.2 its size is their number, and to list thousands takes long.
     private static var openFiles: Int? {
         let directory = "/proc/self/fd"
-        let size = (try? FileManager.default.attributesOfItem(atPath: directory))?[.size] as? Int ?? 0
+        let size = FileFacts(directory)?.size ?? 0
         return size > 0 ? size : (try? FileManager.default.contentsOfDirectory(atPath: directory))?.count
     }
 

@@ -1,6 +1,6 @@
 import DunlinControl
-import Foundation
 import LocalBroker
+import Support
 
 #if canImport(Glibc)
 import Glibc
@@ -87,14 +87,12 @@ private struct FileAccess {
     private let group: gid_t
     private let mode: mode_t
 
-    /// Uses FileManager, because with the static runtime sys/stat.h belongs to Foundation's module map. Its result for
-    /// a symbolic link that leads nowhere is useless.
+    /// A symbolic link that leads nowhere has none that are of use.
     private init?(_ path: String, mode: (mode_t) -> mode_t) {
-        guard let attributes = try? FileManager.default.attributesOfItem(atPath: path),
-            attributes[.type] as? FileAttributeType != .typeSymbolicLink,
-            let owner = (attributes[.ownerAccountID] as? Int).flatMap(uid_t.init(exactly:)),
-            let group = (attributes[.groupOwnerAccountID] as? Int).flatMap(gid_t.init(exactly:)),
-            let found = (attributes[.posixPermissions] as? Int).flatMap(mode_t.init(exactly:))
+        guard let facts = FileFacts(path), facts.kind != .symbolicLink,
+            let owner = facts.owner.flatMap(uid_t.init(exactly:)),
+            let group = facts.group.flatMap(gid_t.init(exactly:)),
+            let found = facts.mode.flatMap(mode_t.init(exactly:))
         else { return nil }
         self.owner = owner
         self.group = group

@@ -1,7 +1,12 @@
 import DunlinControl
-import Foundation
 import NIOCore
 import Support
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
 
 #if canImport(Glibc)
 import Glibc

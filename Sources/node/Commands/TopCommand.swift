@@ -1,6 +1,5 @@
 import ArgumentParser
 import DunlinControl
-import Foundation
 import NIOCore
 
 #if canImport(Glibc)
@@ -52,7 +51,7 @@ struct TopCommand: ParsableCommand {
         while true {
             let answer = try self.options.ask(question, within: .seconds(60))
             Output.write(Self.clear + answer.trafficTable, to: STDOUT_FILENO)
-            Thread.sleep(forTimeInterval: TimeInterval(self.every))
+            sleep(UInt32(self.every))
         }
     }
 }

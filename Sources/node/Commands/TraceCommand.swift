@@ -1,7 +1,12 @@
 import ArgumentParser
 import DunlinControl
-import Foundation
 import Support
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
 
 #if canImport(Glibc)
 import Glibc
@@ -21,7 +26,7 @@ struct TraceCommand: ParsableCommand {
     )
 
     /// How often the node is asked.
-    private static let pause: TimeInterval = 0.25
+    private static let pauseMicroseconds: UInt32 = 250_000
 
     @Argument(help: ArgumentHelp("The client identifier.", valueName: "client"))
     var id: String
@@ -47,7 +52,7 @@ struct TraceCommand: ParsableCommand {
             if part.missed > 0 {
                 Output.write("\(part.missed) packets are not shown: there are too many.\n", to: STDERR_FILENO)
             }
-            if left > 0 { Thread.sleep(forTimeInterval: Self.pause) }
+            if left > 0 { usleep(Self.pauseMicroseconds) }
         }
     }
 

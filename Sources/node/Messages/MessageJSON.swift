@@ -1,5 +1,4 @@
 import Dunlin
-import Foundation
 import NIOCore
 
 /// A message as JSON, with the names that mosquitto gives its parts: `%j` and `%J` of `-F`.
@@ -34,8 +33,7 @@ struct MessageJSON {
     private func payload(of message: Message) throws(OutputFormat.Failure) -> String {
         guard message.payload.readableBytes > 0 else { return "null" }
         guard self.isPayloadJSON else { return Self.quoted(message.text) }
-        let data = Data(message.payload.readableBytesView)
-        guard (try? JSONSerialization.jsonObject(with: data, options: .fragmentsAllowed)) != nil else {
+        guard JSONSyntax.isValid(Array(buffer: message.payload)) else {
             throw OutputFormat.Failure(description: "the payload is no JSON, on topic \(message.topic)")
         }
         // As it was written, but on one line: numbers keep their digits, and names their order.

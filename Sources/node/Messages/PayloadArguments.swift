@@ -1,8 +1,14 @@
 import ArgumentParser
 import Dunlin
 import DunlinControl
-import Foundation
 import NIOCore
+import Support
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
 
 #if canImport(Glibc)
 import Glibc
@@ -47,7 +53,7 @@ struct PayloadArguments: ParsableArguments {
             do {
                 return ByteBuffer(bytes: try Data(contentsOf: URL(fileURLWithPath: file.path)))
             } catch {
-                throw ValidationError("\(file.path) cannot be read: \(error.localizedDescription)")
+                throw ValidationError("\(file.path) cannot be read: \(FileFailure.text(error))")
             }
         }
         guard self.isWholeInput else { return ByteBuffer() }

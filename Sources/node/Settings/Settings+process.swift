@@ -1,6 +1,10 @@
 import ArgumentParser
 
-import class Foundation.ProcessInfo
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
 
 #if canImport(Glibc)
 import Glibc

@@ -1,0 +1,28 @@
+import Testing
+
+@testable import node
+
+@Suite("Payloads that are to be JSON")
+struct JSONSyntaxTests {
+    @Test(
+        "every kind of value is taken",
+        arguments: ["-0.50e+3", " null\n", #"{"a" : [true, {}, "\n\ud83d\ude00ü"]}"#, "[1,]", "\u{FEFF}1"]
+    )
+    func valid(text: String) {
+        #expect(JSONSyntax.isValid(Array(text.utf8)))
+    }
+
+    @Test(
+        "what only looks like JSON is refused",
+        arguments: [" ", "01", "1.", "1e999", "1 2", "[,]", "[1}", "{a:1}", #""\x""#, #""\ud800""#, "\"\t\"", "\"a"]
+    )
+    func invalid(text: String) {
+        #expect(!JSONSyntax.isValid(Array(text.utf8)))
+    }
+
+    @Test("nesting has a bound", arguments: [(512, true), (513, false), (100_000, false)])
+    func deep(depth: Int, isValid: Bool) {
+        let text = String(repeating: "[", count: depth) + String(repeating: "]", count: depth)
+        #expect(JSONSyntax.isValid(Array(text.utf8)) == isValid)
+    }
+}
