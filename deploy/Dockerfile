@@ -2,7 +2,7 @@
 
 FROM swift:6.3-bookworm AS build
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends libsqlite3-dev libzstd-dev pkg-config \
+    && apt-get install -y --no-install-recommends libsqlite3-dev libyaml-dev libzstd-dev pkg-config \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 # The manifest names the test targets: without their folders the package does not load.
@@ -15,7 +15,7 @@ RUN --mount=type=cache,target=/src/.build \
 
 FROM debian:bookworm-slim
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends libsqlite3-0 libstdc++6 libzstd1 \
+    && apt-get install -y --no-install-recommends libsqlite3-0 libstdc++6 libyaml-0-2 libzstd1 \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --system --uid 10001 --no-create-home --shell /usr/sbin/nologin dunlin \
     && install --directory --owner 10001 /var/lib/dunlin

@@ -83,5 +83,5 @@ python_environment() {
     fi
 }
 
-# What building needs beyond Swift itself. pkg-config tells the package manager where libzstd is.
-build_packages=(libzstd-dev libsqlite3-dev pkg-config)
+# What building needs beyond Swift itself. pkg-config tells the package manager where libzstd and libyaml are.
+build_packages=(libzstd-dev libsqlite3-dev libyaml-dev pkg-config)

@@ -1,6 +1,5 @@
 import ArgumentParser
 import Dunlin
-import Yams
 
 /// Settings from a YAML file. Keys are the flags' names without the leading dashes. A key may be split over several
 /// levels:
@@ -16,12 +15,16 @@ struct ConfigurationFile {
     /// How many nodes of a file are read, and how deep they may be nested. Repeated aliases count each time.
     private static let nodesMax = 10_000
     private static let depthMax = 16
+    /// How much text of keys and values is read, as aliases can repeat a long one.
+    private static let textBytesMax = 2 * Self.bytesMax
+    private static let tooMuch = "the file has too many levels or entries"
 
     private let path: String
     private let catalogue: SettingCatalogue
     private var layer = SettingLayer()
     private var lines: [String: Int] = [:]
     private var nodeCount = 0
+    private var textBytes = 0
     /// Whose settings are read, for messages; empty for the node.
     private var owner = ""
 
@@ -46,25 +49,26 @@ struct ConfigurationFile {
     }
 
     private mutating func read(_ yaml: String) {
-        do {
-            guard let root = try Yams.compose(yaml: PlainSpaces.replaced(in: yaml)), !Self.isNull(root) else { return }
+        do throws(YAMLError) {
+            guard let root = try YAMLComposer.compose(PlainSpaces.replaced(in: yaml)), !Self.isNull(root) else {
+                return
+            }
             guard let mapping = root.mapping else {
                 self.report(root, "the file must consist of keys and values, as in \"mqtt-port: 1883\"")
                 return
             }
             self.read(mapping, prefix: "", depth: 1)
-        } catch let error as YamlError {
-            self.layer.problems.append("\(self.path) \(self.missingSpace(error, yaml) ?? Self.words(error, yaml))")
         } catch {
-            self.layer.problems.append("\(self.path): \(error)")
+            self.layer.problems.append("\(self.path) \(self.missingSpace(error, yaml) ?? Self.words(error, yaml))")
         }
     }
 
-    private mutating func read(_ mapping: Yams.Node.Mapping, prefix: String, depth: Int) {
+    private mutating func read(_ mapping: YAMLNode.Mapping, prefix: String, depth: Int) {
         for (keyNode, value) in mapping {
             self.nodeCount += 1
-            guard self.nodeCount <= Self.nodesMax, depth <= Self.depthMax else {
-                self.report(keyNode, "the file has too many levels or entries")
+            self.textBytes += prefix.utf8.count + keyNode.textBytes + value.textBytes
+            guard self.nodeCount <= Self.nodesMax, self.textBytes <= Self.textBytesMax, depth <= Self.depthMax else {
+                self.report(keyNode, Self.tooMuch)
                 return
             }
             guard let name = keyNode.scalar.map(PlainSpaces.text(of:)), !name.isEmpty else {
@@ -86,13 +90,15 @@ struct ConfigurationFile {
             } else if self.isSection(key), let text = value.scalar?.string, self.isGlued(text) {
                 self.report(value, "a space is missing behind the colon of \(text)")
             } else if !Self.isNull(value) || !self.isSection(key) {
-                let hint = self.catalogue.nearest(to: key).map { "; did you mean \($0)?" } ?? ""
+                // No setting is near to so long a key, and it would take seconds to find that out.
+                let nearest = key.utf8.count <= 256 ? self.catalogue.nearest(to: key) : nil
+                let hint = nearest.map { "; did you mean \($0)?" } ?? ""
                 self.report(keyNode, "there is no setting \(key)\(self.owner)\(hint)")
             }
         }
     }
 
-    private mutating func read(_ setting: SettingCatalogue.Setting, _ keyNode: Yams.Node, _ value: Yams.Node) {
+    private mutating func read(_ setting: SettingCatalogue.Setting, _ keyNode: YAMLNode, _ value: YAMLNode) {
         let key = setting.key
         if key == SettingCatalogue.fileKey {
             self.report(keyNode, "a file cannot name another one: use --config or DUNLIN_CONFIG")
@@ -102,7 +108,7 @@ struct ConfigurationFile {
             self.report(keyNode, "\(key) has a value in line \(line) already")
             return
         }
-        self.lines[key] = keyNode.mark?.line ?? 0
+        self.lines[key] = keyNode.mark.line
         if Self.isNull(value) {
             self.report(keyNode, "\(key) has no value; leave it out for the default")
         } else if let scalar = value.scalar {
@@ -120,7 +126,7 @@ struct ConfigurationFile {
         }
     }
 
-    private mutating func readListeners(_ keyNode: Yams.Node, _ value: Yams.Node) {
+    private mutating func readListeners(_ keyNode: YAMLNode, _ value: YAMLNode) {
         // Parsing nothing throws only if the declaration of the keys is wrong.
         guard let items = value.sequence, items.count <= ListedListener.countMax,
             items.allSatisfy({ $0.mapping != nil }),
@@ -130,28 +136,31 @@ struct ConfigurationFile {
             return self.report(keyNode, "\(ListedListener.key) takes \(form)")
         }
         self.layer.listeners = []
-        for mapping in items.compactMap(\.mapping) {
+        // Each listener has its own count of nodes, and all may be aliases of one that is full of mistakes.
+        for node in items where self.layer.problems.count <= Self.nodesMax {
             var item = ConfigurationFile(path: self.path, catalogue: catalogue)
             item.owner = " of a listener"
-            item.read(mapping, prefix: "", depth: 2)
+            item.textBytes = self.textBytes
+            item.read(node.mapping ?? [], prefix: "", depth: 2)
+            self.textBytes = item.textBytes
             item.layer.judge(catalogue)
             self.layer.problems += item.layer.problems
             self.layer.listeners?.append(
-                .init(source: .file(self.path, line: mapping.mark?.line), entries: item.layer.entries)
+                .init(source: .file(self.path, line: node.mark.line), entries: item.layer.entries)
             )
         }
     }
 
-    private mutating func add(_ setting: SettingCatalogue.Setting, _ values: [String], _ keyNode: Yams.Node) {
+    private mutating func add(_ setting: SettingCatalogue.Setting, _ values: [String], _ keyNode: YAMLNode) {
         guard !values.contains(where: FileText.isDamaged) else {
             self.report(keyNode, "\(setting.key): \(FileText.advice)")
             return
         }
-        self.layer.add(setting, values, .file(self.path, line: keyNode.mark?.line))
+        self.layer.add(setting, values, .file(self.path, line: keyNode.mark.line))
     }
 
-    private mutating func report(_ node: Yams.Node, _ problem: String) {
-        self.layer.problems.append("\(SettingEntry.Source.file(self.path, line: node.mark?.line)): \(problem)")
+    private mutating func report(_ node: YAMLNode, _ problem: String) {
+        self.layer.problems.append("\(SettingEntry.Source.file(self.path, line: node.mark.line)): \(problem)")
     }
 
     /// Whether other keys begin with this one. Then it may have nothing under it.
@@ -160,8 +169,8 @@ struct ConfigurationFile {
     }
 
     /// Explains a YAML error that is due to a missing space, as in `mqtt-port:1883`.
-    private func missingSpace(_ error: YamlError, _ yaml: String) -> String? {
-        guard case .scanner(_, _, let mark, _) = error else { return nil }
+    private func missingSpace(_ error: YAMLError, _ yaml: String) -> String? {
+        guard case .scanner(_, let mark) = error else { return nil }
         let lines = yaml.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline).prefix(mark.line)
         let words = lines.map { $0.drop(while: \.isWhitespace).prefix { !$0.isWhitespace } }
         guard let index = words.lastIndex(where: self.isGlued) else { return nil }
@@ -175,29 +184,27 @@ struct ConfigurationFile {
     }
 
     /// Whether a value is missing. An empty text in quotes is a value.
-    private static func isNull(_ node: Yams.Node) -> Bool {
-        guard let scalar = node.scalar, scalar.style == .plain || scalar.style == .any else { return false }
+    private static func isNull(_ node: YAMLNode) -> Bool {
+        guard let scalar = node.scalar, scalar.isPlain else { return false }
         return ["", "~", "null", "Null", "NULL"].contains(scalar.string)
     }
 
-    /// The error in one line, without the library's excerpt.
-    private static func words(_ error: YamlError, _ yaml: String) -> String {
+    /// The error in one line.
+    private static func words(_ error: YAMLError, _ yaml: String) -> String {
         switch error {
-        case .scanner(_, _, let mark, _) where Self.line(mark.line, yaml).prefix(while: \.isWhitespace).contains("\t"):
+        case .scanner(_, let mark) where Self.line(mark.line, yaml).prefix(while: \.isWhitespace).contains("\t"):
             "line \(mark.line): it is indented with a tab, and YAML takes spaces only"
-        case .scanner(_, _, let mark, _) where Self.line(mark.line, yaml).hasPrefix("```"):
+        case .scanner(_, let mark) where Self.line(mark.line, yaml).hasPrefix("```"):
             "line \(mark.line): ``` belongs to the page that this was copied from, and not to the settings: delete the line"
-        case .scanner(_, let problem, let mark, _) where problem.contains("cannot start any token"):
+        case .scanner(let problem, let mark) where problem.contains("cannot start any token"):
             "line \(mark.line): a text that begins like this needs quotes (column \(mark.column))"
-        case .scanner(_, let problem, let mark, _), .parser(_, let problem, let mark, _),
-            .composer(_, let problem, let mark, _):
+        case .scanner(let problem, let mark), .structure(let problem, let mark):
             "line \(mark.line): \(problem) (column \(mark.column))"
-        case .duplicatedKeysInMapping(let duplicates, let context):
-            Self.words(duplicates.min() ?? "", firstAt: context.mark, yaml)
-        case .reader(let problem, let offset?, _, _):
+        case .duplicate(let key, let first): Self.words(key, firstAt: first, yaml)
+        case .reader(let problem, let offset?):
             "line \(yaml.prefix(offset).count(where: \.isNewline) + 1): \(problem)"
-        case .reader(let problem, nil, _, _): "cannot be read: \(problem)"
-        default: "cannot be read: \(error)"
+        case .reader(let problem, nil): "cannot be read: \(problem)"
+        case .tooDeep(let mark): "line \(mark.line): \(Self.tooMuch)"
         }
     }
 
@@ -207,9 +214,9 @@ struct ConfigurationFile {
         return lines.dropFirst(number - 1).first ?? ""
     }
 
-    /// Finds the second place of a duplicate key, as the library tells only the first: the next line with the same key
+    /// Finds the second place of a duplicate key, as the error tells only the first: the next line with the same key
     /// and indentation.
-    private static func words(_ key: String, firstAt first: Mark, _ yaml: String) -> String {
+    private static func words(_ key: String, firstAt first: YAMLNode.Mark, _ yaml: String) -> String {
         let lines = yaml.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
         let second = lines.indices.dropFirst(first.line).first { index in
             let line = lines[index]

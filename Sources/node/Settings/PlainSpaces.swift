@@ -1,5 +1,3 @@
-import Yams
-
 /// Blanks that people do not see and YAML does not accept as spaces: tabs in empty lines, and no-break spaces from web
 /// pages and chats. With these, YAML would misread the structure of the file, or take a value for a part of its key.
 enum PlainSpaces {
@@ -26,8 +24,8 @@ enum PlainSpaces {
     }
 
     /// A text without any blanks at its ends, unless it is in quotes.
-    static func text(of scalar: Yams.Node.Scalar) -> String {
-        guard scalar.style == .plain || scalar.style == .any else { return scalar.string }
+    static func text(of scalar: YAMLNode.Scalar) -> String {
+        guard scalar.isPlain else { return scalar.string }
         var text = scalar.string.drop(while: \.isWhitespace)
         while text.last?.isWhitespace == true { text.removeLast() }
         return String(text)

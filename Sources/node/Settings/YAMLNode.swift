@@ -1,0 +1,45 @@
+/// A part of a YAML document. An alias is the node that it names, with that node's place.
+struct YAMLNode {
+    /// A place in the text, counted from 1.
+    struct Mark {
+        let line: Int
+        let column: Int
+    }
+
+    struct Scalar {
+        let string: String
+        /// Neither in quotes nor a block.
+        let isPlain: Bool
+        /// The same for equal scalars of a document, so that a long text is not compared anew for each of its aliases.
+        let identity: Int
+    }
+
+    typealias Mapping = [(key: YAMLNode, value: YAMLNode)]
+
+    enum Content {
+        case scalar(Scalar)
+        case sequence([YAMLNode])
+        case mapping(Mapping)
+    }
+
+    let content: Content
+    let mark: Mark
+    /// How many levels are below it, also by aliases.
+    var height = 0
+    /// The length of a scalar, or of the scalars that are the items of a sequence.
+    var textBytes = 0
+
+    var scalar: Scalar? { if case .scalar(let scalar) = self.content { scalar } else { nil } }
+    var sequence: [YAMLNode]? { if case .sequence(let items) = self.content { items } else { nil } }
+    var mapping: Mapping? { if case .mapping(let pairs) = self.content { pairs } else { nil } }
+}
+
+/// Why a text is no YAML document.
+enum YAMLError: Error {
+    /// The offset counts characters.
+    case reader(problem: String, offset: Int?)
+    case scanner(problem: String, YAMLNode.Mark)
+    case structure(problem: String, YAMLNode.Mark)
+    case duplicate(key: String, first: YAMLNode.Mark)
+    case tooDeep(YAMLNode.Mark)
+}

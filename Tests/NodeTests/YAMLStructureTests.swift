@@ -1,0 +1,68 @@
+import Testing
+
+@testable import node
+
+@Suite("Aliases, documents and depth in a YAML file")
+struct YAMLStructureTests {
+    private static let tooMuch = "f line 1: the file has too many levels or entries"
+
+    private static func read(_ yaml: String) throws -> SettingLayer {
+        ConfigurationFile.read(yaml, path: "f", try SettingCatalogue.standard.get())
+    }
+
+    @Test("an alias is the last complete node of its name")
+    func alias() throws {
+        let layer = try Self.read("name: &a n1\njoin: &a [*a, &a n2, *a]")
+        #expect(layer.problems == [])
+        #expect(layer.entries.map(\.values) == [["n1"], ["n1", "n2", "n2"]])
+    }
+
+    @Test(
+        "mistakes are told with their place",
+        arguments: [
+            ("join: &a [*a]", "f line 1: found undefined alias (column 11)"),
+            ("&a\ngossip: *a", "f line 2: found undefined alias (column 9)"),
+            ("name: a\n---\nname: b", "f line 2: but found another document (column 1)"),
+            ("b: 1\na: 1\nb: 2\na: 2", "f line 4: a has a value in line 2 already"),
+            ("# üüüüüüüü\r\nname: \0\n\n\n", "f line 2: control characters are not allowed"),
+        ]
+    )
+    func mistakes(yaml: String, problem: String) throws {
+        #expect(try Self.read(yaml).problems == [problem])
+    }
+
+    @Test("mappings are not merged")
+    func merge() throws {
+        #expect(
+            try Self.read("<<: {name: a}").problems.first?.hasPrefix("f line 1: there is no setting <<-name") == true
+        )
+    }
+
+    @Test("an escaped NUL does not end a text")
+    func nul() throws {
+        #expect(try YAMLComposer.compose(#""a\0b""#)?.scalar?.string == "a\0b")
+    }
+
+    @Test("nesting of any depth is refused", arguments: ["[", "{a: ", "- ", "? "])
+    func deep(opening: String) throws {
+        #expect(try Self.read(String(repeating: opening, count: 100_000)).problems == [Self.tooMuch])
+    }
+
+    @Test("nesting by aliases is refused")
+    func chain() throws {
+        let yaml = "join: [&a x" + String(repeating: ", &a [*a]", count: 100_000) + "]"
+        #expect(try Self.read(yaml).problems == [Self.tooMuch])
+    }
+
+    @Test("aliases in a key are not unfolded")
+    func bombAsKey() throws {
+        let yaml = "? [&a x" + String(repeating: ", &a [*a, *a]", count: 100) + "]\n: 1"
+        #expect(try Self.read(yaml).problems == ["f line 1: a key must be a text"])
+    }
+
+    @Test("many aliases of a long text are refused")
+    func longText() throws {
+        let yaml = "join: [&a \(String(repeating: "x", count: 500_000))\(String(repeating: ", *a", count: 9000))]"
+        #expect(try Self.read(yaml).problems == [Self.tooMuch])
+    }
+}
