@@ -262,7 +262,7 @@ public final class Console: Service {
     // MARK: Answers
 
     func answer(_ request: ConsoleRequest) async -> ConsoleResponse {
-        let response: ConsoleResponse
+        var response: ConsoleResponse
         do throws(ConsoleProblem) {
             response = try await self.respond(to: request)
         } catch {
@@ -270,6 +270,10 @@ public final class Console: Service {
             self.log(error, request)
         }
         self.state.withLock { $0.responses["\(response.status.code / 100)xx", default: 0] += 1 }
+        if response.status.code >= 400, request.wantsStatusInHeader, request.path.hasPrefix(Route.prefix) {
+            response.headers.append((name: "Dunlin-Status", value: "\(response.status.code)"))
+            response.status = .ok
+        }
         return response
     }
 

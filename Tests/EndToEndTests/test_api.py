@@ -1,14 +1,16 @@
 """The HTTP API: any node answers for the whole cluster."""
 
+import http.client
 import json
 import signal
 import urllib.parse
+from contextlib import closing
 
 import pytest
 from jsonschema import Draft202012Validator
 
 from documentation import names
-from dunlin import ROOT, Client, unique, until
+from dunlin import PATIENCE, ROOT, Client, unique, until
 from test_console import FREE, TOKEN, ask
 
 
@@ -105,6 +107,17 @@ def test_wrong_parameters_are_named(three):
         status, problem = get(three[0], path, **parameters)
         assert status == 400 and word in problem["detail"], problem
     assert get(three[0], "status", node="n9")[0] == 404
+
+
+def test_the_status_of_an_error_is_in_a_header_only_for_who_asks_so(three):
+    status, problem = get(three[0], "client", id="nobody")
+    assert status == 404
+    headers = {"Dunlin-Status": "header"}
+    with closing(http.client.HTTPConnection(three[0].ready["console"], timeout=PATIENCE)) as connection:
+        connection.request("GET", "/api/v1/client?id=nobody", headers=headers)
+        answer = connection.getresponse()
+        assert (answer.status, answer.headers["Dunlin-Status"], json.load(answer)) == (200, "404", problem)
+    assert ask(three[0], "/nothing", headers)[0] == 404
 
 
 def test_a_node_that_hangs_is_named_and_does_not_hold_up_the_others(cluster):

@@ -29,18 +29,20 @@ async function send(path, { method = "GET", parameters = {}, headers = {}, body,
       method,
       signal,
       body: body && JSON.stringify(body),
-      headers: { ...headers, ...(token && { Authorization: `Bearer ${token}` }) },
+      // Browsers report each status of 400 or more as an error, also one that only says that a client has gone.
+      headers: { ...headers, "Dunlin-Status": "header", ...(token && { Authorization: `Bearer ${token}` }) },
     });
   } catch (error) {
     if (signal?.aborted) throw error;
     throw new Problem(0, words.noAnswer);
   }
-  if (response.ok) return response;
+  const status = Number(response.headers.get("Dunlin-Status") ?? response.status);
+  if (status < 300) return response;
   const problem = await response.json().catch(() => ({}));
   // The login is over, or the node was restarted.
-  if (response.status === 401 && token) localStorage.removeItem(tokenKey);
-  if (response.status === 401) dispatchEvent(new Event("login-needed"));
-  throw new Problem(response.status, problem.detail ?? response.statusText);
+  if (status === 401 && token) localStorage.removeItem(tokenKey);
+  if (status === 401) dispatchEvent(new Event("login-needed"));
+  throw new Problem(status, problem.detail ?? response.statusText);
 }
 
 export const ask = async (path, parameters, signal) => (await send(path, { parameters, signal })).json();

@@ -46,6 +46,9 @@ struct ConsoleRequest: Sendable {
         return words.count == 2 && words[0].lowercased() == "bearer" ? words[1] : nil
     }
 
+    /// The page asks so: browsers report each status of 400 or more as an error, also one that only says that a client has gone.
+    var wantsStatusInHeader: Bool { self.headers.first(name: "Dunlin-Status") == "header" }
+
     /// The client wants to hear what happens from now on, in place of a list.
     var wantsStream: Bool { self.headers["Accept"].contains { $0.contains("text/event-stream") } }
 }
