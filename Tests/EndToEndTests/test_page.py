@@ -10,6 +10,7 @@ from playwright.sync_api import expect, sync_playwright
 
 from certificates import make_authority
 from dunlin import BINARY, PATIENCE, ROOT, Client, unique, until
+from mqtt5 import Endpoint, Peer
 from test_api import found
 from test_api_actions import around
 from test_console import FREE, ask
@@ -60,9 +61,7 @@ def page(request, browser):
     width = page.evaluate("Math.max(...[...document.querySelectorAll('html, main')].map(part => part.scrollWidth))")
     images = page.locator("img").count()
     context.close()
-    # Browsers take these answers for failures: a login is needed; a client or a node has gone between two questions.
-    answers = r"401 \(Unauthorized\)|status of 404 .*/v1/client\?|status of (404|50[34]) .*/v1/drain\?"
-    assert [text for text in said if not re.search(answers, text)] == []
+    assert said == []
     assert width <= options["viewport"]["width"], "the page is wider than the screen"
     assert images == 0, "text was taken for markup"
 
@@ -198,3 +197,94 @@ def test_a_phone_shows_the_whole_menu(pair, page):
     page.goto(address(pair[0]))
     for name in ["Overview", "Subscriptions", "Log"]:
         expect(page.get_by_role("navigation").get_by_role("link", name=name)).to_be_in_viewport(ratio=0.9)
+
+
+@WIDE
+def test_a_client_that_is_not_there_is_no_error(pair, page):
+    page.goto(address(pair[0], "client?id=nobody"))
+    expect(page.get_by_text("No node knows this client now")).to_be_visible()
+    page.get_by_label("Topic", exact=True).fill("plant/1")
+    page.get_by_role("button", name="Ask").click()
+    expect(page.get_by_text("No client 'nobody' is connected")).to_be_visible()
+
+
+@WIDE
+def test_a_node_that_goes_between_two_questions_is_no_error(pair, page):
+    nodes = found(pair[0], "nodes")
+    nodes["items"][1]["node"]["name"] = "gone"
+    page.route("**/api/v1/nodes", lambda route: route.fulfill(json=nodes))
+    page.goto(address(pair[0], "node?name=gone"))
+    expect(page.locator(".note")).to_contain_text("There is no node 'gone'")
+
+
+def test_retained_messages_say_when_they_expire(pair, page):
+    topic = unique("offers")
+    with Peer(Endpoint(pair[0])) as peer:
+        peer.publish(f"{topic}/brief", b"1", qos=1, retain=True, MessageExpiryInterval=9000)
+        peer.publish(f"{topic}/lasting", b"2", qos=1, retain=True)
+    page.goto(address(pair[0], f"retained?filter={topic}/%23"))
+    expect(page.locator("td[data-label=Expires]")).to_have_text(["in 2 h", "never"])
+
+
+@pytest.mark.parametrize(
+    ("page", "subscription", "level"),
+    [("wide", "valve/7/set", ""), ("narrow", "$share/valves/valve/+/set", "7")],
+    indirect=["page"],
+)
+def test_a_client_is_sent_a_message(pair, page, subscription, level):
+    with Client(pair[1]) as client:
+        client.subscribe(subscription, qos=1)
+        page.goto(address(pair[0], f"client?id={client.client_id}"))
+        page.get_by_role("link", name="Send a message").click()
+        expect(page.get_by_role("textbox", name="Topic" if level else "Payload", exact=True)).to_be_focused()
+        page.keyboard.type(level)
+        page.get_by_label("Payload").fill("open")
+        page.get_by_role("button", name="Send").click()
+        message = client.receive()
+        assert (message.topic, message.payload) == ("valve/7/set", b"open")
+
+
+def test_of_many_nodes_those_come_first_that_want_attention(pair, page):
+    real, names = found(pair[0], "status"), [f"n{number}" for number in range(1, 10)]
+    members = [{"name": name, "state": "dead" if name == "n9" else "alive"} for name in names]
+    items = [
+        real | {"node": real["node"] | {"name": name, "accepts_clients": name != "n5"}, "links": None}
+        for name in names[:-1]
+    ]
+    page.route("**/api/v1/nodes", lambda route: route.fulfill(json={"items": items, "nodes": []}))
+    page.route("**/api/v1/members", lambda route: route.fulfill(json={"members": members}))
+    page.goto(address(pair[0]))
+    expect(page.locator("td a")).to_have_text(["n9", "n5", "n1", "n2", "n3", "n4", "n6", "n7", "n8"])
+    expect(page.locator("td[data-label=State]")).to_have_text(2 * ["! wants attention"] + 7 * ["well"])
+
+
+# A language without Latin letters.
+TRANSLATION = """
+function translate(value) {
+  if (typeof value === "string") return "ж";
+  if (typeof value === "function") return (...parts) => `ж ${parts}`;
+  for (const key in value) if (key !== "language") value[key] = translate(value[key]);
+  return value;
+}
+translate(words);
+"""
+# Without events, which the nodes put into words.
+ALL_TEXT = """[...document.querySelectorAll("body :not(noscript, .plain *)")]
+  .flatMap((part) => [part.placeholder, part.ariaLabel, part.title, ...[...part.childNodes].map((node) => node.data)])
+  .join(" ")"""
+
+
+@WIDE
+def test_one_file_has_the_words(cluster, page):
+    node, words = cluster.node(ports=FREE), (FILES / "words.js").read_text() + TRANSLATION
+    page.route("**/words.js", lambda route: route.fulfill(body=words, content_type="text/javascript"))
+    views = dict.fromkeys(["clients?sort=sent", "client?id=7", "retained", "find?topic=1", "topics?filter=1"], "td")
+    with Client(node, client_id="7") as client:
+        client.subscribe("1")
+        client.publish("1", "2", qos=1, retain=True)
+        for view, content in (views | {"overview": "dd", "subscriptions": "form", "publish": "form"}).items():
+            page.goto("about:blank")
+            page.goto(address(node, view))
+            expect(page.locator(f"main {content}").first).to_be_visible()
+            left = set(re.findall(r"[A-Za-z]\w*", page.evaluate(ALL_TEXT)))
+            assert left <= {"Dunlin", node.name, "mqtt", "console"}, view

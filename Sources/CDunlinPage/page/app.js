@@ -22,6 +22,7 @@ const above = { client: "clients", node: "overview" };
 const main = document.getElementById("main");
 const menu = document.getElementById("menu");
 const search = document.getElementById("search");
+const skip = document.querySelector(".skip");
 let current = new AbortController();
 let shown;
 
@@ -236,7 +237,7 @@ search.addEventListener("submit", (event) => {
 });
 
 // Its address would be taken for that of a view.
-document.querySelector(".skip").addEventListener("click", (event) => {
+skip.addEventListener("click", (event) => {
   event.preventDefault();
   main.focus();
 });
@@ -249,5 +250,10 @@ addEventListener("hashchange", () => {
   scrollTo(0, 0);
   main.scrollTo(0, 0);
 });
+
+document.documentElement.lang = words.language;
+skip.textContent = words.frame.skip;
+menu.setAttribute("aria-label", words.frame.menu);
+for (const name of ["aria-label", "placeholder"]) search.elements.text.setAttribute(name, words.frame.search);
 showTheme();
 begin();

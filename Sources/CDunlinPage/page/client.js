@@ -3,7 +3,7 @@
 import { act, ask, listen } from "./api.js";
 import { missingNotes } from "./clients.js";
 import { choice, entries, facts, field, fill, h, link, save, table } from "./dom.js";
-import { age, bytes, clock, count, duration, payload } from "./format.js";
+import { age, bytes, bytesASecond, count, duration, payload } from "./format.js";
 import { showEvents } from "./overview.js";
 import { words } from "./words.js";
 
@@ -25,10 +25,7 @@ export async function show(main, { id }, view) {
 }
 
 /** Undefined if no node knows it: that is no error here. */
-export async function findClient(id, signal) {
-  const { items } = await ask("clients", { search: id, limit: 50 }, signal);
-  if (!items.some((item) => item.id === id)) return undefined;
-  // It may have gone between the two questions.
+export function findClient(id, signal) {
   return ask("client", { id }, signal).catch((error) => (error.status === 404 ? undefined : Promise.reject(error)));
 }
 
@@ -43,12 +40,12 @@ function describe({ client, details }) {
       client.user && [words.clientList.user, client.user],
       isConnected && [texts.version, client.version],
       isConnected && [texts.listener, client.listener],
-      isConnected && details && [texts.keepAlive, `${details.keep_alive_seconds ?? 0} s`],
+      isConnected && details && [texts.keepAlive, `${details.keep_alive_seconds ?? 0} ${words.units.second}`],
       details && [texts.kept, kept === 0 ? texts.notKept : kept === 4294967295 ? texts.forever : duration(kept)],
       [texts.waiting, count(client.queued_messages), details && ` (${bytes(details.queued_bytes)})`],
       details && [texts.flight, count(details.unacknowledged_messages)],
-      client.traffic && [words.clientList.in, `${bytes(client.traffic.received_bytes)}/s`],
-      client.traffic && [words.clientList.out, `${bytes(client.traffic.sent_bytes)}/s`],
+      client.traffic && [words.clientList.in, bytesASecond(client.traffic.received_bytes)],
+      client.traffic && [words.clientList.out, bytesASecond(client.traffic.sent_bytes)],
       client.traffic && [words.clientList.lost, count(client.traffic.dropped_messages)],
       details?.will && [texts.will, details.will]
     ),
@@ -58,6 +55,7 @@ function describe({ client, details }) {
       [
         [texts.filter, (item) => h("a", { href: link("subscriptions", { filter: item.filter }), "data-key": item.filter }, item.filter)],
         [texts.qos, (item) => item.qos, "number"],
+        ["", sendLink, "number"],
       ],
       details?.subscriptions ?? [],
       texts.noSubscriptions
@@ -65,6 +63,12 @@ function describe({ client, details }) {
     details && details.subscription_count > details.subscriptions.length &&
       h("p", { class: "weak" }, texts.shown(count(details.subscriptions.length), count(details.subscription_count))),
   ];
+}
+
+/** MQTT reaches a client only by a topic that it has subscribed to. */
+function sendLink({ filter }) {
+  const topic = filter.replace(/^\$share\/[^/]+\//, "");
+  return !topic.startsWith("$SYS/") && h("a", { href: link("publish", { topic }), "data-key": `send ${filter}` }, texts.send);
 }
 
 function disconnect(id, view) {
@@ -141,10 +145,10 @@ function describePacket(packet) {
     packet.direction === "in" ? "→" : "←",
     packet.type.toUpperCase(),
     packet.topic,
-    packet.qos !== undefined && `QoS ${packet.qos}`,
+    packet.qos !== undefined && `${texts.qos} ${packet.qos}`,
     packet.packet_id !== undefined && `#${packet.packet_id}`,
-    packet.retain && "retain",
-    packet.dup && "dup",
+    packet.retain && texts.retain,
+    packet.dup && texts.dup,
     packet.payload_size !== undefined && bytes(packet.payload_size),
     payload(packet),
     packet.text,

@@ -2,7 +2,7 @@
 
 import { ask } from "./api.js";
 import { choice, entries, field, fill, h, link, table } from "./dom.js";
-import { age, bytes, count } from "./format.js";
+import { age, bytesASecond, count } from "./format.js";
 import { words } from "./words.js";
 
 const texts = words.clientList;
@@ -59,7 +59,7 @@ async function load(list, { search, ...others }, view) {
 }
 
 export function clientTable(items, sort) {
-  const rate = (name) => (item) => (item.traffic ? `${bytes(item.traffic[name])}/s` : "–");
+  const rate = (name) => (item) => (item.traffic ? bytesASecond(item.traffic[name]) : "–");
   return table(
     texts.title,
     [

@@ -14,7 +14,7 @@ export async function membersOf(nodes, signal) {
 /** What wants attention, the most urgent first. */
 export function findings(nodes, missing, members) {
   const found = [];
-  const add = (level, text, name) => found.push({ level, text, to: link("node", { name }) });
+  const add = (level, text, name) => found.push({ level, text, name, to: link("node", { name }) });
   for (const member of members) {
     if (member.state !== "alive") add(member.state === "dead" ? 0 : 2, texts.gone(member.name, member.state), member.name);
   }

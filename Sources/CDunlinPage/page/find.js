@@ -14,8 +14,8 @@ export async function show(main, parameters, view) {
   view.title(texts.title);
   const form = query(
     (asked) => view.go("find", asked),
-    h("div", { class: "wide" }, field(texts.topic, h("input", { name: "topic", value: parameters.topic, required: true, placeholder: "plant/line1/temperature" }))),
-    h("div", { class: "wide" }, field(texts.client, h("input", { name: "client", value: parameters.client, placeholder: "sensor-0042" }))),
+    h("div", { class: "wide" }, field(texts.topic, h("input", { name: "topic", value: parameters.topic, required: true, placeholder: words.examples.topic }))),
+    h("div", { class: "wide" }, field(texts.client, h("input", { name: "client", value: parameters.client, placeholder: words.examples.client }))),
     h("button", { class: "main" }, texts.look)
   );
   const result = h("div");

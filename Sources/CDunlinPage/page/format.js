@@ -2,7 +2,7 @@
 
 import { words } from "./words.js";
 
-const numbers = new Intl.NumberFormat("en");
+const numbers = new Intl.NumberFormat(words.language);
 
 export const count = (number) => numbers.format(Math.round(number ?? 0));
 
@@ -13,23 +13,26 @@ export function amount(number) {
 }
 
 export function bytes(number) {
-  const units = ["B", "KB", "MB", "GB", "TB"];
+  const units = words.units.bytes;
   let [value, unit] = [number ?? 0, 0];
   while (value >= 1000 && unit < units.length - 1) [value, unit] = [value / 1000, unit + 1];
   return `${amount(value)} ${units[unit]}`;
 }
 
+export const bytesASecond = (number) => `${bytes(number)}/${words.units.second}`;
+
 export function duration(seconds) {
-  for (const [size, unit] of [[86400, "d"], [3600, "h"], [60, "min"]]) {
+  const { day, hour, minute, second } = words.units;
+  for (const [size, unit] of [[86400, day], [3600, hour], [60, minute]]) {
     if (seconds >= size) return `${Math.floor(seconds / size)} ${unit}`;
   }
-  return `${Math.max(0, Math.floor(seconds))} s`;
+  return `${Math.max(0, Math.floor(seconds))} ${second}`;
 }
 
 /** How long ago something was. */
 export const age = (time) => (time ? duration((Date.now() - Date.parse(time)) / 1000) : "–");
 
-export const clock = (time) => (time ? new Date(time).toLocaleTimeString("en-GB") : "–");
+export const clock = (time) => (time ? new Date(time).toLocaleTimeString(words.language) : "–");
 
 export const plural = (number, [one, many]) => `${count(number)} ${number === 1 ? one : many}`;
 

@@ -18,7 +18,9 @@ export async function show(main, { name }, view) {
     if (!status) return fill(verdict, h("p", { class: "note bad" }, words.overview.silent(name)));
     if (isNew) showSettings(settings, name, view).catch((error) => view.signal.aborted || view.say(error.message));
     isNew = false;
-    fill(verdict, showVerdict(await ask("drain", { node: name }, view.signal), view));
+    // It may have gone between the two questions.
+    const answer = await ask("drain", { node: name }, view.signal).catch((error) => error);
+    fill(verdict, answer instanceof Error ? h("p", { class: "note bad" }, answer.message) : showVerdict(answer, view));
     fill(state, showStatus(status));
   });
 }
@@ -73,7 +75,7 @@ function showStatus({ node, broker, links }) {
         [
           [texts.peer, (peer) => h("a", { href: link("node", { name: peer.name }), "data-key": peer.name }, peer.name)],
           [words.state, (peer) => [peer.state, peer.via && ` (${words.overview.relayed})`, peer.reason && `: ${peer.reason}`]],
-          [texts.trip, (peer) => (peer.round_trip_ms === undefined ? "–" : `${peer.round_trip_ms} ms`), "number"],
+          [texts.trip, (peer) => (peer.round_trip_ms === undefined ? "–" : `${peer.round_trip_ms} ${words.units.millisecond}`), "number"],
           [texts.waits, (peer) => count(peer.queued_messages), "number"],
         ],
         links.peers

@@ -10,6 +10,8 @@ import { words } from "./words.js";
 const texts = words.overview;
 /** More nodes than that are a table. */
 const mapMax = 8;
+/** Less urgent than any finding. */
+const wellLevel = 3;
 
 export async function show(main, parameters, view) {
   const [state, map, rates, events] = [h("div"), h("div"), h("div"), h("div")];
@@ -20,8 +22,9 @@ export async function show(main, parameters, view) {
     const answer = await ask("nodes", {}, view.signal);
     const members = await membersOf(answer.items, view.signal);
     history.add(answer.items, Date.now());
-    showState(state, answer, members);
-    showNodes(map, answer.items, members);
+    const found = findings(answer.items, answer.nodes, members);
+    showState(state, answer.items, found);
+    showNodes(map, answer.items, members, found);
     showRates(rates, history, answer.items);
   });
   view.repeat(5, async () => {
@@ -30,8 +33,7 @@ export async function show(main, parameters, view) {
   });
 }
 
-function showState(element, { items, nodes }, members) {
-  const found = findings(items, nodes, members);
+function showState(element, items, found) {
   const clients = items.reduce((sum, item) => sum + item.broker.clients_connected, 0);
   if (found.length === 0) {
     return fill(element, h("h1", { class: "good" }, "✓ ", texts.well(items.length, plural(clients, words.clients))));
@@ -42,16 +44,20 @@ function showState(element, { items, nodes }, members) {
   fill(element, h("h1", { class: found[0].level === 0 ? "bad" : "warn" }, "! ", texts.wants(found.length)), h("ul", {}, list));
 }
 
-function showNodes(element, nodes, members) {
+function showNodes(element, nodes, members, found) {
   const silent = members.filter((member) => !nodes.some((item) => item.node.name === member.name));
   const all = [...nodes.map((item) => ({ name: item.node.name, item })), ...silent.map(({ name }) => ({ name }))];
   all.sort((left, right) => (left.name < right.name ? -1 : 1));
   if (all.length <= mapMax) return fill(element, drawMap(all), all.length > 1 && legend(), h("p", { class: "weak" }, texts.openNode));
+  for (const row of all) row.level = found.find(({ name }) => name === row.name)?.level ?? wellLevel;
+  all.sort((left, right) => left.level - right.level);
+  const state = ({ level }) => (level === wellLevel ? texts.nodeWell : h("span", { class: level === 0 ? "bad" : "warn" }, "! ", texts.nodeWants));
   const broker = (read) => (row) => (row.item ? read(row.item) : "–");
   fill(
     element,
     table(texts.map, [
       [words.node, (row) => h("a", { href: link("node", { name: row.name }), "data-key": row.name }, row.name)],
+      [words.state, state, "short"],
       [words.clientList.title, broker((item) => count(item.broker.clients_connected)), "number"],
       [texts.memory, broker((item) => bytes(item.broker.resident_bytes)), "number"],
       [texts.uptime, broker((item) => duration(item.node.uptime_seconds)), "number"],

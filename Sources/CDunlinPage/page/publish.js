@@ -146,6 +146,15 @@ function put(form, item) {
   form.elements.payload.focus();
 }
 
+/** Goes to what has to be written first. A topic that was taken from a subscription may have wildcards. */
+function focusFirst({ topic, payload }, view) {
+  const wildcard = topic.value.search(/[#+]/);
+  (topic.value && wildcard < 0 ? payload : topic).focus();
+  if (wildcard < 0) return;
+  topic.setSelectionRange(wildcard, wildcard + 1);
+  view.say(texts.wildcards);
+}
+
 function cameTable(came, send, form) {
   const properties = (item) =>
     Object.entries(propertyEntries(item.properties)).map(([name, value]) => value !== undefined && h("div", { class: "weak value" }, `${texts[name]}: ${value}`));
@@ -187,7 +196,7 @@ export async function show(main, parameters, view) {
       filters.set(filter, Number(mostQoS));
       showFilters();
     }),
-    wide(field(texts.subscribe, h("input", { name: "filter", required: true, value: parameters.filter, placeholder: "plant/#" }))),
+    wide(field(texts.subscribe, h("input", { name: "filter", required: true, value: parameters.filter, placeholder: words.examples.filter }))),
     quality("mostQoS", "2"),
     h("button", {}, texts.add)
   );
@@ -211,7 +220,7 @@ export async function show(main, parameters, view) {
     drawn = number;
   });
   if (handedOver) put(form, entriesOf(handedOver));
-  else form.elements[parameters.topic ? "payload" : "topic"].focus();
+  else focusFirst(form.elements, view);
   handedOver = undefined;
 }
 

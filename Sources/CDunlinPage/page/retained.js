@@ -2,7 +2,7 @@
 
 import { act, ask, download } from "./api.js";
 import { field, fill, h, link, query, save, table } from "./dom.js";
-import { age, bytes, payload } from "./format.js";
+import { age, bytes, duration, payload } from "./format.js";
 import { words } from "./words.js";
 
 const texts = words.retained;
@@ -11,7 +11,7 @@ export async function show(main, parameters, view) {
   view.title(texts.title);
   const form = query(
     (asked) => view.go("retained", asked),
-    h("div", { class: "wide" }, field(texts.filter, h("input", { name: "filter", value: parameters.filter, placeholder: "plant/#" }))),
+    h("div", { class: "wide" }, field(texts.filter, h("input", { name: "filter", value: parameters.filter, placeholder: words.examples.filter }))),
     h("button", { class: "main" }, words.search)
   );
   const list = h("div", {}, h("p", { class: "weak" }, words.loading));
@@ -41,6 +41,7 @@ export async function show(main, parameters, view) {
         [words.value, payload],
         [texts.size, (item) => h("button", { title: texts.download, onclick: () => get(item.topic) }, `↓ ${bytes(item.payload_size)}`), "number"],
         [texts.published, (item) => age(item.published), "number"],
+        [texts.expires, (item) => (item.expiry_seconds === undefined ? texts.never : texts.after(duration(item.expiry_seconds))), "number"],
       ],
       items,
       texts.empty

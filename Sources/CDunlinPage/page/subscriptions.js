@@ -12,8 +12,8 @@ export async function show(main, { topic, filter }, view) {
   view.title(texts.title);
   const form = query(
     ({ topic, filter }) => view.go("subscriptions", topic ? { topic } : { filter }),
-    h("div", { class: "wide" }, field(texts.topic, h("input", { name: "topic", value: topic, placeholder: "plant/line1/temperature" }))),
-    h("div", { class: "wide" }, field(texts.filter, h("input", { name: "filter", value: filter, placeholder: "plant/#" }))),
+    h("div", { class: "wide" }, field(texts.topic, h("input", { name: "topic", value: topic, placeholder: words.examples.topic }))),
+    h("div", { class: "wide" }, field(texts.filter, h("input", { name: "filter", value: filter, placeholder: words.examples.filter }))),
     h("button", { class: "main" }, words.find.look)
   );
   const list = h("div");

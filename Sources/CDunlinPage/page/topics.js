@@ -18,7 +18,7 @@ export async function show(main, parameters, view) {
   const [tree, live] = [h("nav", { class: "tree card", "aria-label": texts.title }), h("div")];
   const form = query(
     (asked) => view.go("topics", asked),
-    h("div", { class: "wide" }, field(words.publish.subscribe, h("input", { name: "filter", value: parameters.filter, required: true, placeholder: "plant/#" }))),
+    h("div", { class: "wide" }, field(words.publish.subscribe, h("input", { name: "filter", value: parameters.filter, required: true, placeholder: words.examples.filter }))),
     h("button", {}, texts.listen)
   );
   fill(tree, (await level("", parameters.filter ?? "", view)) ?? h("p", { class: "empty" }, texts.empty));

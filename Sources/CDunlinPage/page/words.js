@@ -3,6 +3,11 @@
 const nodes = (number) => `${number} ${number === 1 ? "node" : "nodes"}`;
 
 export const words = {
+  /** Numbers and times of day follow it too. */
+  language: "en-GB",
+  frame: { skip: "Skip to the content", search: "Topic or client", menu: "Views" },
+  units: { bytes: ["B", "KB", "MB", "GB", "TB"], day: "d", hour: "h", minute: "min", second: "s", millisecond: "ms" },
+  examples: { topic: "plant/line1/temperature", filter: "plant/#", client: "sensor-0042" },
   views: {
     overview: "Overview",
     find: "Find",
@@ -66,6 +71,8 @@ export const words = {
   overview: {
     well: (count, clients) => `All is well: ${nodes(count)}, ${clients}.`,
     wants: (count) => (count === 1 ? "1 thing wants attention" : `${count} things want attention`),
+    nodeWell: "well",
+    nodeWants: "wants attention",
     map: "The nodes and their links",
     linked: "linked",
     relayed: "through another node",
@@ -138,6 +145,7 @@ export const words = {
     noSubscriptions: "It has subscribed to nothing.",
     filter: "Filter",
     qos: "QoS",
+    send: "Send a message",
     may: "May it …",
     what: "do what",
     publish: "publish to",
@@ -158,8 +166,8 @@ export const words = {
     trace: "Trace",
     traceText: "Every packet from and to the client, while this is on.",
     start: "Start",
-    in: "from it",
-    out: "to it",
+    retain: "retain",
+    dup: "dup",
   },
 
   subscriptions: {
@@ -177,6 +185,9 @@ export const words = {
     topic: "Topic",
     size: "Size",
     published: "Age",
+    expires: "Expires",
+    after: (time) => `in ${time}`,
+    never: "never",
     empty: "There are none.",
     delete: (count) => `Delete ${count === 1 ? "the chosen one" : `the ${count ? `${count} ` : ""}chosen ones`}`,
     sure: (count) => `Delete ${count} retained ${count === 1 ? "message" : "messages"} at all nodes?`,
@@ -330,6 +341,7 @@ export const words = {
     badHex: "hexadecimal text has two digits for each byte",
     badJSON: "the payload is not JSON",
     badPair: "each user property is a line name=value",
+    wildcards: "Put names in place of + and # in the topic.",
     badTopic: "+ and # are for subscribing only",
   },
 
