@@ -90,10 +90,9 @@ final class WebSocketDoor: ChannelInboundHandler, RemovableChannelHandler {
             eventLoop: context.eventLoop
         )
         ClientBootstrap(group: context.eventLoop)
-            .channelOption(.recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: ReadPacer.bulkBytes))
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
-                    try channel.pipeline.syncOperations.addHandlers(ReadPacer(), ends.value.far)
+                    try channel.pipeline.syncOperations.addHandler(ends.value.far)
                 }
             }
             .withConnectedSocket(socket)

@@ -40,6 +40,7 @@ extension Broker {
         configuration.name = name
         configuration.storage = .custom(storage)
         configuration.storageSync = .os
+        configuration.writeDelayMilliseconds = 0
         configuration.access = AccessConfiguration()
         configuration.memoryMark = .off
         configuration.systemIntervalSeconds = 0

@@ -86,6 +86,9 @@ public struct BrokerConfiguration: Sendable {
     public var storage = StorageChoice.none
     /// When stored data must be on the disk.
     public var storageSync = StorageSync.always
+    /// How long messages wait for others before they are written, up to 2000; their acknowledgements wait with them. What is
+    /// delivered meanwhile is never written, which spares flash memory.
+    public var writeDelayMilliseconds = 0
     /// Whether status and `$SYS` have the storage's figures. Not where it is in memory and only feeds copies at other
     /// nodes: then nothing outlives the process.
     package var showsStorage = true

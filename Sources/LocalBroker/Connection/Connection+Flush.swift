@@ -9,6 +9,20 @@ extension Connection {
     private static let pieceBytes = 64 * 1024
     private static let pipelinePieceBytes = 256 * 1024
 
+    /// How long messages for the console's page collect. A write for each would slow down other clients, and no eye is that
+    /// quick.
+    static let pace = TimeAmount.milliseconds(50)
+
+    /// Whether the connection stays dirty for a moment. Answers to a page that is setting up are written at once.
+    func putsOffFlush() -> Bool {
+        let due = self.lastTaken + Self.pace
+        guard self.listener.isPaced, self.shard.now < due, self.lastRead + Self.pace < self.shard.now,
+            (1..<Self.flushThreshold).contains(self.backlog)
+        else { return false }
+        self.shard.eventLoop.assumeIsolated().scheduleTask(deadline: due) { self.shard.markDirty(self) }
+        return true
+    }
+
     func flush() {
         guard self.isWritable, let context = self.context, self.outbound.readableBytes > 0 else { return }
         var buffer = self.outbound

@@ -12,12 +12,31 @@ struct HeldAnswers {
         /// Nil if nothing must be stored for it.
         var promise: StoragePromise?
         var peers: PeerPromise?
+        /// It also stands for so many more PUBACKs, with the next packet identifiers.
+        var following: UInt16 = 0
     }
 
     /// As many messages may wait as there are packet identifiers.
     static let countMax = Int(UInt16.max)
 
-    fileprivate var answers = CircularBuffer<Answer>()
+    fileprivate var answers = CircularBuffer<Answer>(initialCapacity: 2)
+    fileprivate var count = 0
+
+    /// Adds a PUBACK to the last one, if both wait for this promise alone. Most clients count their identifiers up, so all
+    /// messages of a read take one entry.
+    @inline(__always)
+    fileprivate mutating func extend(by packetID: UInt16, after promise: StoragePromise) -> Bool {
+        guard self.count < Self.countMax, !self.answers.isEmpty else { return false }
+        let isNext = self.answers.modify(self.answers.index(before: self.answers.endIndex)) { last in
+            guard last.promise === promise, last.kind == .pubAck, last.reason == .success, last.peers == nil,
+                Int(packetID) == Int(last.packetID) + Int(last.following) + 1
+            else { return false }
+            last.following += 1
+            return true
+        }
+        if isNext { self.count += 1 }
+        return isNext
+    }
 }
 
 /// Acknowledgements that must wait for the storage or for peers.
@@ -43,6 +62,11 @@ extension Connection {
         _ explanation: String?,
         after awaits: AnswerWait
     ) {
+        if kind == .pubAck, reason == .success, !awaits.peers, awaits.storage, let promise = self.shard.journal.promise,
+            self.held?.extend(by: packetID, after: promise) == true
+        {
+            return
+        }
         var held = self.held.take() ?? HeldAnswers()
         held.answers.append(
             HeldAnswers.Answer(
@@ -54,7 +78,8 @@ extension Connection {
                 peers: awaits.peers ? self.shard.awaitPeers(for: self) : nil
             )
         )
-        let isTooMany = held.answers.count > HeldAnswers.countMax
+        held.count += 1
+        let isTooMany = held.count > HeldAnswers.countMax
         self.held = held
         if isTooMany {
             self.log(.info, "client uses packet identifiers again that are not acknowledged")
@@ -74,7 +99,7 @@ extension Connection {
     /// Sends all acknowledgements up to the first that still has to wait.
     func releaseAnswers() {
         guard self.isOpen, var held = self.held.take() else { return }
-        while let answer = held.answers.first {
+        while var answer = held.answers.first {
             guard answer.peers?.isOpen != true else {
                 self.held = held
                 return
@@ -88,9 +113,13 @@ extension Connection {
                 held.answers[held.answers.startIndex].promise = self.shard.awaitStorage(for: self)
                 self.held = held
                 return
-            case .failed?: self.refuseUnstored(answer)
-            case .stored?, nil: self.send(answer)
+            case let outcome:
+                for packetID in answer.packetID...answer.packetID + answer.following where self.isOpen {
+                    answer.packetID = packetID
+                    if outcome == .failed { self.refuseUnstored(answer) } else { self.send(answer) }
+                }
             }
+            held.count -= Int(answer.following) + 1
             held.answers.removeFirst()
             guard self.isOpen else { return }
         }

@@ -87,12 +87,12 @@ extension Delivery {
                 retain: retain,
                 subscriptionIdentifier: subscriptionIdentifier,
                 share: share,
-                storedAs: session.state.storedNumber == 0 ? 0 : self.storedNumber(of: message, for: session),
+                storedAs: session.state.storedNumber == 0 ? 0 : self.storedNumber(for: session),
                 // Whether the session has had it is known when it is here.
                 keepsOrigin: session.phase == .arriving && share == 0 && message.isSentAgain
             )
             if session.state.storedNumber != 0 {
-                self.shard.storeLastDelivery(of: session)
+                self.shard.storeLastDelivery(message, of: session)
             } else if session.phase == .arriving, session.crossing == nil, self.shared.storage != nil {
                 // The old owner keeps such a session until it is stored here.
                 self.shard.journal.arriving.insert(session.slot)

@@ -29,7 +29,8 @@ final class Delivery {
     @exclusivity(unchecked) var fanOutAtHand: UInt64 = 0
     /// The number and the record under which it is stored; 0 while it is not.
     @exclusivity(unchecked) var storedMessage: UInt64 = 0
-    var storedRecord: [UInt8] = []
+    @exclusivity(unchecked) private var record: [UInt8]?
+    @exclusivity(unchecked) private var recordScratch = ByteBuffer()
     /// The application publishes it: see `publishLocal`.
     @exclusivity(unchecked) var isApplicationAtHand = false
     /// What its acknowledgement must wait for, as far as is known.
@@ -99,17 +100,23 @@ final class Delivery {
 
     /// The number under which the current message is stored for a session. All sessions of the shard share it, except
     /// those that have a higher one already: numbers must tell the order of a session's messages.
-    func storedNumber(of message: MessageView, for session: Session) -> UInt64 {
-        if self.storedMessage == 0 {
-            var record = self.shard.takeBuffer()
-            MessageRecord.append(message, qos: message.qos, to: &record)
-            self.storedRecord = [UInt8](record.readableBytesView)
-            self.shard.recycle(record)
-            self.storedMessage = self.shard.nextMessage(behind: session.state.log.lastMessage)
-        } else if self.storedMessage <= session.state.log.lastMessage {
+    func storedNumber(for session: Session) -> UInt64 {
+        if self.storedMessage == 0 { self.record = nil }
+        if self.storedMessage <= session.state.log.lastMessage {
             self.storedMessage = self.shard.nextMessage(behind: session.state.log.lastMessage)
         }
         return self.storedMessage
+    }
+
+    /// The current message as it is stored, once it has a number.
+    func storedRecord(of message: MessageView) -> [UInt8] {
+        if let record = self.record { return record }
+        self.recordScratch.clear()
+        MessageRecord.append(message, qos: message.qos, to: &self.recordScratch)
+        let record = self.recordScratch.withUnsafeReadableBytes { [UInt8]($0) }
+        if record.count > Connection.flushThreshold { self.recordScratch = ByteBuffer() }
+        self.record = record
+        return record
     }
 
     // MARK: Work

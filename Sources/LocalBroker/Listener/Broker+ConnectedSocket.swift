@@ -27,7 +27,7 @@ extension Broker {
             acceptsProxyProtocol: true
         )
         // It reads files only for TLS.
-        guard let context = try? ListenerContext(listener, of: self.shared.configuration),
+        guard let context = try? ListenerContext(listener, of: self.shared.configuration, isPaced: true),
             let shard = self.shards.randomElement(), socketpair(AF_UNIX, type, 0, &ends) == 0
         else { return nil }
         let connected = try? await ClientBootstrap(group: shard.eventLoop)

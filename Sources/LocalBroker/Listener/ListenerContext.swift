@@ -17,11 +17,18 @@ final class ListenerContext: Sendable {
     let checksMessages: Bool
     /// The largest first packet, in bytes.
     let connectSizeMax: Int
+    /// Whether messages are written a few times a second, and not at once.
+    let isPaced: Bool
     /// Open connections, whether they have sent something or not.
     let openConnections = Atomic<Int>(0)
 
     /// - Throws: `TLSFileError` if a certificate or key cannot be used. Reads files, which blocks.
-    init(_ configuration: BrokerConfiguration.Listener, of broker: BrokerConfiguration) throws(TLSFileError) {
+    init(
+        _ configuration: BrokerConfiguration.Listener,
+        of broker: BrokerConfiguration,
+        isPaced: Bool = false
+    ) throws(TLSFileError) {
+        self.isPaced = isPaced
         self.configuration = configuration
         self.mountPoint = configuration.mountPoint.flatMap { MountPoint($0) }
         self.checksMessages =
@@ -57,7 +64,7 @@ final class ListenerContext: Sendable {
         }
         if !self.isBare { try pipeline.addHandler(ReadBufferHandler(shard: shard, isEncrypted: self.tls != nil)) }
         if self.configuration.acceptsProxyProtocol { try pipeline.addHandler(ProxyHeaderHandler(connection)) }
-        if let tls { try pipeline.addHandler(tls.makeHandler()) }
+        if let tls { try pipeline.addHandlers(IdleTLSBuffers.around(tls.makeHandler())) }
         if let options = self.configuration.webSocket {
             let handler = WebSocketHandler(
                 path: options.path,

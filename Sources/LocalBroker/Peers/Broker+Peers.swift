@@ -52,8 +52,11 @@ extension Broker {
     /// publisher waits for it. The caller leaves it only the routes of sessions that are kept.
     package func setAway(_ peer: PeerOutlet, _ isAway: Bool) {
         peer.isAway = isAway
-        guard isAway else { return }
-        peer.releaseAll()
+        guard isAway else {
+            peer.awaitedUntil = nil
+            return
+        }
+        if peer.awaitedUntil == nil { peer.releaseAll() }
         self.setLinked(peer.slot, true)
     }
 

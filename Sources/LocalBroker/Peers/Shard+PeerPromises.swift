@@ -104,7 +104,7 @@ extension Shard {
         let outlets =
             peers.map { $0.compactMap { self.delivery.outlets[Int($0)] } } ?? self.delivery.outlets.compactMap { $0 }
         let behind = outlets.filter(\.isBehind)
-        let isSomebodyAway = outlets.contains { $0.isAway && $0.finished < $0.appended }
+        let isSomebodyAway = outlets.contains { !$0.isBehind && $0.finished < $0.appended }
         guard !behind.isEmpty else { return done(!isSomebodyAway) }
         let wait = PeerWait(
             count: behind.count,
@@ -119,6 +119,10 @@ extension Shard {
     func releaseOverdueAnswers() {
         let now = self.eventLoop.now
         for case let outlet? in self.delivery.outlets {
+            if let until = outlet.awaitedUntil, until <= now {
+                outlet.awaitedUntil = nil
+                outlet.releaseAll()
+            }
             let count = outlet.releaseOverdue(now)
             guard count > 0 else { continue }
             self.statistics.unconfirmedByPeers += UInt64(count)
@@ -155,7 +159,7 @@ final class PeerWait {
 extension PeerWait: Sendable {}
 
 extension PeerOutlet {
-    fileprivate var isBehind: Bool { !self.isAway && self.finished < self.appended }
+    fileprivate var isBehind: Bool { (!self.isAway || self.awaitedUntil != nil) && self.finished < self.appended }
 
     fileprivate func add(_ wait: PeerWait) {
         self.waits.append((self.appended, wait))

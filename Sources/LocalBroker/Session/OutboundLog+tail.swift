@@ -29,7 +29,7 @@ extension OutboundLog {
     static var entryBytes: Int { MemoryLayout<Entry>.stride }
 
     /// Memory that waiting messages take.
-    private var waitingMemory: Int {
+    var waitingMemory: Int {
         let count = self.heldWaitingCount
         guard count > 0 else { return 0 }
         let end = self.base + UInt64(self.bytes.readableBytes)

@@ -38,7 +38,8 @@ struct OutboundLog: Sendable {
         case received(Entry)
     }
 
-    /// From this size on a queue is likely to grow further, so it gets a buffer that can grow without copies.
+    /// When so much waits a queue is likely to grow further, so it gets a buffer that can grow without copies. Messages in
+    /// flight do not count: they are soon gone, and each page of such a buffer costs a fault.
     private static let largeBytes = 16 * 1024
 
     /// Begins with the oldest unfinished entry. The first `inFlight` have been sent.
@@ -100,7 +101,9 @@ struct OutboundLog: Sendable {
         keepsOrigin: Bool = false
     ) {
         let start = self.bytes.writerIndex - self.bytes.readerIndex
-        if start > Self.largeBytes, self.bytes.storageCapacity < ProcessMemory.largeBlockBytes {
+        if start > Self.largeBytes, self.bytes.storageCapacity < ProcessMemory.largeBlockBytes,
+            self.waitingMemory > Self.largeBytes
+        {
             self.bytes.reserveCapacity(ProcessMemory.largeBlockBytes)
         }
         MessageRecord.append(message, qos: qos, to: &self.bytes, keepsOrigin: keepsOrigin)
@@ -348,10 +351,9 @@ struct OutboundLog: Sendable {
         self.changes.append(.finished(message: message))
     }
 
-    /// Takes the changes to store.
-    mutating func takeChanges() -> [Change] {
-        defer { self.changes = [] }
-        return self.changes
+    /// The changes are with the storage.
+    mutating func forgetChanges() {
+        self.changes.removeAll(keepingCapacity: !self.entries.isEmpty)
     }
 
     // MARK: Shared subscriptions

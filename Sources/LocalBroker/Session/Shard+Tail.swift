@@ -39,17 +39,18 @@ extension Shard {
         _ subscriptionIdentifier: UInt32,
         _ share: UInt16
     ) {
-        let number = self.delivery.storedNumber(of: message, for: session)
+        let number = self.delivery.storedNumber(for: session)
+        let record = self.delivery.storedRecord(of: message)
         var entry = OutboundLog.Entry(
             offset: 0,
-            length: UInt32(self.delivery.storedRecord.count),
+            length: UInt32(record.count),
             qos: qos,
             retain: retain,
             share: share,
             subscriptionIdentifier: subscriptionIdentifier
         )
         session.state.log.appendToTail(&entry, storedAs: number)
-        self.store(.enqueue(Stored.Delivery(entry, session), record: self.delivery.storedRecord))
+        self.store(.enqueue(Stored.Delivery(entry, session), record: record))
     }
 
     /// Reads the next messages of the tail if there is room for them.

@@ -40,7 +40,7 @@ final class Shard {
     let reader: RoutingReader
     private(set) lazy var delivery = Delivery(self)
     /// Changes still to be stored.
-    var journal = ShardJournal()
+    @exclusivity(unchecked) var journal = ShardJournal()
     /// Wills to publish as soon as the broker serves clients.
     var leftWills: [Stored.Will] = []
     var peerPromises = PeerPromises()
@@ -197,6 +197,7 @@ final class Shard {
             outlet.onPending?()
         }
         self.dirtyOutlets.removeAll(keepingCapacity: true)
+        self.answerDelivered()
         self.flushOverdue()
         self.flushDirty()
         self.goOnFanningOut()
@@ -264,6 +265,7 @@ final class Shard {
     }
 
     private func flush(_ connection: Connection) {
+        if connection.descriptor < 0, connection.putsOffFlush() { return }
         connection.isDirty = false
         connection.flush()
         connection.pump()

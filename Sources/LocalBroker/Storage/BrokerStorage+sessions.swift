@@ -4,6 +4,9 @@ import Synchronization
 
 /// Loads the sessions of an earlier process.
 extension BrokerStorage {
+    /// How many waiting messages a start reads. The others are read when their clients come.
+    static let loadedCountMax = 20_000
+
     /// Gives every stored session to a shard. When this returns, messages reach them.
     ///
     /// - Parameter areGone: another node has them all, so they end here.
@@ -119,10 +122,15 @@ extension BrokerStorage {
         sessions = [:]
         defer { sessions = loaded }
         var last: UInt64 = 0
+        var messages: [UInt64] = []
+        var loadedCount = 0
         try await self.forEachDelivery { delivery in
-            self.writer.onLoaded(deliveryOf: delivery.message)
+            messages.append(delivery.message)
             last = max(last, delivery.message)
-            return loaded[delivery.session]?.takes(delivery, memory: self.queueMemoryBytes) == true
+            let memory = loadedCount < Self.loadedCountMax ? self.queueMemoryBytes : 0
+            guard loaded[delivery.session]?.takes(delivery, memory: memory) == true else { return false }
+            loadedCount += 1
+            return true
         } _: { delivery, record in
             if let record {
                 if loaded[delivery.session]?.add(delivery, record: record) == true { return }
@@ -141,7 +149,7 @@ extension BrokerStorage {
                 }
             }
         }
-        self.writer.onLoaded(allThrough: last)
+        self.writer.onLoaded(deliveriesOf: messages)
         return last
     }
 

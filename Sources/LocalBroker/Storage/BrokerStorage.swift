@@ -59,6 +59,7 @@ struct BrokerStorage: Sendable {
     let knownMembers: [KnownMember]
     /// The number of the last batch that an earlier process has stored for copies; 0 for none.
     let lastBatch: UInt64
+    let hasHadCopies: Bool
     /// The boot epoch of the last process that had the sessions, and its last batch; nil if no copy has what it stored.
     let lastBootEpoch: UInt64
     let lastPosition: BatchPosition?
@@ -153,6 +154,7 @@ struct BrokerStorage: Sendable {
             storage: storage,
             sync: configuration.storageSync,
             shards: configuration.shardCount,
+            delayMilliseconds: configuration.writeDelayMilliseconds,
             logger: configuration.logger
         )
         var identity = BrokerIdentity(configuration, nowMilliseconds: now.wallMilliseconds)
@@ -187,6 +189,7 @@ struct BrokerStorage: Sendable {
         self.peerPositions = positions
         self.knownMembers = knownMembers
         self.lastBatch = lastBatch?.last(after: lastBootEpoch) ?? 0
+        self.hasHadCopies = lastBatch != nil
         let lastUse = use.flatMap { $0.latest == lastBootEpoch ? $0.last : nil } ?? lastBootEpoch
         self.lastBootEpoch = lastUse
         self.lastPosition = lastBatch?.bootEpoch == lastUse ? lastBatch : nil

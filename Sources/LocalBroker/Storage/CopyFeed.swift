@@ -7,6 +7,7 @@ final class CopyFeed: Sendable {
         var lastBatch: UInt64
         /// No copy has the last batch that was answered.
         var isBehind = false
+        var hasPosition = false
         /// Batches that the copies do not have yet, and who waits for them.
         var waiting = CircularBuffer<(batch: UInt64, tickets: [StorageWriter.Ticket])>()
         /// Answers that are being given.
@@ -30,17 +31,22 @@ final class CopyFeed: Sendable {
 
     var lastBatch: UInt64 { self.state.withLock { $0.lastBatch } }
 
+    /// Whether this process has stored the number of a batch. Without one, the next process cannot tell that a copy was
+    /// complete, and would revive sessions that have moved.
+    var hasPosition: Bool { self.state.withLock { $0.hasPosition } }
+
     /// Makes a batch of changes that are to be written, and adds its number to them; nil if there is nothing to copy.
     ///
     /// - Parameter isAwaited: whether someone waits for the copies. If they lack earlier changes, there is a batch without any.
     func makeBatch(_ changes: inout [StorageChange], isAwaited: Bool) -> StoredBatch? {
         let copied = changes.filter(\.isCopied)
-        guard !copied.isEmpty || isAwaited && self.state.withLock({ $0.isBehind }) else { return nil }
-        let number = self.lastBatch + 1
+        let isBatch = !copied.isEmpty || isAwaited && self.state.withLock({ $0.isBehind })
+        guard isBatch || !self.hasPosition else { return nil }
+        let number = self.lastBatch + (isBatch ? 1 : 0)
         let answered = self.copies.answered ?? number
         let position = BatchPosition(bootEpoch: self.bootEpoch, number: number, answered: answered)
         changes.append(.put(.setting(position.setting)))
-        return StoredBatch(number: position.number, changes: copied)
+        return isBatch ? StoredBatch(number: number, changes: copied) : nil
     }
 
     /// Hands over what is written.
@@ -53,6 +59,7 @@ final class CopyFeed: Sendable {
         _ tickets: [StorageWriter.Ticket],
         _ answer: @escaping @Sendable ([StorageWriter.Ticket], _ isCopied: Bool) -> Void
     ) async {
+        self.state.withLock { $0.hasPosition = true }
         guard let batch else {
             let mustWait = self.state.withLock { state in
                 guard !state.waiting.isEmpty else { return false }

@@ -25,16 +25,14 @@ struct PendingChanges: Sendable {
 
     var isEmpty: Bool { self.changes.isEmpty && self.deletedSessions.isEmpty && self.deletedRetained.isEmpty }
 
-    /// Counts a delivery that the storage has.
-    mutating func onLoaded(deliveryOf message: UInt64) {
-        self.deliveries[message, default: 0] += 1
-    }
-
-    /// All stored deliveries have been counted. Messages with a single delivery are not listed, as there may be
-    /// millions.
-    mutating func onLoaded(allThrough last: UInt64) {
-        self.loadedThrough = last
-        self.deliveries = self.deliveries.filter { $0.value > 1 || $0.key > last }
+    /// Counts the deliveries that the storage has. Messages with a single one are not listed, as there may be millions.
+    ///
+    /// - Parameter messages: the message of each, in rising order.
+    mutating func onLoaded(deliveriesOf messages: [UInt64]) {
+        self.loadedThrough = messages.last ?? 0
+        for index in messages.indices.dropFirst() where messages[index] == messages[index - 1] {
+            self.deliveries[messages[index], default: 1] += 1
+        }
     }
 
     mutating func add(_ entry: JournalEntry) {
@@ -112,7 +110,10 @@ struct PendingChanges: Sendable {
     /// Takes all changes that can be written now. `onWritten` or `onFailed` must follow.
     mutating func take() -> [StorageChange] {
         precondition(self.underWay == nil, "the changes before are still being written")
-        let changes = self.changes.filter { key, _ in key.session.map { !self.deletedSessions.contains($0) } ?? true }
+        var changes = self.changes
+        if !self.deletedSessions.isEmpty {
+            changes = changes.filter { key, _ in key.session.map { !self.deletedSessions.contains($0) } ?? true }
+        }
         self.underWay = (changes, self.deletedSessions, self.deletedRetained)
         var all: [StorageChange] = []
         all.reserveCapacity(changes.count + self.deletedSessions.count + self.deletedRetained.count)

@@ -25,12 +25,20 @@ extension StoragePromise: Sendable {}
 struct ShardJournal {
     fileprivate var entries: [JournalEntry] = []
     /// The promise that everything collected so far will be stored.
-    fileprivate var promise: StoragePromise?
+    fileprivate(set) var promise: StoragePromise?
     fileprivate var reads: [TailRead] = []
     /// Groups that tie this submission to those of other shards: all are stored together or not at all.
     fileprivate var groups: [StorageGroup] = []
+    fileprivate var deferred = DeferredDeliveries<StoragePromise>()
+    /// Promises of earlier ticks whose deliveries are not deferred any more.
+    fileprivate var earlierPromises: [StoragePromise] = []
+    /// This tick has a change that must be stored at once, and in order with all others.
+    fileprivate var isUrgent = false
+    /// Such a change was submitted since the last ticket, or that has failed.
+    fileprivate var isUnconfirmed = false
+    fileprivate var isTimerArmed = false
     /// The promises of earlier submissions, by number.
-    fileprivate var open: [UInt64: StoragePromise] = [:]
+    fileprivate var open: [UInt64: [StoragePromise]] = [:]
     fileprivate var lastNumber: UInt64 = 0
     fileprivate var lastGroup: UInt64 = 0
     /// The highest number of a stored message on this shard.
@@ -42,12 +50,28 @@ struct ShardJournal {
 
     fileprivate var isEmpty: Bool {
         self.entries.isEmpty && self.promise == nil && self.groups.isEmpty && self.reads.isEmpty
+            && self.earlierPromises.isEmpty
+    }
+
+    /// Whether nothing waits for this tick but answers to clients.
+    fileprivate var mayDefer: Bool {
+        self.groups.isEmpty && self.reads.isEmpty && self.promise?.afterwards.isEmpty != false
+    }
+
+    fileprivate mutating func stopDeferring() {
+        self.isUrgent = true
+        self.deferred.takeAll(&self.entries, &self.earlierPromises)
+    }
+
+    fileprivate mutating func takeLate(now: NIODeadline) {
+        self.deferred.takeLate(now: now, &self.entries, &self.earlierPromises)
     }
 }
 
 extension Shard {
     /// Adds a change to store. Only with a storage.
     func store(_ entry: JournalEntry) {
+        if !self.journal.isUrgent { self.journal.stopDeferring() }
         self.journal.entries.append(entry)
         self.beginTick()
     }
@@ -84,6 +108,8 @@ extension Shard {
     func handInJournal() {
         guard self.delivery.fanOuts.isEmpty, self.journal.arriving.isEmpty else { return }
         if self.journal.awaitedShards != 0 { self.delivery.postOutboxes() }
+        if !self.journal.deferred.isEmpty { self.endDeferringTick() }
+        defer { self.journal.isUrgent = false }
         guard !self.journal.isEmpty else { return }
         guard let storage = self.shared.storage else {
             preconditionFailure("without a storage nothing is to be stored")
@@ -93,15 +119,45 @@ extension Shard {
             reads: self.journal.reads,
             groups: self.journal.groups
         )
-        if let promise = self.journal.promise.take() {
+        var promises = exchange(&self.journal.earlierPromises, with: [])
+        if let promise = self.journal.promise.take() { promises.append(promise) }
+        if self.journal.isUrgent || !self.journal.groups.isEmpty { self.journal.isUnconfirmed = true }
+        if !promises.isEmpty {
+            self.journal.isUnconfirmed = false
             self.journal.lastNumber += 1
-            self.journal.open[self.journal.lastNumber] = promise
+            self.journal.open[self.journal.lastNumber] = promises
             submission.tickets = [StorageWriter.Ticket(shard: self.index, number: self.journal.lastNumber)]
         }
         storage.submit(submission, from: self.index)
         self.journal.entries.removeAll(keepingCapacity: true)
         self.journal.reads = []
         self.journal.groups = []
+    }
+
+    /// Sends the answers whose messages have all been acknowledged before they were stored.
+    func answerDelivered() {
+        guard !self.journal.deferred.isEmpty else { return }
+        while let promise = self.journal.deferred.takeSatisfied() {
+            // It also promises all that was submitted before.
+            if self.journal.isUnconfirmed || !self.journal.earlierPromises.isEmpty {
+                self.journal.earlierPromises.append(promise)
+            } else if self.journal.open[self.journal.lastNumber]?.append(promise) == nil {
+                self.fulfill(promise, isStored: true)
+            }
+        }
+    }
+
+    private func endDeferringTick() {
+        guard self.journal.mayDefer, !self.isStopping else { return self.journal.stopDeferring() }
+        // The messages have only just been written to their clients, however long the tick was.
+        self.journal.deferred.endTick(self.journal.promise.take(), now: self.eventLoop.now)
+        self.journal.takeLate(now: self.now)
+        guard !self.journal.isTimerArmed, let due = self.journal.deferred.nextDue else { return }
+        self.journal.isTimerArmed = true
+        self.eventLoop.assumeIsolated().scheduleTask(deadline: due) {
+            self.journal.isTimerArmed = false
+            if !self.journal.deferred.isEmpty { self.beginTick() }
+        }
     }
 
     /// A group for the current messages if answers wait for other shards to store them, with these shards: their part
@@ -155,16 +211,19 @@ extension Shard {
 
     /// The writer has written what these tickets wait for, or failed.
     func onStored(_ numbers: [UInt64], _ isStored: Bool) {
+        if !isStored { self.journal.isUnconfirmed = true }
         for number in numbers {
-            guard let promise = self.journal.open.removeValue(forKey: number) else { continue }
-            promise.outcome = isStored ? .stored : .failed
-            let connections = promise.connections
-            promise.connections = []
-            let afterwards = promise.afterwards
-            promise.afterwards = []
-            for connection in connections { connection.releaseAnswers() }
-            for body in afterwards { body() }
+            for promise in self.journal.open.removeValue(forKey: number) ?? [] {
+                self.fulfill(promise, isStored: isStored)
+            }
         }
+    }
+
+    private func fulfill(_ promise: StoragePromise, isStored: Bool) {
+        promise.outcome = isStored ? .stored : .failed
+        let afterwards = exchange(&promise.afterwards, with: [])
+        for connection in exchange(&promise.connections, with: []) { connection.releaseAnswers() }
+        for body in afterwards { body() }
     }
 
     // MARK: Messages
@@ -180,9 +239,20 @@ extension Shard {
     }
 
     /// Stores the last message of a session's queue.
-    func storeLastDelivery(of session: Session) {
+    func storeLastDelivery(_ message: MessageView, of session: Session) {
         guard let entry = session.state.log.last else { return }
-        self.store(.enqueue(Stored.Delivery(entry, session), record: self.delivery.storedRecord))
+        let delivery = Stored.Delivery(entry, session)
+        // A share group's message may end here and begin at another member, which must be stored as one step.
+        if entry.qos == .atLeastOnce, entry.share == 0, session.connection != nil, !self.journal.isUrgent,
+            self.journal.deferred.add(
+                delivery,
+                now: self.now,
+                { MessageRecord.append(message, qos: message.qos, to: &$0) }
+            )
+        {
+            return self.beginTick()
+        }
+        self.store(.enqueue(delivery, record: self.delivery.storedRecord(of: message)))
         if entry.qos == .exactlyOnce { self.sendWhenStored(session, entry.message) }
     }
 
@@ -231,6 +301,8 @@ extension Shard {
             self.storeSubscription(filter.bytes, held, of: session, retainedFrom: owed[filter])
         }
         for packetID in session.state.received.all { self.storeReceipt(packetID, of: session) }
+        // Its old owner has waited for the peers. Without this, its messages would be published again if this node died.
+        self.storeConfirmation(of: session)
         var log = session.state.log
         session.state.log = OutboundLog()
         log.numberMoved {
@@ -256,12 +328,17 @@ extension Shard {
 
     private func storeSomeChanges(of session: Session) {
         let number = session.state.storedNumber
-        for change in session.state.log.takeChanges() {
+        for change in session.state.log.changes {
             switch change {
-            case .finished(let message): self.store(.delete(.delivery(session: number, message: message)))
+            case .finished(let message):
+                // This may overtake deferred deliveries, as it is none of them.
+                guard !self.journal.deferred.finish(session: number, message: message) else { continue }
+                self.journal.entries.append(.delete(.delivery(session: number, message: message)))
             case .received(let entry): self.store(.put(.delivery(Stored.Delivery(entry, session))))
             }
         }
+        session.state.log.forgetChanges()
+        self.beginTick()
     }
 
     /// - Returns: false if the session is not stored.

@@ -86,14 +86,18 @@ extension Broker {
         return storage.writer.lastBatch ?? storage.lastBatch
     }
 
-    /// Gives copies all that is stored from now on. Must be called once, before clients are accepted. A broker without
-    /// a storage has nothing to copy.
+    /// Whether an earlier process has had copies, so that another node may have taken over the stored sessions.
+    package var hasHadCopies: Bool { self.storage?.host.hasHadCopies ?? false }
+
+    /// Gives copies all that is stored from now on. Must be called only once. A broker without a storage has nothing to copy.
     ///
     /// - Parameter epoch: the boot epoch by which peers know this node.
-    package func setStorageCopies(_ copies: any StorageCopies, epoch: UInt64) {
-        guard let storage = self.storage?.host else { return }
+    /// - Returns: the number of the batch before their first one.
+    @discardableResult
+    package func setStorageCopies(_ copies: any StorageCopies, epoch: UInt64) -> UInt64 {
+        guard let storage = self.storage?.host else { return 0 }
         self.shared.nodeEpoch.store(epoch, ordering: .relaxed)
-        storage.writer.setCopies(copies, after: storage.lastBatch, bootEpoch: self.identity.bootEpoch)
+        return storage.writer.setCopies(copies, after: storage.lastBatch, bootEpoch: self.identity.bootEpoch)
     }
 
     /// Succeeds when all that the shards have so far is stored, and copied if there are copies; or when an attempt to

@@ -52,6 +52,8 @@ final class StorageWriter: Sendable {
     /// Used by the writing task, and before that by the start. Shards only append to a list, and need not wait while
     /// changes are sorted.
     private let pending = Mutex(PendingChanges())
+    /// Used by the writing task: who waits for changes that are not written yet.
+    private let delayed: Mutex<(delay: WriteDelay, tickets: [Ticket])>
     private let bell = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
 
     /// - Parameter shards: how many shards submit changes.
@@ -59,11 +61,13 @@ final class StorageWriter: Sendable {
         storage: any Storage,
         sync: StorageSync,
         shards: Int,
+        delayMilliseconds: Int = 0,
         retryTime: Duration = .seconds(1),
         logger: Logger
     ) {
         self.storage = storage
         self.sync = sync
+        self.delayed = Mutex((WriteDelay(milliseconds: delayMilliseconds), []))
         self.retryTime = retryTime
         self.logger = logger
         self.state = Mutex(State(submissions: SubmissionQueue(shards: shards)))
@@ -103,14 +107,12 @@ final class StorageWriter: Sendable {
         self.wake()
     }
 
-    /// Counts a stored delivery. Must be called before anything is written.
-    func onLoaded(deliveryOf message: UInt64) {
-        self.pending.withLock { $0.onLoaded(deliveryOf: message) }
-    }
-
-    /// All stored deliveries have been counted, of messages up to this number.
-    func onLoaded(allThrough last: UInt64) {
-        self.pending.withLock { $0.onLoaded(allThrough: last) }
+    /// Counts the stored deliveries. Must be called before anything is written.
+    ///
+    /// - Parameter messages: the message of each.
+    func onLoaded(deliveriesOf messages: consuming [UInt64]) {
+        messages.sort()
+        self.pending.withLock { [messages] in $0.onLoaded(deliveriesOf: messages) }
     }
 
     /// Takes changes, in order. Their tickets wait for these and all earlier changes.
@@ -163,7 +165,10 @@ final class StorageWriter: Sendable {
                     continue
                 }
             }
-            if self.state.withLock({ $0.isClosing }) { break }
+            // What came just before the end has rung the bell.
+            if self.state.withLock({ $0.isClosing && $0.arrived.isEmpty }), self.pending.withLock({ $0.isEmpty }) {
+                break
+            }
         } while await self.waitForMore(&bell, until: self.nextDue(isDirty: isDirty, lastDurable, readings))
         if isDirty, self.sync != .os, let batch = self.takeBatch(orEmpty: true) {
             let isStored = await self.write(batch.changes, isDurable: true)
@@ -180,20 +185,38 @@ final class StorageWriter: Sendable {
     }
 
     private func takeBatch(orEmpty: Bool) -> Batch? {
-        let (arrived, feed) = self.state.withLock { state in
+        let (arrived, feed, mustWrite) = self.state.withLock { state in
             defer { state.arrived = [] }
             if !state.arrived.isEmpty { state.hasBegun = true }
-            return (state.arrived, state.feed)
+            // A process that ends before it has loaded the sessions has nothing to do with their copies.
+            let feed = state.isHeld ? nil : state.feed
+            let isFirst = feed?.hasPosition == false
+            return (state.arrived, feed, (anything: orEmpty || isFirst, now: state.isClosing || state.isFailing))
         }
         return self.pending.withLock { pending in
-            for entry in arrived.lazy.flatMap(\.entries) { pending.add(entry) }
-            let tickets = arrived.flatMap(\.tickets)
+            for submission in arrived {
+                for entry in submission.entries { pending.add(entry) }
+            }
             let reads = arrived.flatMap(\.reads)
-            guard orEmpty || !pending.isEmpty || !tickets.isEmpty || !reads.isEmpty else { return nil }
+            // If all changes have been undone, there is nothing to wait for.
+            let mayWait = !mustWrite.anything && !mustWrite.now && reads.isEmpty && !pending.isEmpty
+            guard let tickets = self.dueTickets(arrived, mayWait: mayWait),
+                mustWrite.anything || !pending.isEmpty || !tickets.isEmpty || !reads.isEmpty
+            else { return nil }
             var changes = pending.take()
             let copied = feed?.makeBatch(&changes, isAwaited: !tickets.isEmpty)
             if let copied { self.cutBatch.store(copied.number, ordering: .relaxed) }
             return Batch(changes: changes, tickets: tickets, reads: reads, feed: feed, copied: copied)
+        }
+    }
+
+    /// Who waits for the next write; nil if that is put off.
+    private func dueTickets(_ arrived: [StorageSubmission], mayWait: Bool) -> [Ticket]? {
+        self.delayed.withLock { delayed in
+            for submission in arrived { delayed.tickets += submission.tickets }
+            if mayWait, delayed.delay.admits(arrived.lazy.flatMap(\.entries), now: .now) { return nil }
+            delayed.delay.reset()
+            return exchange(&delayed.tickets, with: [])
         }
     }
 
@@ -253,15 +276,17 @@ final class StorageWriter: Sendable {
         return true
     }
 
-    /// When there will be work without a submission: written data must be synchronised, or a failed read repeated.
+    /// When there will be work without a submission: changes to write or synchronise, or a failed read to repeat.
     private func nextDue(
         isDirty: Bool,
         _ lastDurable: ContinuousClock.Instant,
         _ readings: StorageReadings
     ) -> ContinuousClock.Instant? {
-        guard isDirty, case .interval(let milliseconds) = self.sync else { return readings.retryAt }
-        let due = lastDurable + .milliseconds(milliseconds)
-        return readings.retryAt.map { min($0, due) } ?? due
+        var times = [readings.retryAt, self.delayed.withLock { $0.delay.due }]
+        if isDirty, case .interval(let milliseconds) = self.sync {
+            times.append(lastDurable + .milliseconds(milliseconds))
+        }
+        return times.compactMap(\.self).min()
     }
 
     /// Waits for a submission, or until a time.
@@ -293,14 +318,17 @@ final class StorageWriter: Sendable {
     /// Gives copies all that is written from now on.
     ///
     /// - Parameter last: the number of the last batch that an earlier process has written.
-    func setCopies(_ copies: any StorageCopies, after last: UInt64, bootEpoch: UInt64) {
-        self.state.withLock { state in
+    /// - Returns: the number of the batch before their first one.
+    @discardableResult
+    func setCopies(_ copies: any StorageCopies, after last: UInt64, bootEpoch: UInt64) -> UInt64 {
+        defer { self.wake() }
+        return self.state.withLock { state in
             // What is written already is in no batch. The number that is left out tells earlier copies.
             let last = state.hasBegun ? last + 1 : last
             state.feed = CopyFeed(copies, after: last, bootEpoch: bootEpoch)
             self.cutBatch.store(max(1, last), ordering: .relaxed)
+            return last
         }
-        self.wake()
     }
 
     /// Reads a page if copies want one.
@@ -381,30 +409,4 @@ struct StorageReadings {
     var retryAt: ContinuousClock.Instant?
 
     var isDue: Bool { self.retryAt.map { $0 <= .now } ?? true }
-}
-
-/// The state of the storage.
-package struct StorageStatus: Sendable, Equatable {
-    /// Something could not be stored, and nothing has been stored since.
-    package var isFailing: Bool
-    package var statistics: StorageStatistics
-    /// Nil unless the database was damaged at the start.
-    package var damage: SQLiteStorage.Damage?
-}
-
-/// Counters of the storage writer.
-package struct StorageStatistics: Sendable, Equatable {
-    /// The number of writes, and of the changes in them.
-    package var batches: UInt64 = 0
-    package var changes: UInt64 = 0
-    package var failures: UInt64 = 0
-    /// How long the writes took together.
-    package var duration = Duration.zero
-
-    mutating func onBatch(changes: Int, duration: Duration) {
-        guard changes > 0 else { return }
-        self.batches += 1
-        self.changes += UInt64(changes)
-        self.duration += duration
-    }
 }

@@ -24,6 +24,16 @@ struct StorageOptions: ParsableArguments {
 
     @Option(
         help: .number(
+            "Milliseconds for which messages, and their acknowledgements, wait to be written together; spares flash memory.",
+            "ms",
+            default: \.writeDelayMilliseconds
+        ),
+        transform: Number.count(0...2000)
+    )
+    var writeDelay = BrokerConfiguration.standard.writeDelayMilliseconds
+
+    @Option(
+        help: .number(
             "Bytes of memory for what waits for a client that is away, where it is kept; the rest is on the disk only.",
             "bytes",
             default: \.queueMemoryBytes
@@ -35,6 +45,7 @@ struct StorageOptions: ParsableArguments {
     func apply(to configuration: inout BrokerConfiguration) {
         configuration.storage = self.data.map { .directory($0.path) } ?? .none
         configuration.storageSync = self.sync.policy
+        configuration.writeDelayMilliseconds = self.writeDelay
         configuration.queueMemoryBytes = self.queueMemory
     }
 
@@ -43,7 +54,7 @@ struct StorageOptions: ParsableArguments {
     /// - Parameter given: the settings that have a value from any source.
     func conflicts(given: Set<String>) -> [String] {
         guard self.data == nil else { return [] }
-        return ["sync", "queue-memory"].filter(given.contains).map {
+        return ["sync", "write-delay", "queue-memory"].filter(given.contains).map {
             "\($0) has no effect without a data directory: set data too"
         }
     }

@@ -103,13 +103,14 @@ struct OutboundLogTests {
         #expect(log.onReceived(2, isError: false) == true)
         #expect(log.onComplete(2) == true)
         #expect(log.dropOldestWaiting() == true)
-        let changes = log.takeChanges().map { change in
+        let changes = log.changes.map { change in
             switch change {
             case .finished(let message): "finished \(message)"
             case .received(let entry): "received \(entry.message)"
             }
         }
         #expect(changes == ["finished 10", "received 20", "finished 20", "finished 30"])
+        log.forgetChanges()
         #expect(!log.hasChanges)
         #expect(log.storedMessages.isEmpty)
     }

@@ -56,8 +56,7 @@ struct PendingChangesTests {
     @Test("a message that was loaded goes with its last session")
     func loaded() {
         var pending = PendingChanges()
-        pending.onLoaded(deliveryOf: 7)
-        pending.onLoaded(deliveryOf: 7)
+        pending.onLoaded(deliveriesOf: [7, 7])
         pending.add(self.delivered(1, 7))
         pending.add(self.delivered(2, 7))
         #expect(pending.take().contains(.delete(.message(7))))
@@ -66,8 +65,7 @@ struct PendingChangesTests {
     @Test("loaded messages that one session has need not be counted")
     func uncounted() {
         var pending = PendingChanges()
-        for message in [7, 7, 8] as [UInt64] { pending.onLoaded(deliveryOf: message) }
-        pending.onLoaded(allThrough: 8)
+        pending.onLoaded(deliveriesOf: [7, 7, 8])
         pending.add(self.delivered(1, 7))
         pending.add(self.delivered(1, 8))
         let changes = pending.take()
@@ -167,7 +165,7 @@ struct PendingChangesTests {
     @Test("what could not be deleted and came back is deleted when it goes again")
     func failedDeletion() {
         var pending = PendingChanges()
-        pending.onLoaded(deliveryOf: 7)
+        pending.onLoaded(deliveriesOf: [7])
         pending.add(self.delivered(1, 7))
         _ = pending.take()
         pending.add(self.enqueue(2, 7))

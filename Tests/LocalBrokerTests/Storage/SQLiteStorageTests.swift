@@ -185,6 +185,23 @@ struct SQLiteStorageTests {
         }
     }
 
+    @Test("damage that a start has no time to find is mended by the start after it has shown")
+    func damagedUnnoticed() async throws {
+        try await TemporaryDirectory.with { directory in
+            try await self.fill(directory, 2000)
+            let size = FileCopy.size(of: self.path(directory))
+            let storage = try await SQLiteStorage.open(directory: directory, checkTime: .zero)
+            try self.overwrite(self.path(directory), at: UInt64(size / 2 / 4096 * 4096), count: 4096)
+            try await storage.inDatabase { try $0.execute(sql: "PRAGMA shrink_memory") }
+            let error = await #expect(throws: StorageError.self) { try await storage.all(.retained) }
+            #expect(error?.description.contains("the next start") == true)
+            try await storage.close()
+            let again = try await SQLiteStorage.open(directory: directory, checkTime: .zero)
+            #expect(again.damage != nil)
+            try await again.close()
+        }
+    }
+
     @Test("a replacement that was cut short is finished")
     func cutShort() async throws {
         try await TemporaryDirectory.with { directory in

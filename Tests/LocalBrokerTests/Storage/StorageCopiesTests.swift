@@ -201,9 +201,10 @@ struct StorageCopiesTests {
         try await bench.storage.write(receipts, isDurable: true)
         bench.writer.setCopies(copies, after: 0, bootEpoch: 1)
         let task = Task { await bench.work() }
-        for count in 1...4 {
+        // The first page has the number of the last batch.
+        for count in 1...5 {
             #expect(try await eventually { copies.pageCount == count })
-            #expect(copies.isFilled == (count == 4))
+            #expect(copies.isFilled == (count == 5))
             copies.goOn()
             bench.writer.wake()
         }
@@ -217,8 +218,12 @@ struct StorageCopiesTests {
         let copies = TestCopies(pageOf: 2)
         try await WriterBench.run(.interval(milliseconds: 0)) { bench async throws in
             bench.writer.setCopies(copies, after: 0, bootEpoch: 1)
+            #expect(try await eventually { copies.pageCount == 1 })
+            let attempts = bench.storage.attempts
+            copies.goOn()
+            bench.writer.wake()
             #expect(try await eventually { copies.isFilled })
-            #expect(bench.storage.attempts == 0)
+            #expect(bench.storage.attempts == attempts)
         }
     }
 
@@ -229,9 +234,9 @@ struct StorageCopiesTests {
         try await bench.storage.write([self.receipt(1)], isDurable: true)
         bench.writer.setCopies(copies, after: 0, bootEpoch: 1)
         let task = Task { await bench.work() }
-        for count in 1...2 {
+        for count in 1...3 {
             #expect(try await eventually { copies.pageCount == count })
-            #expect(copies.isFilled == (count == 2))
+            #expect(copies.isFilled == (count == 3))
             try await bench.storage.write([self.receipt(UInt16(1 + count))], isDurable: true)
             copies.goOn()
             bench.writer.wake()

@@ -18,8 +18,9 @@ package struct DataBackup: Sendable, Equatable {
 
     /// All names that belong to the database begin with this: the file, its log, and damaged files that were set aside.
     private static let database = SQLiteStorage.fileName
-    /// Files that are left out, as every node or file system makes its own.
-    private static let left: Set<String> = ["lock", "lost+found"]
+    /// Files that are left out, as every node or file system makes its own. Copies of other nodes' sessions would be
+    /// out of date.
+    private static let left: Set<String> = ["copies", "lock", "lost+found"]
 
     /// Makes the copy.
     ///

@@ -1,3 +1,5 @@
+import Support
+
 #if canImport(FoundationEssentials)
 import FoundationEssentials
 #else
@@ -94,8 +96,7 @@ package enum FileCopy {
 
     /// 0 if there is no such file.
     package static func size(of path: String) -> Int {
-        var status = stat()
-        return lstat(path, &status) == 0 ? Int(status.st_size) : 0
+        FileFacts(path)?.size ?? 0
     }
 
     /// The path without links; nil if there is nothing.

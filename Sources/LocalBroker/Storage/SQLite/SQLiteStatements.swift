@@ -13,7 +13,9 @@ enum SQLiteStatements {
             default: others.append(index)
             }
         }
-        for index in order.sorted(by: { $0 < $1 }).map(\.index) + others { try self.apply(changes[index], to: database) }
+        for index in order.sorted(by: { $0 < $1 }).map(\.index) + others {
+            try self.apply(changes[index], to: database)
+        }
     }
 
     static func apply(_ change: StorageChange, to database: Database) throws {
@@ -44,7 +46,8 @@ enum SQLiteStatements {
             try database.run(
                 "INSERT OR REPLACE INTO session VALUES (?, ?, ?, ?, ?)",
                 [
-                    value.number.stored, value.clientID.stored, value.userName?.stored ?? .null, value.expirySeconds.stored,
+                    value.number.stored, value.clientID.stored, value.userName?.stored ?? .null,
+                    value.expirySeconds.stored,
                     value.disconnectedAt.stored,
                 ]
             )
@@ -52,7 +55,8 @@ enum SQLiteStatements {
             try database.run(
                 "INSERT OR REPLACE INTO subscription VALUES (?, ?, ?, ?, ?, ?)",
                 [
-                    value.session.stored, value.filter.stored, value.options.stored, value.identifier.stored, value.share.stored,
+                    value.session.stored, value.filter.stored, value.options.stored, value.identifier.stored,
+                    value.share.stored,
                     value.retainedFrom?.stored ?? .null,
                 ]
             )
@@ -65,7 +69,8 @@ enum SQLiteStatements {
             try database.run(
                 "INSERT OR REPLACE INTO delivery VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
                 [
-                    value.session.stored, value.message.stored, value.qos.stored, value.packetID.stored, value.isReceived.stored,
+                    value.session.stored, value.message.stored, value.qos.stored, value.packetID.stored,
+                    value.isReceived.stored,
                     value.retain.stored, value.share.stored, value.identifier.stored, value.size.stored,
                 ]
             )
@@ -78,7 +83,8 @@ enum SQLiteStatements {
             try database.run(
                 "INSERT OR REPLACE INTO will VALUES (?, ?, ?, ?, ?)",
                 [
-                    value.session.stored, value.record.stored, value.expirySeconds?.stored ?? .null, value.delaySeconds.stored,
+                    value.session.stored, value.record.stored, value.expirySeconds?.stored ?? .null,
+                    value.delaySeconds.stored,
                     value.dueAt.stored,
                 ]
             )

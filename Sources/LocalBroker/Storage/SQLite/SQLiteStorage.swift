@@ -1,5 +1,11 @@
 import Synchronization
 
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
 /// Stores everything in an SQLite database, in a directory that one process uses at a time.
 ///
 /// There is one connection, on a thread of its own. The database is in WAL mode: a write appends to a log, and a
@@ -20,8 +26,10 @@ public final class SQLiteStorage: Storage {
     /// How many messages one statement reads.
     private static let lookupCount = 100
     /// How long a start may wait for the check of a large database. Damage that it does not find in time shows when it
-    /// is read.
-    private static let checkTime = Duration.seconds(2)
+    /// is read, and then the next start checks all of it.
+    private static let checkTime = Duration.milliseconds(500)
+    /// An empty file that says so.
+    private static let suspectName = fileName + ".suspect"
 
     /// Nil if the database was not damaged.
     public let damage: Damage?
@@ -54,6 +62,10 @@ public final class SQLiteStorage: Storage {
     ///
     /// - Throws: `StorageError`.
     public static func open(directory: String) async throws -> SQLiteStorage {
+        try await Self.open(directory: directory, checkTime: Self.checkTime)
+    }
+
+    static func open(directory: String, checkTime: Duration) async throws -> SQLiteStorage {
         let lock = try DirectoryLock(directory)
         try DirectoryLock.requireOwnership(of: Self.files, in: directory)
         let path = directory + "/" + Self.fileName
@@ -62,7 +74,8 @@ public final class SQLiteStorage: Storage {
                 return try await Self.install(directory, lock, reason: "the process ended while it was replaced")
             }
             let access = try DatabaseAccess.open(path)
-            if let reason = try await Self.check(access.queue) {
+            let isSuspect = (try? FileManager.default.removeItem(atPath: "\(directory)/\(Self.suspectName)")) != nil
+            if let reason = try await Self.check(access.queue, within: isSuspect ? nil : checkTime) {
                 try access.queue.close()
                 throw DatabaseError.damage(reason)
             }
@@ -104,7 +117,7 @@ public final class SQLiteStorage: Storage {
             )
         }
         do {
-            if let reason = try await Self.check(access.queue) {
+            if let reason = try await Self.check(access.queue, within: Self.checkTime) {
                 throw DatabaseError.damage(reason)
             }
             return SQLiteStorage(directory, access, lock: lock)
@@ -116,11 +129,13 @@ public final class SQLiteStorage: Storage {
         }
     }
 
-    /// Looks for damage for a bounded time; nil if none was found.
-    private static func check(_ queue: DatabaseQueue) async throws -> String? {
+    /// Looks for damage; nil if none was found.
+    private static func check(_ queue: DatabaseQueue, within time: Duration?) async throws -> String? {
         do {
             let result = try await queue.run { database in
-                try database.within(Self.checkTime) { try database.text("PRAGMA quick_check(1)") }
+                let check = { try database.text("PRAGMA quick_check(1)") }
+                guard let time else { return try check() }
+                return try database.within(time, check)
             }
             return result == "ok" ? nil : result ?? "its check says nothing"
         } catch let error as DatabaseError where error.kind == .interrupted {
@@ -190,7 +205,7 @@ public final class SQLiteStorage: Storage {
             // SQLite knows only one of the errors that mean a lack of room.
             if error.kind == .full { throw StorageError.full(reason: Self.reason(error)) }
             if let obstacle = WriteObstacle.find(in: self.directory) { throw StorageError.full(reason: obstacle.text) }
-            throw StorageError.failed(reason: Self.reason(error))
+            throw self.failure(error)
         }
     }
 
@@ -226,7 +241,7 @@ public final class SQLiteStorage: Storage {
                 try SQLiteRows.read(table, from: key, limit: limit, database)
             }
         } catch let error as DatabaseError {
-            throw StorageError.failed(reason: Self.reason(error))
+            throw self.failure(error)
         }
     }
 
@@ -240,7 +255,7 @@ public final class SQLiteStorage: Storage {
                 return messages
             }
         } catch let error as DatabaseError {
-            throw StorageError.failed(reason: Self.reason(error))
+            throw self.failure(error)
         }
     }
 
@@ -254,8 +269,17 @@ public final class SQLiteStorage: Storage {
         do {
             try access.queue.close()
         } catch let error as DatabaseError {
-            throw StorageError.failed(reason: Self.reason(error))
+            throw self.failure(error)
         }
+    }
+
+    private func failure(_ error: DatabaseError) -> StorageError {
+        guard error.kind == .damaged,
+            FileManager.default.createFile(atPath: "\(self.directory)/\(Self.suspectName)", contents: nil)
+        else { return .failed(reason: Self.reason(error)) }
+        return .failed(
+            reason: "\(Self.reason(error)); the next start checks the whole database and keeps what can be read"
+        )
     }
 
     /// For tests: runs on the connection's thread.

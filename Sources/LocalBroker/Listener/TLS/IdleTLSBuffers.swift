@@ -1,0 +1,77 @@
+import NIOCore
+
+/// Returns the memory of a TLS connection's buffers to the system when a burst is over. NIO's handler keeps one for each
+/// direction, as large as it has ever been.
+///
+/// They are known only by what the handler hands on. A buffer that is held here would be copied when the handler uses it
+/// again, so each is let go before that. Owned by the shard's event loop.
+final class IdleTLSBuffers {
+    /// Less than this touches too few pages to be worth a timer.
+    private static let burstBytes = 8 * 1024
+    static let idleTime = TimeAmount.milliseconds(500)
+
+    private var plaintext: ByteBuffer?
+    private var ciphertext: ByteBuffer?
+    private var isTimerArmed = false
+    private var hasHadBurst = false
+
+    /// The handlers for either side of the TLS handler, from the socket inwards.
+    static func around(_ tls: any ChannelHandler) -> [any ChannelHandler] {
+        let buffers = IdleTLSBuffers()
+        return [Tap(buffers, isEncrypted: true), tls, Tap(buffers, isEncrypted: false)]
+    }
+
+    private func onUse(of bytes: Int, _ context: ChannelHandlerContext) {
+        guard bytes >= Self.burstBytes else { return }
+        if self.isTimerArmed { self.hasHadBurst = true } else { self.releaseWhenIdle(context.channel) }
+    }
+
+    private func releaseWhenIdle(_ channel: any Channel) {
+        self.isTimerArmed = true
+        self.hasHadBurst = false
+        channel.eventLoop.assumeIsolated().scheduleTask(in: Self.idleTime) {
+            // It fails only if the connection has ended.
+            guard channel.isActive, let unsent = try? channel.syncOptions?.getOption(.bufferedWritableBytes) else {
+                return
+            }
+            guard !self.hasHadBurst, unsent == 0 else { return self.releaseWhenIdle(channel) }
+            self.isTimerArmed = false
+            // This changes storage that the handler shares. Nobody reads it any more: the socket has taken the ciphertext,
+            // and who gets plaintext copies what it keeps. Had the handler written since, it would have made a copy.
+            for case let buffer? in [self.plaintext.take(), self.ciphertext.take()] {
+                buffer.withVeryUnsafeBytes { ProcessMemory.release(UnsafeMutableRawBufferPointer(mutating: $0)) }
+            }
+        }
+    }
+
+    private final class Tap: ChannelDuplexHandler {
+        typealias InboundIn = ByteBuffer
+        typealias OutboundIn = ByteBuffer
+
+        private let buffers: IdleTLSBuffers
+        private let isEncrypted: Bool
+
+        init(_ buffers: IdleTLSBuffers, isEncrypted: Bool) {
+            self.buffers = buffers
+            self.isEncrypted = isEncrypted
+        }
+
+        func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+            self.buffers.plaintext = self.isEncrypted ? nil : self.kept(self.unwrapInboundIn(data), context)
+            context.fireChannelRead(data)
+        }
+
+        func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
+            self.buffers.ciphertext = self.isEncrypted ? self.kept(self.unwrapOutboundIn(data), context) : nil
+            context.write(data, promise: promise)
+        }
+
+        private func kept(_ buffer: ByteBuffer, _ context: ChannelHandlerContext) -> ByteBuffer? {
+            self.buffers.onUse(of: buffer.readableBytes, context)
+            return self.buffers.isTimerArmed ? buffer : nil
+        }
+    }
+}
+
+@available(*, unavailable)
+extension IdleTLSBuffers: Sendable {}

@@ -1,0 +1,162 @@
+import NIOCore
+
+/// QoS 1 messages that were just sent to connected clients and are not stored yet. A value without IO or clock.
+///
+/// A client nearby acknowledges a message sooner than a disk or a backup would have it. Then there is nothing to store, and
+/// the publisher may be answered. So storing is put off for a moment, and publishers wait for whichever comes first.
+struct DeferredDeliveries<Waiter> {
+    private struct Item {
+        let delivery: Stored.Delivery
+        /// Where its record is, counted from the first one ever.
+        let record: Range<Int>
+        var isOver = false
+    }
+
+    private struct Tick {
+        /// How many deliveries had come by its end.
+        let end: Int
+        let due: NIODeadline
+        let waiter: Waiter?
+    }
+
+    /// How long a lone message waits for its acknowledgement.
+    static var delayMin: TimeAmount { .microseconds(400) }
+    /// Among many it waits longer, by about the time that it takes to store them.
+    static var delayOfEach: TimeAmount { .microseconds(4) }
+    static var delayMax: TimeAmount { .milliseconds(20) }
+    /// If clients were too slow, nothing is deferred for so many times as long as was waited in vain.
+    static var pauseFactor: Int64 { 20 }
+    static var bytesMax: Int { 4 << 20 }
+    /// The receivers of one message are searched one by one.
+    static var receiversMax: Int { 16 }
+
+    /// In the order of their messages' numbers.
+    private var items: [Item] = []
+    /// The first one that is not over, and how many were removed from the array.
+    private var head = 0
+    private var removed = 0
+    /// Their records, and how many bytes were removed before these. One buffer saves an allocation for each message.
+    private var records = ByteBuffer()
+    private var removedBytes = 0
+    /// Acknowledgements mostly come in the order of their messages.
+    private var likelyNext = 0
+    private var ticks = CircularBuffer<Tick>(initialCapacity: 1)
+    /// How many were acknowledged in time since some were late.
+    private var inTime = 0
+    private var pausedUntil = NIODeadline.distantPast
+    private var delay = Self.delayMin
+
+    var isEmpty: Bool { self.items.isEmpty && self.ticks.isEmpty }
+
+    /// When to call `takeLate`.
+    var nextDue: NIODeadline? { self.ticks.first?.due }
+
+    /// - Parameter write: appends the message's record.
+    /// - Returns: false if it must be stored at once.
+    @inline(__always)
+    mutating func add(_ delivery: Stored.Delivery, now: NIODeadline, _ write: (inout ByteBuffer) -> Void) -> Bool {
+        let count = self.items.count
+        guard now >= self.pausedUntil, self.records.writerIndex + Int(delivery.size) <= Self.bytesMax,
+            count == 0 || self.items[count - 1].delivery.message <= delivery.message,
+            count < Self.receiversMax || self.items[count - Self.receiversMax].delivery.message < delivery.message
+        else { return false }
+        let start = self.removedBytes + self.records.writerIndex
+        write(&self.records)
+        self.items.append(Item(delivery: delivery, record: start..<self.removedBytes + self.records.writerIndex))
+        return true
+    }
+
+    /// A delivery is over.
+    ///
+    /// - Returns: false if it is not among these, so that the storage has to delete it.
+    mutating func finish(session: UInt64, message: UInt64) -> Bool {
+        var index = self.likelyNext
+        if index >= self.items.count || self.items[index].delivery.message != message
+            || self.items[index].delivery.session != session
+        {
+            index = SortedList<Item>.partition(self.head..<self.items.count) {
+                self.items[$0].delivery.message < message
+            }
+        }
+        while index < self.items.count, self.items[index].delivery.message == message {
+            if self.items[index].delivery.session == session, !self.items[index].isOver {
+                self.items[index].isOver = true
+                self.likelyNext = index + 1
+                self.inTime += 1
+                return true
+            }
+            index += 1
+        }
+        return false
+    }
+
+    /// - Parameter waiter: waits for all deliveries so far.
+    mutating func endTick(_ waiter: Waiter?, now: NIODeadline) {
+        let end = self.removed + self.items.count
+        guard waiter != nil || end > self.ticks.last?.end ?? self.removed + self.head else { return }
+        self.delay = min(Self.delayMin + Self.delayOfEach * (self.items.count - self.head), Self.delayMax)
+        self.ticks.append(Tick(end: end, due: now + self.delay, waiter: waiter))
+    }
+
+    /// The next one whose deliveries are all over.
+    mutating func takeSatisfied() -> Waiter? {
+        while self.head < self.items.count, self.items[self.head].isOver { self.head += 1 }
+        self.compact()
+        while let tick = self.ticks.first, tick.end <= self.removed + self.head {
+            self.ticks.removeFirst()
+            if let waiter = tick.waiter { return waiter }
+        }
+        return nil
+    }
+
+    /// Hands out what has waited long enough, to be stored.
+    mutating func takeLate(now: NIODeadline, _ entries: inout [JournalEntry], _ waiters: inout [Waiter]) {
+        let before = entries.count
+        while let tick = self.ticks.first, tick.due <= now {
+            self.ticks.removeFirst()
+            self.take(upTo: tick.end - self.removed, &entries)
+            if let waiter = tick.waiter { waiters.append(waiter) }
+        }
+        guard entries.count > before else { return }
+        if entries.count - before > self.inTime { self.pausedUntil = now + self.delay * Self.pauseFactor }
+        self.inTime = 0
+    }
+
+    /// Hands out everything, to be stored.
+    mutating func takeAll(_ entries: inout [JournalEntry], _ waiters: inout [Waiter]) {
+        self.take(upTo: self.items.count, &entries)
+        while let tick = self.ticks.popFirst() {
+            if let waiter = tick.waiter { waiters.append(waiter) }
+        }
+    }
+
+    private mutating func take(upTo end: Int, _ entries: inout [JournalEntry]) {
+        while self.head < end {
+            let item = self.items[self.head]
+            if !item.isOver {
+                guard
+                    let record = self.records.getBytes(
+                        at: item.record.lowerBound - self.removedBytes,
+                        length: item.record.count
+                    )
+                else { preconditionFailure("the record of message \(item.delivery.message) was removed too early") }
+                entries.append(.enqueue(item.delivery, record: record))
+                self.items[self.head].isOver = true
+            }
+            self.head += 1
+        }
+        self.compact()
+    }
+
+    private mutating func compact() {
+        guard self.head > self.items.count / 2 else { return }
+        let end = self.items[self.head - 1].record.upperBound
+        self.records.moveReaderIndex(to: end - self.removedBytes)
+        self.records.discardReadBytes()
+        self.removedBytes = end
+        self.items.removeFirst(self.head)
+        self.removed += self.head
+        self.likelyNext = max(0, self.likelyNext - self.head)
+        self.head = 0
+    }
+}

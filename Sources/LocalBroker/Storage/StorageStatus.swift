@@ -1,0 +1,25 @@
+/// The state of the storage.
+package struct StorageStatus: Sendable, Equatable {
+    /// Something could not be stored, and nothing has been stored since.
+    package var isFailing: Bool
+    package var statistics: StorageStatistics
+    /// Nil unless the database was damaged at the start.
+    package var damage: SQLiteStorage.Damage?
+}
+
+/// Counters of the storage writer.
+package struct StorageStatistics: Sendable, Equatable {
+    /// The number of writes, and of the changes in them.
+    package var batches: UInt64 = 0
+    package var changes: UInt64 = 0
+    package var failures: UInt64 = 0
+    /// How long the writes took together.
+    package var duration = Duration.zero
+
+    mutating func onBatch(changes: Int, duration: Duration) {
+        guard changes > 0 else { return }
+        self.batches += 1
+        self.changes += UInt64(changes)
+        self.duration += duration
+    }
+}

@@ -1,0 +1,45 @@
+/// Decides how long changes wait for others, so that flash memory is written to less often. A value without IO or clock.
+struct WriteDelay: Sendable {
+    /// Publishers' nodes wait 5 s for an answer, and a silent backup may take 2 of them.
+    static let millisecondsMax = 2000
+    /// So many changes, or bytes, fill their pages, and waiting for more would save nothing.
+    static let countMax = 2000
+    static let bytesMax = 1 << 20
+
+    private let delay: Duration
+    /// When the waiting changes must be written; nil if none wait.
+    private(set) var due: ContinuousClock.Instant?
+    private var count = 0
+    private var bytes = 0
+
+    init(milliseconds: Int) {
+        self.delay = .milliseconds(min(milliseconds, Self.millisecondsMax))
+    }
+
+    /// Whether all changes so far, with these new ones, may wait until `due`.
+    mutating func admits(_ entries: some Sequence<JournalEntry>, now: ContinuousClock.Instant) -> Bool {
+        guard self.delay > .zero else { return false }
+        for entry in entries {
+            self.count += 1
+            switch entry {
+            case .enqueue(_, let record): self.bytes += record.count
+            case .put(.retained(let value)): self.bytes += value.record.count
+            case .put(.delivery), .put(.receipt), .put(.setting), .delete(.delivery), .delete(.receipt),
+                .deleteRetained:
+                break
+            // Clients that connect or subscribe are not kept waiting.
+            default: return false
+            }
+        }
+        let due = self.due ?? now + self.delay
+        self.due = due
+        return now < due && self.count < Self.countMax && self.bytes < Self.bytesMax
+    }
+
+    /// Nothing waits any more.
+    mutating func reset() {
+        self.due = nil
+        self.count = 0
+        self.bytes = 0
+    }
+}

@@ -1,0 +1,91 @@
+import NIOCore
+import Testing
+
+@testable import LocalBroker
+
+@Suite("Deliveries that may be over before they are stored")
+struct DeferredDeliveriesTests {
+    private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
+
+    @Test("a publisher is answered when all receivers have acknowledged, and nothing is stored")
+    func acknowledged() {
+        var deferred = DeferredDeliveries<String>()
+        deferred.add(1, for: 1, at: self.start)
+        deferred.add(1, for: 2, at: self.start)
+        deferred.endTick("first", now: self.start)
+        deferred.add(2, for: 1, at: self.start)
+        deferred.endTick("second", now: self.start)
+        #expect(deferred.finish(session: 1, message: 2) == true)
+        #expect(deferred.finish(session: 2, message: 1) == true)
+        #expect(deferred.takeSatisfied() == nil)
+        #expect(deferred.finish(session: 1, message: 1) == true)
+        #expect([deferred.takeSatisfied(), deferred.takeSatisfied()] == ["first", "second"])
+        #expect(deferred.isEmpty)
+    }
+
+    @Test("what is not acknowledged in time is stored, and then it must be deleted")
+    func late() {
+        var deferred = DeferredDeliveries<String>()
+        for message: UInt64 in 1...2 { deferred.add(message, for: 1, at: self.start) }
+        deferred.endTick("first", now: self.start)
+        _ = deferred.finish(session: 1, message: 1)
+        #expect(deferred.late(at: self.start) == ([], []))
+        let later = self.start + .milliseconds(1)
+        deferred.add(3, for: 1, at: later)
+        deferred.endTick("second", now: later)
+        #expect(deferred.late(at: later) == ([2], ["first"]))
+        #expect(deferred.finish(session: 1, message: 2) == false)
+        #expect(deferred.finish(session: 1, message: 3) == true)
+        #expect(deferred.takeSatisfied() == "second")
+    }
+
+    @Test("publishers are not kept waiting again and again for clients that are far away")
+    func pause() {
+        var deferred = DeferredDeliveries<String>()
+        deferred.add(1, for: 1, at: self.start)
+        deferred.endTick("first", now: self.start)
+        _ = deferred.late(at: self.start + .milliseconds(1))
+        #expect(deferred.add(2, for: 1, at: self.start + .milliseconds(5)) == false)
+        #expect(deferred.add(3, for: 1, at: self.start + .milliseconds(50)) == true)
+    }
+
+    @Test("a message for many is stored at once")
+    func many() {
+        var deferred = DeferredDeliveries<String>()
+        let taken = (1...100).count { deferred.add(1, for: $0, at: self.start) }
+        #expect(taken == DeferredDeliveries<String>.receiversMax)
+    }
+}
+
+extension DeferredDeliveries<String> {
+    @discardableResult
+    fileprivate mutating func add(_ message: UInt64, for session: UInt64, at now: NIODeadline) -> Bool {
+        let delivery = Stored.Delivery(
+            session: session,
+            message: message,
+            qos: 1,
+            packetID: 1,
+            isReceived: false,
+            retain: false,
+            share: 0,
+            identifier: 0,
+            size: 1
+        )
+        return self.add(delivery, now: now) { $0.writeInteger(UInt8(message)) }
+    }
+
+    fileprivate mutating func late(at now: NIODeadline) -> (messages: [UInt64], waiters: [String]) {
+        var entries: [JournalEntry] = []
+        var waiters: [String] = []
+        self.takeLate(now: now, &entries, &waiters)
+        return (
+            entries.compactMap {
+                if case .enqueue(let delivery, let record) = $0, record == [UInt8(delivery.message)] {
+                    delivery.message
+                } else {
+                    nil
+                }
+            }, waiters
+        )
+    }
+}

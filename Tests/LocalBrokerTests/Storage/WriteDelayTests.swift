@@ -1,0 +1,29 @@
+import Testing
+
+@testable import LocalBroker
+
+@Suite("The write delay")
+struct WriteDelayTests {
+    private let start = ContinuousClock.now
+    private let delivered = JournalEntry.delete(.delivery(session: 1, message: 1))
+
+    @Test("it counts from the first change that waits")
+    func due() {
+        var delay = WriteDelay(milliseconds: 100)
+        let waits = [0, 99, 100].map { delay.admits([self.delivered], now: self.start + .milliseconds($0)) }
+        #expect(waits == [true, true, false])
+        delay.reset()
+        #expect(delay.admits([self.delivered], now: self.start + .milliseconds(100)) == true)
+    }
+
+    @Test("sessions are written at once, and so is what fills its pages anyway")
+    func atOnce() {
+        let large = Stored.Retained(topic: [1], record: Array(repeating: 0, count: WriteDelay.bytesMax), stamp: 1)
+        for entries in [
+            [.deleteSession(1)], [.put(.retained(large))], Array(repeating: self.delivered, count: WriteDelay.countMax),
+        ] {
+            var delay = WriteDelay(milliseconds: 100)
+            #expect(delay.admits(entries, now: self.start) == false)
+        }
+    }
+}
