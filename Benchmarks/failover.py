@@ -11,6 +11,7 @@ also root, for a network that can be torn.
 from __future__ import annotations
 
 import argparse
+import itertools
 import json
 import os
 import pathlib
@@ -24,16 +25,17 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-from cluster import MQLOAD, ROOT, Client, Node, Report, cluster, packet, quantile, text, until
+from cluster import MQLOAD, ROOT, Client, Node, Report, are_in_step, cluster, packet, quantile, text, until
 
 COPIES = ["--replicas", "1"]
+NO_COPIES = ["--replicas", "0"]
 # Of a session that was there before its node died.
 WAITING = 10
 
 
 def is_in_step(node: Any) -> bool:
     """Whether the node has a backup that has everything."""
-    return any(backup["in_step"] for backup in node.status()["replicas"]["backups"])
+    return any(backup["in_step"] for backup in node.status().get("replicas", {}).get("backups", []))
 
 
 def pair(options: argparse.Namespace, data: bool, hosts: list[Any] | None = None) -> Any:
@@ -118,8 +120,8 @@ def sent_bytes(process: int) -> int:
     return sum(int(match[1]) for match in sent if match)
 
 
-def load(node: Any, *arguments: str) -> dict[str, Any]:
-    hosts = ["--host", node.ready["mqtt"], "--settle", "500", "--keep", "-q", "1", "--fill", "json"]
+def load(node: Any, *arguments: str, is_kept: bool = True) -> dict[str, Any]:
+    hosts = ["--host", node.ready["mqtt"], "--settle", "500", "-q", "1", "--fill", "json"] + ["--keep"] * is_kept
     done = subprocess.run([MQLOAD, "pair", *hosts, *arguments, "--json"], capture_output=True, text=True)
     if done.returncode != 0:
         sys.exit(f"mqload: {done.stderr}")
@@ -133,38 +135,93 @@ def build_load() -> None:
 
 
 def measure_cost(options: argparse.Namespace, report: Any) -> None:
-    """QoS 1 to kept sessions with `--data`: the busiest thread of their node, for a message."""
+    """QoS 1 to kept sessions: the busiest thread of their node, for a message."""
     build_load()
-    for what, arguments in [("10,000 a second", ["-r", "10000"]), ("as fast as it goes", [])]:
+    loads = [("10,000 a second", ["-r", "10000"]), ("as fast as it goes", [])]
+    for data, (pace, arguments) in itertools.product((True, False), loads):
+        what = f"{'with' if data else 'without'} `--data`, {pace}"
         costs: dict[bool, list[float]] = {False: [], True: []}
         for _ in range(5):
             for has_copies, column in costs.items():
-                with cluster(options, count=2, data=True, flags=COPIES if has_copies else ()) as (nodes, _):
+                with cluster(options, count=2, data=data, flags=COPIES if has_copies else NO_COPIES) as (nodes, _):
                     if has_copies:
                         wait_for_backups(nodes)
                     process = nodes[0].process.pid
                     before = thread_seconds(process)
-                    figures = load(nodes[0], "-p", "16", "-s", "256", "-d", "3", *arguments)
+                    figures = load(nodes[0], "-p", "16", "-s", "256", "-d", "2", *arguments)
                     after = thread_seconds(process)
                     busiest = max(seconds - before.get(thread, 0) for thread, seconds in after.items())
                     column.append(1e6 * busiest / figures["delivered"])
         alone, copied = (statistics.median(column) for column in costs.values())
         ratio = copied / alone
-        shown = f"{copied:.1f} µs against {alone:.1f} µs: {ratio:.2f} times"
+        shown = f"{copied:.2f} µs against {alone:.2f} µs: {ratio:.2f} times"
         report.add(f"a message's time on the busiest thread, {what}", shown, "≤ 1.33 times", ratio <= 1.33)
 
 
+def leave_queues(node: Any, count: int) -> None:
+    for number in range(count):
+        client = Client(node, f"away-{number}")
+        client.subscribe(f"away/{number}", qos=1)
+        client.close()
+
+
+def measure_queued(options: argparse.Namespace, report: Any) -> None:
+    """The same for clients that are away, so that every message is copied."""
+    count, sessions = 300_000, 16
+    for data in (True, False):
+        costs: dict[bool, list[float]] = {False: [], True: []}
+        for _, (has_copies, column) in itertools.product(range(3), costs.items()):
+            with cluster(options, count=2, data=data, flags=COPIES if has_copies else NO_COPIES) as (nodes, _):
+                if has_copies:
+                    wait_for_backups(nodes)
+                leave_queues(nodes[0], sessions)
+                before = thread_seconds(nodes[0].process.pid)
+                Client(nodes[0]).publish_all((f"away/{number % sessions}" for number in range(count)), b"x" * 256)
+                after = thread_seconds(nodes[0].process.pid)
+                column.append(1e6 * max(seconds - before.get(name, 0) for name, seconds in after.items()) / count)
+        alone, copied = (statistics.median(column) for column in costs.values())
+        what = f"a message's time on the busiest thread, {'with' if data else 'without'} `--data`, clients are away"
+        shown = f"{copied:.2f} µs against {alone:.2f} µs: {copied / alone:.2f} times"
+        report.add(what, shown, "≤ 1.33 times", copied / alone <= 1.33)
+
+
+def measure_latency(options: argparse.Namespace, report: Any) -> None:
+    """PUBLISH to PUBACK of lone messages for a client that is away, without `--data`."""
+    for where, index in (("the same", 0), ("another", 1)):
+        worst = []
+        for flags in (NO_COPIES, COPIES):
+            with cluster(options, count=2, flags=flags) as (nodes, _):
+                if flags is COPIES:
+                    wait_for_backups(nodes)
+                leave_queues(nodes[0], 1)
+                client, times = Client(nodes[index]), []
+                for _ in range(500):
+                    time.sleep(0.005)
+                    began = time.perf_counter()
+                    client.publish_all(["away/0"], b"x" * 256)
+                    times.append(1000 * (time.perf_counter() - began))
+                worst.append(quantile(times, 0.99))
+        shown = f"p99 {worst[1]:.2f} ms against {worst[0]:.2f} ms"
+        report.add(
+            f"PUBACK of a lone message, publisher at {where} node", shown, "≤ 1 ms more", worst[1] - worst[0] <= 1
+        )
+
+
 def measure_bytes(options: argparse.Namespace, report: Any) -> None:
+    """An absent client gets the messages too: what all receivers have acknowledged is not copied."""
     build_load()
     for what, goal, arguments in [
         ("1 publisher, 300 a second", 50, ["-p", "1", "-r", "300", "-d", "5"]),
-        ("100 publishers, as fast as it goes", 30, ["-p", "100", "-d", "3"]),
+        ("100 publishers, 20,000 a second", 30, ["-p", "100", "-r", "20000", "-d", "3"]),
     ]:
         with pair(options, data=True) as (nodes, _):
             wait_for_backups(nodes)
+            absent = Client(nodes[0], "away")
+            absent.subscribe("#", qos=1)
+            absent.close()
             process = nodes[0].process.pid
             before = sent_bytes(process)
-            figures = load(nodes[0], "-s", "176", *arguments)
+            figures = load(nodes[0], "-s", "176", *arguments, is_kept=False)
             each = (sent_bytes(process) - before) / figures["delivered"]
         report.add(f"bytes to the backup for a message of 176 bytes, {what}", f"{each:.1f}", f"≤ {goal}", each <= goal)
 
@@ -182,10 +239,7 @@ def measure_memory(options: argparse.Namespace, report: Any) -> None:
         with cluster(options, count=2, flags=COPIES if has_copies else ()) as (nodes, _):
             if has_copies:
                 wait_for_backups(nodes)
-            for number in range(sessions):
-                client = Client(nodes[0], f"away-{number}")
-                client.subscribe(f"away/{number}", qos=1)
-                client.close()
+            leave_queues(nodes[0], sessions)
             before = [resident(node) for node in nodes]
             Client(nodes[0]).publish_all((f"away/{number % sessions}" for number in range(count)), b"x" * 100)
             grown[has_copies] = [(resident(node) - start) / count for node, start in zip(nodes, before, strict=True)]
@@ -250,10 +304,43 @@ def measure_sessions(options: argparse.Namespace, report: Any) -> None:
     )
 
 
+def measure_heal(options: argparse.Namespace, report: Any) -> None:
+    """A client changes sides, so the copy of 10,000 sessions is open when the network heals."""
+    from network import Network, namespaces_possible, within_namespace
+
+    if not namespaces_possible():
+        return print("heal is not measured: it needs root and iproute2", file=sys.stderr)
+    count, times = 10_000, []
+    network = Network(2)
+    try:
+        with pair(options, True, network.hosts) as (nodes, _):
+            first, other = nodes
+            with within_namespace(first.host.prefix):
+                leave_sessions(first, count)
+            for number in range(5):
+                wait_for_backups(nodes)
+                network.isolate(first.host)
+                client = Client(other, f"many-{number}", lambda: within_namespace(other.host.prefix))
+                assert client.is_resumed
+                until(lambda: not first.status()["links"]["peers"], "it is alone")
+                network.heal()
+                began = time.perf_counter()
+                # Each session has one filter, so a session that is still at both nodes shows as one too many.
+                until(lambda: are_in_step(nodes, count), "tables and sessions are equal")
+                times.append(time.perf_counter() - began)
+                client.close()
+    finally:
+        network.stop()
+    report.add_times(f"heal with {count:,} kept sessions, until tables and sessions agree", 2000, times, 1)
+
+
 MEASURES = {
     "kill": measure_kill,
     "vanish": measure_vanish,
     "cost": measure_cost,
+    "queued": measure_queued,
+    "latency": measure_latency,
+    "heal": measure_heal,
     "bytes": measure_bytes,
     "memory": measure_memory,
     "sessions": measure_sessions,

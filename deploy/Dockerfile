@@ -10,7 +10,7 @@ COPY Package.swift ./
 COPY Sources Sources
 COPY Tests Tests
 RUN --mount=type=cache,target=/src/.build \
-    swift build --configuration release --product node --static-swift-stdlib \
+    swift build --configuration release --product node --static-swift-stdlib -debug-info-format none \
     && install -D --strip .build/release/node /out/node
 
 FROM debian:bookworm-slim

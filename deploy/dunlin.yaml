@@ -184,12 +184,15 @@
 # operating system likes.
 #sync: always
 
+# For how many milliseconds messages, and their acknowledgements, wait to be written together: 1000 spares an SD card.
+#write-delay: 0
+
 # Memory for what waits for a client that is away, where it is kept: the rest is on the disk only.
 #queue-memory: 64K
 
 # Copies at other nodes -----------------------------------------------------------------------------------------------
 
-# How many other nodes keep a copy of this node's sessions: 0 or 1. The same on all nodes.
+# How many other nodes keep a copy of this node's sessions: 0 to 3; with data it is 1. The same on all nodes.
 #replicas: 0
 
 # What the node does while no other one has a whole copy: degrade (go on alone), wait or reject.

@@ -31,7 +31,7 @@ extension ClusterNode {
             onEvent(event)
         }
         cluster?.follow(ring)
-        Self.addSystemFigures(broker, cluster, ring, hasReplicas: configuration.replicas > 0)
+        Self.addSystemFigures(broker, cluster, ring)
         let listeners = configuration.broker.listeners.map(\.name)
         broker.addSystemTopics { ClientServers.topics(listeners, members: await ring.members()) }
         return ring
@@ -71,8 +71,7 @@ extension ClusterNode {
     private static func addSystemFigures(
         _ broker: Broker,
         _ cluster: ClusterService?,
-        _ ring: GossipNode,
-        hasReplicas: Bool
+        _ ring: GossipNode
     ) {
         broker.addSystemFigures {
             GossipSection.systemFigures(members: await ring.members(), statistics: await ring.statistics())
@@ -80,7 +79,7 @@ extension ClusterNode {
         guard let cluster else { return }
         broker.addSystemFigures {
             let status = await cluster.status()
-            let replicas = hasReplicas ? ReplicasSection.systemFigures(status.replicas ?? ReplicaStatus()) : []
+            let replicas = status.replicas.map(ReplicasSection.systemFigures) ?? []
             return LinksSection.systemFigures(status.totals) + replicas
         }
     }

@@ -22,8 +22,10 @@ extension ClusterNode {
         }
         let patience = knowsOthers ? nil : self.configuration.gossipProfile.callsAwaited
         await self.loadSessions(cluster, patience)
+        // Who has not come by now is not waited for a second time.
+        let rest = self.configuration.asksForSessions(of: self.broker) ? .zero : patience
         let isInStep = await self.untilEnd(cluster) {
-            await cluster.firstSync(within: Self.firstSyncTimeout, orAloneFor: patience)
+            await cluster.firstSync(within: Self.firstSyncTimeout, orAloneFor: rest)
         }
         if !self.isEnding { await cluster.openLeftCopies(within: Self.firstSyncTimeout) }
         guard !isInStep, !self.isEnding else { return }
@@ -43,7 +45,7 @@ extension ClusterNode {
     /// Loads the stored sessions if that was left for now: first the others have to say whether one of them has taken the
     /// sessions over.
     private func loadSessions(_ cluster: ClusterService, _ patience: TimeAmount?) async {
-        guard self.configuration.asksForSessions else { return }
+        guard self.configuration.asksForSessions(of: self.broker) else { return }
         let taken = await self.untilEnd(cluster) {
             await cluster.firstWords(within: Self.firstSyncTimeout, orAloneFor: patience)
         }

@@ -88,12 +88,15 @@ public final class ClusterNode: Service {
             configuration: configuration.brokerConfiguration(
                 defaultName: Self.defaultName(bind: configuration.bindHost)
             ),
-            loadsSessions: !configuration.asksForSessions
+            loadsSessions: configuration.replicaCount == 0
         )
         let fate = NodeFate(logger: configuration.logger)
         let memberFeed = MemberFeed()
         var cluster: ClusterService?
         do {
+            if configuration.replicaCount > 0, !configuration.asksForSessions(of: broker) {
+                _ = try await broker.loadSessions(taken: nil)
+            }
             if configuration.hasLinks, let port = configuration.linkPort {
                 cluster = try await ClusterService.start(
                     broker: broker,

@@ -23,18 +23,22 @@ extension ClusterNodeConfiguration {
         if case .directory(let path) = self.broker.storage { path } else { nil }
     }
 
+    var replicaCount: Int { self.replicas ?? (self.dataPath != nil && self.hasLinks ? 1 : 0) }
+
     /// Whether another node may have taken over the stored sessions, so that they are loaded only when the others have said
     /// that none has.
-    var asksForSessions: Bool { self.replicas > 0 && self.dataPath != nil && self.hasLinks }
+    func asksForSessions(of broker: Broker) -> Bool { self.replicaCount > 0 && broker.hasHadCopies }
 
     var replicaConfiguration: ReplicaConfiguration {
-        ReplicaConfiguration(
-            count: self.replicas,
+        var replicas = ReplicaConfiguration(
+            count: self.replicaCount,
             withoutReplica: .init(self.withoutReplica),
             zone: self.zone,
             hasStorage: self.dataPath != nil,
             directory: self.dataPath.map { "\($0)/copies" }
         )
+        replicas.isAutomatic = self.replicas == nil && self.replicaCount > 0 && self.withoutReplica == .degrade
+        return replicas
     }
 
     /// The broker's settings. Without a data directory a node with replicas stores in memory, so that there is something to copy.
@@ -44,7 +48,7 @@ extension ClusterNodeConfiguration {
         var broker = self.broker
         broker.name = self.name
         broker.defaultName = defaultName
-        if self.replicas > 0, case .none = broker.storage {
+        if self.replicaCount > 0, case .none = broker.storage {
             broker.storage = .custom(MemoryStorage.forCopies())
             broker.showsStorage = false
         }
@@ -65,7 +69,7 @@ extension ClusterNodeConfiguration {
             bootEpoch: broker.identity.bootEpoch,
             logger: self.linkLogger
         )
-        if self.asksForSessions { configuration.lastBootEpoch = broker.lastBootEpoch }
+        if self.asksForSessions(of: broker) { configuration.lastBootEpoch = broker.lastBootEpoch }
         configuration.bindHost = self.linkHost
         configuration.linkPort = port
         configuration.links.credentials = credentials

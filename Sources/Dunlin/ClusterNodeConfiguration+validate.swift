@@ -12,9 +12,9 @@ extension ClusterNodeConfiguration {
         if self.gossipPort == nil || self.linkPort == nil {
             let port = self.gossipPort == nil ? "gossipPort" : "linkPort"
             if !self.join.isEmpty { throw Self.wrong("join needs other nodes: set \(port), or leave join empty") }
-            if self.replicas > 0 { throw Self.wrong("replicas need other nodes: set \(port), or replicas to 0") }
+            if self.replicaCount > 0 { throw Self.wrong("replicas need other nodes: set \(port), or replicas to 0") }
         }
-        if self.replicas > 0, case .custom = self.broker.storage {
+        if self.replicaCount > 0, case .custom = self.broker.storage {
             throw Self.wrong(
                 "replicas need a data directory or no storage: with a storage of your own set replicas to 0"
             )
@@ -50,7 +50,7 @@ extension ClusterNodeConfiguration {
         let numbers = [
             ("gossipPort", self.gossipPort, 0...65_535), ("linkPort", self.linkPort, 0...65_535),
             ("linkCompression", self.linkCompression, 1...19), ("drainSeconds", self.drainSeconds, 0...3600),
-            ("replicas", self.replicas, 0...1),
+            ("replicas", self.replicas, 0...3),
         ]
         for case (let setting, let number?, let range) in numbers where !range.contains(number) {
             throw Self.wrong("\(setting) takes \(range.lowerBound) to \(range.upperBound), not \(number)")

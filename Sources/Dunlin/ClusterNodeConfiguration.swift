@@ -39,8 +39,9 @@ public struct ClusterNodeConfiguration: Sendable {
     /// How many seconds before that the console's `/readyz` says that the node goes, while it still takes clients.
     public var drainNoticeSeconds = 0
 
-    /// How many other nodes have a copy of this node's sessions: 0 or 1.
-    public var replicas = 0
+    /// How many other nodes have a copy of this node's sessions: 0 to 3. Nil for one if this node and another one have data
+    /// directories, else none.
+    public var replicas: Int?
     /// What the node does while no other one has a whole copy.
     public var withoutReplica = WithoutReplica.degrade
     /// Where the node is, such as a building or a power supply: up to 64 printable ASCII characters without spaces. Copies go to

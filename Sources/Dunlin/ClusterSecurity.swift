@@ -3,7 +3,11 @@ import Gossip
 import LocalBroker
 import Logging
 
-import struct Foundation.Date
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
 
 /// The files that protect the traffic between nodes: keys for gossip and links, or certificates for links in place of
 /// keys.

@@ -135,7 +135,7 @@ struct ClusterNodeTests {
             ("advertise takes one host", { $0.advertise = "a b" }),
             ("gossipPort takes 0 to 65535, not 65536", { $0.gossipPort = 65_536 }),
             ("linkCompression takes 1 to 19", { $0.linkCompression = 20 }),
-            ("replicas takes 0 to 1", { $0.replicas = 2 }),
+            ("replicas takes 0 to 3", { $0.replicas = 4 }),
             ("gossipPacketBytes takes 1000 to", { $0.gossipPacketBytes = 100 }),
             ("gossipLabel takes 1 to 255", { $0.gossipLabel = "" }),
             ("join needs other nodes: set linkPort", { ($0.join, $0.linkPort) = (["a"], nil) }),

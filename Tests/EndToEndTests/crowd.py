@@ -79,7 +79,7 @@ class Crowd:
                     client.connect(self.random.choice(near))
         now = time.monotonic()
         for publisher in self.publishers:
-            if publisher.is_welcome and not self.is_quiet:
+            if publisher.is_welcome and not self.is_quiet and not publisher.is_quiet:
                 publisher.produce(now)
         for client in self.clients:
             client.flush()
@@ -202,6 +202,12 @@ class Crowd:
                 # The first node that is back publishes wills, and does not know yet who wants them at others.
                 client.doubtful.add(client.deaths.pop()[0])
         self.note("all nodes were killed")
+
+    def doubt_all(self) -> None:
+        """Two failures overlap: until all is quiet anything may come twice, and nothing may be missing."""
+        self.was_torn = True
+        for client in self.clients:
+            client.is_in_doubt = True
 
     def lose(self, node: Node) -> None:
         """The node's host has fallen silent: its clients go elsewhere, and the node hears nothing of that."""

@@ -213,6 +213,8 @@ class Publisher(Client):
         self._waiting: dict[bytes, tuple[int, bool]] = {}
         self._identifiers = itertools.cycle(range(1, 65_536))
         self._due = 0.0
+        # It sends nothing new, though others do.
+        self.is_quiet = False
 
     @property
     def mark(self) -> int:

@@ -380,3 +380,9 @@ def test_nodes_on_one_machine_get_different_names_by_default():
             process.kill()
             process.wait()
     assert len(names) == 2
+
+
+def test_the_program_does_without_all_of_foundation():
+    """It would bring ICU, and double the size. One import anywhere is enough for that."""
+    libraries = subprocess.run(["ldd", BINARY], check=True, capture_output=True, text=True).stdout
+    assert "libFoundation.so" not in libraries and "ICU" not in libraries

@@ -13,7 +13,7 @@ from test_node_status import wait_for_links
 from test_replicas import in_step
 from wire import CONNACK, connect, packet
 
-# For how many seconds the network is broken each time: by hand 1,60,540.
+# For how many seconds the network is broken each time: by hand 1,60,900.
 CUTS = [float(seconds) for seconds in os.environ.get("DUNLIN_CUTS", "2").split(",")]
 
 # After a longer cut, in seconds, nodes do not wait for each other's sessions until they have met again.
@@ -26,9 +26,12 @@ pytestmark = [pytest.mark.alone, pytest.mark.timeout(60 + sum(60 + 3 * seconds f
 
 
 @pytest.mark.parametrize(
-    ("network", "where"), [(2, "data"), (3, "memory")], indirect=["network"], ids=["2 with data", "3 with memory"]
+    ("network", "where", "is_one_way"),
+    [(2, "data", False), (3, "memory", False), (2, "memory", True), (3, "data", True)],
+    indirect=["network"],
+    ids=["2 with data", "3 with memory", "2 with memory, one way", "3 with data, one way"],
 )
-def test_the_network_is_cut_under_load_and_heals(cluster, network, tmp_path, seed, where):
+def test_the_network_is_cut_under_load_and_heals(cluster, network, tmp_path, seed, where, is_one_way):
     nodes = cluster_with_copies(cluster, tmp_path, where == "data", network.hosts)
     crowd = Crowd(nodes, seed, has_movers=True)
     for seconds in CUTS:
@@ -37,7 +40,11 @@ def test_the_network_is_cut_under_load_and_heals(cluster, network, tmp_path, see
             crowd.rate = min(RATE, WAITING / seconds)
             crowd.go_on(500)
             far, host = crowd.random.choice([*zip(nodes, network.hosts, strict=True)])
-            network.isolate(host)
+            if is_one_way:
+                for other in set(network.hosts) - {host}:
+                    network.cut_one_way(host, other)
+            else:
+                network.isolate(host)
             crowd.part([far])
             crowd.go_on_for(seconds / 2)
             crowd.change_sides()

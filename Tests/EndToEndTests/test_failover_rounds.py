@@ -16,30 +16,30 @@ from test_node_status import wait_for_links
 from test_replicas import in_step
 
 # How often a node is killed, spread over four kinds of cluster: a hundred times by hand.
-FAILOVERS = int(os.environ.get("DUNLIN_FAILOVERS", "4"))
+FAILOVERS = int(os.environ.get("DUNLIN_FAILOVERS", "10"))
 KINDS = [(2, "data"), (2, "memory"), (3, "data"), (3, "memory")]
 
 pytestmark = [pytest.mark.alone, pytest.mark.timeout(60 + 15 * FAILOVERS)]
 
 
-def cluster_with_copies(cluster, tmp_path, has_data, hosts, flags=()):
+def cluster_with_copies(cluster, tmp_path, has_data, hosts, flags=(), replicas=1):
     """A node for each host, which may be None."""
     nodes = []
     for number, host in enumerate(hosts):
         options = {"address": host.address, "prefix": host.prefix} if host else {}
         data = ["--data", str(tmp_path / f"data{number}")] if has_data else []
-        options["flags"] = ["--replicas", "1", *data, *flags]
+        options["flags"] = ["--replicas", str(replicas), *data, *flags]
         nodes.append(cluster.node(f"n{number}", join=nodes[:1], **options))
-    wait_for_copies(nodes)
+    wait_for_copies(nodes, replicas)
     for node in nodes:
         node.join = nodes
     return nodes
 
 
-def wait_for_copies(nodes):
+def wait_for_copies(nodes, replicas=1):
     wait_for_links(*nodes)
     for node in nodes:
-        until(lambda node=node: in_step(node), f"{node.name} has a backup")
+        until(lambda node=node: len(in_step(node)) >= replicas, f"{node.name} has its backups")
 
 
 @contextlib.contextmanager

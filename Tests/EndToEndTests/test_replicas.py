@@ -1,5 +1,7 @@
 """Copies of a node's sessions at another node, its backup: what the two say of them, and what clients notice."""
 
+import signal
+
 import pytest
 
 from dunlin import PUBLISH, Client, RawSession, until
@@ -15,7 +17,7 @@ TOPIC = b"\x00\x04kept"
 
 def in_step(node):
     """The names of the backups that have everything."""
-    return [backup["name"] for backup in status(node)["replicas"]["backups"] if backup["in_step"]]
+    return [backup["name"] for backup in status(node).get("replicas", {}).get("backups", []) if backup["in_step"]]
 
 
 def wait_for_backup(node, other):
@@ -77,7 +79,7 @@ def test_two_nodes_have_copies_of_each_other_and_say_so(pair):
     with Watcher(first, "$SYS/broker/#") as watcher:
         watcher.wait("$SYS/broker/replicas/backups", "1")
         watcher.wait("$SYS/broker/replicas/copies", "1")
-        assert ("$SYS/broker/storage/writes" in watcher.values()) == has_data
+        until(lambda: ("$SYS/broker/storage/writes" in watcher.values()) == has_data, "only a disk has figures")
     assert check(first)["differences"] == []
 
 
@@ -164,3 +166,45 @@ def test_a_node_with_data_is_not_copied_to_one_without(cluster, tmp_path):
     second = cluster.node(join=[first], flags=["--replicas", "1"])
     wait_for_backup(second, first)
     assert status(first)["replicas"]["backups"] == []
+
+
+def test_a_node_with_data_has_a_backup_as_soon_as_there_is_a_second_one(cluster, tmp_path):
+    first = cluster.node(flags=["--data", str(tmp_path / "first")])
+    keep_session(first)
+    with RawSession(first, "publisher") as publisher:
+        publish(publisher, 1)
+    assert "replicas" not in status(first)
+    assert check(first)["differences"] == []
+    assert not (tmp_path / "first" / "copies").exists()
+    second = cluster.node(join=[first], flags=["--data", str(tmp_path / "second")])
+    wait_for_backup(first, second)
+    first.kill()
+    expect_messages(second, 1)
+    # It has stored nothing since it had a backup, and knows all the same that the copy was complete.
+    first.start()
+    first.wait_for_log("another node has taken over the sessions")
+
+
+def test_nodes_with_data_have_no_copies_if_they_are_told_so(cluster, tmp_path):
+    first = cluster.node(flags=["--data", str(tmp_path / "first"), "--replicas", "0"])
+    second = cluster.node(join=[first], flags=["--data", str(tmp_path / "second"), "--replicas", "0"])
+    wait_for_links(first, second)
+    assert "replicas" not in by_name(second)[first.name]["tags"]
+
+
+def test_without_data_the_publishers_node_counts_as_the_second_one(cluster):
+    owner = cluster.node(flags=["--replicas", "1"])
+    others = [cluster.node(join=[owner], flags=["--replicas", "1"]) for _ in range(2)]
+    wait_for_links(owner, *others)
+    until(lambda: in_step(owner), "it has a backup")
+    near, backup = sorted(others, key=lambda node: node.name in in_step(owner))
+    keep_session(owner)
+    with RawSession(near, "publisher") as publisher:
+        start = owner.log_length()
+        backup.pause()
+        publish(publisher, 1)
+        # The answer has not waited until the backup was given up.
+        assert "no other node has a copy" not in owner.log(start)
+        owner.kill()
+        backup.process.send_signal(signal.SIGCONT)
+    expect_messages(near, 1)

@@ -12,7 +12,8 @@ from test_node_status import wait_for_links
 def test_two_sessions_with_long_queues_become_one(cluster, tmp_path, place):
     nodes = []
     for number in range(2):
-        flags = ["--data", str(tmp_path / f"data{number}")]
+        # With a copy the client would find its session, and begin no second one.
+        flags = ["--data", str(tmp_path / f"data{number}"), "--replicas", "0"]
         nodes.append(cluster.node(f"n{number}", join=nodes[:1], flags=flags))
     wait_for_links(*nodes)
     older, newer = nodes

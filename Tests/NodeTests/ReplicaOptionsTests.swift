@@ -25,10 +25,10 @@ struct ReplicaOptionsTests {
         }
     }
 
-    @Test("a number that this release cannot keep is refused with those that it can", arguments: ["2", "-1", "many"])
+    @Test("a number that this release cannot keep is refused with those that it can", arguments: ["4", "-1", "many"])
     func count(text: String) {
         let problems = CommandLineSettings.wrongValues(["--replicas=\(text)"])
-        #expect(problems == ["--replicas: '\(text)' is not valid; it takes a number from 0 to 1, as in 1"])
+        #expect(problems == ["--replicas: '\(text)' is not valid; it takes a number from 0 to 3, as in 3"])
     }
 
     @Test("what happens without a copy is one of three, and an error says which there are")

@@ -99,7 +99,9 @@ final class ClusterHost: LinkHost {
     var retainedCount: Int { self.retained.count }
 
     func retainedDigests(isDated: Bool) -> [UInt64] {
-        self.retained.digests(nowMilliseconds: self.broker.nowMilliseconds, isDated: isDated)
+        // This removes what has expired. A stand-in has the dead node's clock, which says nothing of its host's messages.
+        let now = self.sharedRetained == nil ? self.broker.nowMilliseconds : 0
+        return self.retained.digests(nowMilliseconds: now, isDated: isDated)
     }
 
     func retained(inBuckets buckets: [Int]) -> any RetainedSource {

@@ -87,7 +87,8 @@ package struct BackupChoice: Sendable {
         // A backup stays while its link is broken for a moment. If that lasts, its sender gives it up.
         self.chosen.removeAll { name in !fitting.contains { $0.name == name } }
         let ready = fitting.filter { ($0.isLinked || self.chosen.contains($0.name)) && self.refusing[$0.name] == nil }
-        let ordered = ready.filter { self.silent[$0.name] == nil } + ready.filter { self.silent[$0.name] != nil }
+        let ordered =
+            self.spread(ready.filter { self.silent[$0.name] == nil }) + ready.filter { self.silent[$0.name] != nil }
         let best = ordered.prefix(self.count).map(\.name)
         for name in best where self.chosen.count < self.count && !self.chosen.contains(name) {
             self.chosen.append(name)
@@ -105,9 +106,23 @@ package struct BackupChoice: Sendable {
         self.better = nil
     }
 
+    /// Whether a node with a data directory begins with copies though nobody has asked for them. A node of an earlier release
+    /// would keep its messages for a dead node whose sessions have moved, so there must be none.
+    package static func allowsCopies(_ members: [Member]) -> Bool {
+        members.contains { $0.hasReplicas && $0.hasStorage && $0.isLinked }
+            && members.allSatisfy { $0.hasReplicas || $0.isLinked && $0.linkVersion >= LinkProtocol.copiesSince }
+    }
+
     private func fits(_ member: Member) -> Bool {
         member.linkVersion >= LinkProtocol.copiesSince && member.hasReplicas && !member.isDraining
             && (member.hasStorage || !self.owner.hasStorage)
+    }
+
+    /// One member of each other zone comes before a second one of any.
+    private func spread(_ members: [Member]) -> [Member] {
+        var zones: Set = [self.owner.zone]
+        let first = members.filter { zones.insert($0.zone).inserted }
+        return first + members.filter { !first.contains($0) }
     }
 
     /// The members in the order in which they are preferred.

@@ -84,16 +84,21 @@ extension ClusterService.Links {
         let succession = Succession(hub: hub, keeper: keeper, maker: maker)
         succession.goesOn = { [weak shell] in shell?.goesOn($0) ?? true }
         succession.copiedElsewhere = { [weak shell] in shell?.copied(elsewhereThan: $0) }
+        if replicas.count > 1 { succession.backups = { [weak shell] in shell?.inStep ?? [] } }
         hub.hasCopies = { [weak shell] in shell?.hasCopies($0) ?? false }
         hub.beginsAnew = { [weak shell] in shell?.beginsAnew($0) ?? false }
         hub.succession = succession
-        hub.lacksBackup = { [weak shell] in shell?.status.backups.contains(where: \.isInStep) == false }
-        let bound = NIOLoopBound(shell, eventLoop: hub.loop)
-        // Its clients may have sessions in a copy, whoever else is there.
-        self.host.onFirstPeer.take()?()
-        broker.claimWithoutPeers()
-        broker.setStorageCopies(BackupWriter(loop: hub.loop, shell: bound, gate: gate), epoch: configuration.bootEpoch)
-        shell.begin(after: broker.lastStoredBatch)
+        hub.lacksBackup = { [weak shell] in shell?.status?.backups.contains(where: \.isInStep) == false }
+        hub.hasSeveralCopies = { [weak shell] in (shell?.backupCount(of: $0) ?? 0) > 1 }
+        hub.tellsHeld = replicas.isHeldEnough
+        shell.beginCopies = { [unowned self, unowned shell, unowned broker] in
+            // Its clients may have sessions in a copy, whoever else is there.
+            self.host.onFirstPeer.take()?()
+            broker.claimWithoutPeers()
+            let writer = BackupWriter(loop: hub.loop, shell: NIOLoopBound(shell, eventLoop: hub.loop), gate: gate)
+            return broker.setStorageCopies(writer, epoch: configuration.bootEpoch)
+        }
+        if !replicas.isAutomatic || broker.hasHadCopies || !found.isEmpty { shell.begin() }
     }
 
     /// Other nodes need not wait for this one any more, and its own backups stay until the end.

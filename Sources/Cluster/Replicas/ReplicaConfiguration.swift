@@ -2,6 +2,8 @@
 package struct ReplicaConfiguration: Sendable, Hashable {
     /// How many other nodes have a copy; 0 for none.
     package var count: Int
+    /// Nobody has asked for copies. So they begin only when another node can keep them and all can take part in a failover.
+    package var isAutomatic = false
     package var withoutReplica = WithoutReplica.degrade
     /// Where the node is, such as a building or a power supply. Backups are sought in other zones first.
     package var zone: String?
@@ -45,6 +47,12 @@ extension ReplicaConfiguration {
 
     /// The names of the tags that `tags` may have.
     package static let tagNames = [Self.countTag, Self.zoneTag, Self.storageTag, Self.lastBootEpochTag]
+
+    /// Whether a message is as safe with its publisher's node as with the backup. Not with a data directory: that node keeps it in
+    /// memory only.
+    var isHeldEnough: Bool {
+        self.count == 1 && !self.hasStorage && self.zone == nil && self.withoutReplica == .degrade
+    }
 
     /// What other members must know of it, as tags of the ring.
     package var tags: [String: String] {

@@ -21,6 +21,8 @@ package struct ReplicaSender: Sendable {
         package var pageCountMax = 1_000
         /// How long something may stay unconfirmed. Publishers' nodes wait 5 s for an answer, so this must be less.
         package var silenceMax = TimeAmount.seconds(2)
+        /// The same for a backup that confirms something now and then, but too little.
+        package var lagMax = TimeAmount.seconds(4)
         /// How long the first connection may take. Nobody waits for the backup yet.
         package var connectMax = TimeAmount.seconds(10)
         /// After this time without a batch the backup is asked for a sign of life.
@@ -59,6 +61,7 @@ package struct ReplicaSender: Sendable {
     private struct Unconfirmed: Sendable {
         var position: CopyPosition
         var copy: BatchCopy
+        var since: NIODeadline
         /// A batch without changes takes memory, too.
         var bytes: Int { self.copy.changes.readableBytes + 64 }
     }
@@ -160,7 +163,7 @@ package struct ReplicaSender: Sendable {
     }
 
     private mutating func send(_ copy: BatchCopy, _ now: NIODeadline) -> [Instruction] {
-        let entry = Unconfirmed(position: self.last, copy: copy)
+        let entry = Unconfirmed(position: self.last, copy: copy, since: now)
         self.unconfirmed.append(entry)
         self.unconfirmedBytes += entry.bytes
         self.waitingSince = self.waitingSince ?? now
@@ -252,6 +255,10 @@ package struct ReplicaSender: Sendable {
         guard !self.hasGivenUp else { return [] }
         let patience = self.phase == .none ? self.limits.connectMax : self.limits.silenceMax
         if let since = self.waitingSince, now - since >= patience { return self.giveUp(.silent) }
+        let isAwaited = self.phase == .inStep || self.isFull
+        if isAwaited, let first = self.unconfirmed.first, now - first.since >= self.limits.lagMax {
+            return self.giveUp(.silent)
+        }
         return self.askIfIdle(now) + self.compareNext(now)
     }
 

@@ -9,6 +9,8 @@ struct KnownStandIn {
     let host: String
     /// It has ended.
     var isOver = false
+    /// Another one of the same owner, which counts if this one ends before it is done.
+    var rival: (notice: StandInNotice, host: String)?
 }
 
 /// Stand-ins of dead members. To its peers a stand-in is the member itself after a restart: it gets what was kept for the
@@ -24,7 +26,9 @@ extension LinkHub {
 
     /// A member, or this node itself, has opened its copy of what a dead one had stored.
     func onStandIn(_ notice: StandInNotice, at host: String) {
-        guard !self.isStopping, notice.node.name != self.configuration.name else { return }
+        guard !self.isStopping, notice.node.name != self.configuration.name, notice.owner != self.standsInFor else {
+            return
+        }
         if self.hasSuccessor(notice.owner) {
             // The host was away while another one had a stand-in. What its copy has is out of date.
             self.outdatedStandIns[host, default: []].insert(notice.node)
@@ -32,7 +36,15 @@ extension LinkHub {
         }
         // Two nodes may have copies, as a former backup may not know that it is none any more. The newer copy counts.
         if let other = self.standIns[notice.owner], other.notice.node != notice.node {
-            if !other.isOver, other.host != host, (other.notice.batch, other.host) > (notice.batch, host) { return }
+            // Of several backups each has all that was acknowledged, and the one goes on that takes the sessions over for good.
+            let rank = { (notice: StandInNotice, host: String) in
+                (notice.isOwnerDead && self.hasSeveralCopies(notice.owner.name) ? 1 : 0, notice.batch, host)
+            }
+            if !other.isOver, other.host != host, rank(other.notice, other.host) > rank(notice, host) {
+                // Its host may have heard of the other one's death before this node.
+                self.standIns[notice.owner]?.rival = (notice, host)
+                return
+            }
             self.replace(other)
         }
         self.standIns[notice.owner] = KnownStandIn(notice: notice, host: host)
@@ -68,10 +80,16 @@ extension LinkHub {
     ///
     /// - Parameter isDone: all its sessions are at other nodes. Otherwise its owner has them.
     func onStandInOver(_ node: NodeID, isDone: Bool) {
+        for (owner, known) in self.standIns where known.rival?.notice.node == node { self.standIns[owner]?.rival = nil }
         guard let known = self.standIns.values.first(where: { $0.notice.node == node }) else { return }
         let owner = known.notice.owner
         self.standIns[owner]?.isOver = true
         if isDone { self.note(known.notice.successor, of: owner) }
+        // No other stand-in will need what was kept for it.
+        if isDone, self.orphaned[owner]?.outlet == nil { self.orphaned[owner] = nil }
+        if isDone, let gone = self.gone[owner.name], gone.epoch == owner.epoch, gone.isDead, gone.outlet == nil {
+            self.gone[owner.name] = nil
+        }
         // The host may hear of the owner's return before this node does. No client must go on with half a session then.
         if !isDone, let gone = self.gone[owner.name], gone.epoch == owner.epoch, gone.isSilent {
             self.observer?.standInDismissed(node.name)
@@ -80,6 +98,23 @@ extension LinkHub {
         // Its host may have been taken for gone before.
         self.loseStandIn(node.name)
         if self.gone[node.name] == nil { self.standIns[owner] = nil }
+        if isDone { self.observer?.sessionsMoved(from: owner) } else { self.turnToRival(of: known) }
+    }
+
+    /// Has this node's publishers wait until the sessions of its own stand-in are at nodes with backups, for a bounded time.
+    func awaitCopies(of standIn: String) {
+        self.uncopied.insert(standIn)
+        self.loop.assumeIsolated().scheduleTask(in: Self.standInPatience) { [weak self] in self?.onCopied(standIn) }
+    }
+
+    func onCopied(_ standIn: String) {
+        if self.uncopied.remove(standIn) != nil { self.peers[standIn]?.outgoing.reportProgress() }
+    }
+
+    func turnToRival(of standIn: KnownStandIn) {
+        self.standIns[standIn.notice.owner]?.rival = nil
+        guard let (notice, host) = standIn.rival, self.peers[host] != nil else { return }
+        self.onStandIn(notice, at: host)
     }
 
     /// A peer has said whose sessions have moved by stand-ins that this node may not have heard of.
@@ -110,19 +145,17 @@ extension LinkHub {
         return known.host != self.configuration.name && known.notice.batch >= batch
     }
 
-    /// What a node has to know that is back in a new boot epoch.
-    func successor(of name: String, before epoch: UInt64) -> LinkHello.Successor? {
-        let open = self.standIns.values.lazy.filter { $0.notice.owner.name == name && !$0.isOver }
-            .map(\.notice.successor)
-        let opening = self.opening.lazy.filter { $0.key.name == name }.map(\.value)
-        return (Array(open) + Array(opening) + (self.successors[name].map { [$0] } ?? []))
-            .filter { $0.epoch < epoch }.max { ($0.epoch, $0.batch) < ($1.epoch, $1.batch) }
+    /// The copies that are open at any node, or about to be at this one.
+    var openCopies: [NodeID: LinkHello.Successor] {
+        self.standIns.filter { !$0.value.isOver }.mapValues(\.notice.successor).merging(self.opening) {
+            $0.batch < $1.batch ? $1 : $0
+        }
     }
 
-    /// All that this node would tell owners that are back.
-    var allSuccessors: [String: LinkHello.Successor] {
-        let names = Set(self.standIns.keys.map(\.name)).union(self.opening.keys.map(\.name)).union(self.successors.keys)
-        return names.reduce(into: [:]) { $0[$1] = self.successor(of: $1, before: .max) }
+    /// What a node has to know that is back in a new boot epoch.
+    func successor(of name: String, before epoch: UInt64) -> LinkHello.Successor? {
+        (self.openCopies.filter { $0.key.name == name }.map(\.value) + (self.successors[name].map { [$0] } ?? []))
+            .filter { $0.epoch < epoch }.max { ($0.epoch, $0.batch) < ($1.epoch, $1.batch) }
     }
 
     func isStandIn(_ name: String) -> Bool { self.standIns.values.contains { $0.notice.node.name == name } }
@@ -203,10 +236,12 @@ extension LinkHub {
         // A later process may have died before it had the sessions.
         guard let epoch = self.gone[owner.name]?.epoch, epoch >= owner.epoch else { return nil }
         self.collect(forGone: owner.name)
-        // If the owner lives it needs all of this, too.
-        if !isOwnerDead { self.expect(owner.name) }
+        // If the owner lives it needs all of this, too. So does the next stand-in if this one dies.
+        let isKept = !isOwnerDead || self.hasSeveralCopies(owner.name)
+        if isKept { self.expect(owner.name) }
+        if isOwnerDead { self.onProvenDead(owner) }
         guard let gone = self.gone[owner.name] else { return nil }
-        if isOwnerDead { self.gone[owner.name] = nil } else { self.gone[owner.name]?.outlet = nil }
+        if isKept { self.gone[owner.name]?.outlet = nil } else { self.gone[owner.name] = nil }
         return self.passOn(gone, of: owner, to: node)
     }
 

@@ -18,6 +18,16 @@ final class StandIn: Sendable {
         var address: SocketAddress
     }
 
+    /// What its host knows of the cluster. It has no ring to learn that from.
+    struct View: Sendable {
+        var members: Set<Member>
+        /// Members that are gone and may be alive. Others that are gone are dead.
+        var silent: Set<String>
+        /// Whose sessions have been taken over, and whose are being taken over.
+        var successors: [String: LinkHello.Successor]
+        var open: [NodeID: LinkHello.Successor]
+    }
+
     /// How long it waits for other nodes' subscriptions before it publishes wills and gives sessions out.
     private static let syncTimeMax = TimeAmount.seconds(1)
     /// Another round of giving sessions away follows until none is left.
@@ -62,14 +72,13 @@ final class StandIn: Sendable {
     }
 
     /// Begins to take part. Until `serve`, other nodes' claims wait.
-    func begin(with members: Set<Member>, _ successors: [String: LinkHello.Successor]) {
+    func begin(with view: View) {
         self.cluster.holdClaims()
-        self.setMembers(members, successors)
+        self.follow(view)
     }
 
-    /// Who is a member now, and whose sessions have been taken over.
-    func setMembers(_ members: Set<Member>, _ successors: [String: LinkHello.Successor]) {
-        self.cluster.setMembers(members, successors)
+    func follow(_ view: View) {
+        self.cluster.follow(view, for: self.notice.owner)
     }
 
     /// Publishes the wills that are due, and then gives sessions to the nodes that claim them.
@@ -106,20 +115,21 @@ final class StandIn: Sendable {
 
 extension ClusterService {
     /// Has the links follow a list of members, where there is no ring.
-    fileprivate func setMembers(_ members: Set<StandIn.Member>, _ successors: [String: LinkHello.Successor]) {
+    fileprivate func follow(_ view: StandIn.View, for owner: NodeID) {
         self.loop.execute {
             let hub = self.state.value.hub
-            hub.successors = successors
-            let names = Set(members.map(\.node.name))
-            for peer in hub.peers.values
-            where !names.contains(peer.name)
-                && hub.standIns.values.allSatisfy({
-                    $0.notice.node.name != peer.name
-                })
-            {
+            hub.standsInFor = owner
+            hub.successors = view.successors
+            hub.opening = view.open
+            let names = Set(view.members.map(\.node.name))
+            for peer in hub.peers.values where !names.contains(peer.name) && !hub.isStandIn(peer.name) {
                 hub.memberGone(name: peer.name, epoch: peer.epoch)
             }
-            for member in members.sorted(by: { $0.node < $1.node }) {
+            for (name, gone) in hub.gone
+            where gone.isSilent && !names.contains(name) && !view.silent.contains(name) && !hub.isStandIn(name) {
+                hub.onProvenDead(NodeID(name: name, epoch: gone.epoch))
+            }
+            for member in view.members.sorted(by: { $0.node < $1.node }) {
                 hub.memberAlive(name: member.node.name, epoch: member.node.epoch, address: member.address)
             }
         }

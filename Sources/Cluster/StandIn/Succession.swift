@@ -33,6 +33,7 @@ final class Succession {
     private let maker: any StandInMaker
     private let settings: SuccessionCore.Settings
     private var core: SuccessionCore
+    private var order: SuccessionOrder
     private var opened: [NodeID: Opened] = [:]
     /// Stand-ins that were here. A node that was taken for dead when they ended has not heard of it.
     private var ended = Fifo<(node: NodeID, isDone: Bool)>()
@@ -44,6 +45,8 @@ final class Succession {
     var goesOn: (String) -> Bool = { _ in true }
     /// Up to which batch the backups of this node have its copy, if a member is none of them.
     var copiedElsewhere: (String) -> UInt64? = { _ in nil }
+    /// This node's backups that are in step; nil if it wants only one.
+    var backups: (() -> [NodeID])?
 
     init(
         hub: LinkHub,
@@ -56,6 +59,7 @@ final class Succession {
         self.maker = maker
         self.settings = settings
         self.core = SuccessionCore(settings: settings)
+        self.order = SuccessionOrder(own: hub.configuration.name)
         let bound = NIOLoopBound(self, eventLoop: hub.loop)
         self.timer = hub.loop.scheduleRepeatedTask(initialDelay: Self.timerDistance, delay: Self.timerDistance) { _ in
             bound.value.onTime()
@@ -95,6 +99,7 @@ final class Succession {
             case .failure(let error):
                 let isBack = self?.hub.peers[node.name]?.epoch == node.epoch
                 guard let self, !isBack, OutgoingLink.isRefusal(error) else { return }
+                self.hub.onProvenDead(node)
                 self.core.onGone(node, isDead: true, now: self.hub.loop.now)
                 self.decide()
             }
@@ -117,7 +122,36 @@ final class Succession {
     }
 
     private func tellOfBackups(_ peer: String) {
+        if let backups = self.backups?() { self.send(.backups(backups), to: peer) }
         if let batch = self.copiedElsewhere(peer) { self.send(.copiedElsewhere(batch: batch), to: peer) }
+    }
+
+    func onBackups(_ backups: [NodeID], of peer: String) {
+        guard let epoch = self.hub.peers[peer]?.epoch else { return }
+        self.order.onBackups(backups, of: NodeID(name: peer, epoch: epoch))
+    }
+
+    func onNoCopy(of owner: NodeID, at peer: String) {
+        self.order.onNoCopy(of: owner, at: peer)
+        self.decide()
+    }
+
+    /// Lets the next backup have its turn where the copy here is lost, or could not be opened.
+    private func declineLost() {
+        let whole = self.keeper.wholeOwners
+        for owner in self.order.duties
+        where self.core.isAbsent(owner) && self.opened[owner] == nil && !whole.contains(owner) {
+            self.order.onNoCopy(of: owner, at: self.hub.configuration.name)
+            if !self.hub.hasSuccessor(owner) { self.sendToAll(.noCopy(owner: owner)) }
+        }
+        self.order.keep { name in
+            self.hub.peers[name] != nil || self.hub.gone[name] != nil || whole.contains { $0.name == name }
+        }
+    }
+
+    /// Whether no other backup of the owner comes before this node.
+    private func isNext(for owner: NodeID) -> Bool {
+        self.order.isNext(for: owner) { self.hub.peers[$0.name]?.epoch == $0.epoch }
     }
 
     /// Another node may have opened a newer copy of the same owner, now or while this node was away.
@@ -135,28 +169,33 @@ final class Succession {
         !self.hub.hasSuccessor(owner) && !self.hub.isOpenElsewhere(owner, since: self.keeper.batch(of: owner.name))
     }
 
-    /// Owners that may have had another backup before they died, and members that could know it have not said so.
+    /// Owners that may have had another backup before they died, and members that could know it have not said so. Also those
+    /// with a backup that comes before this node and is only silent: it may be taking over on its side.
     private var doubtful: Set<NodeID> {
         let untold = self.hub.untoldMembers
         return self.core.dead.filter { owner in
-            !self.keeper.wasFollowed(owner.name) && untold.contains { $0 != owner && !self.core.dead.contains($0) }
+            let isNext = self.order.isNext(for: owner) { self.hub.gone[$0.name]?.isSilent == true }
+            return !isNext
+                || !self.keeper.wasFollowed(owner.name)
+                    && untold.contains { $0 != owner && !self.core.dead.contains($0) }
         }
     }
 
     private func onTime() {
         self.closeOutdated()
+        self.declineLost()
         self.keeper.noteUnfollowed { [unowned hub] owner in
             hub.peers[owner.name]?.epoch == owner.epoch && hub.peers[owner.name]?.outgoing.phase == .up
         }
         self.decide()
-        for opened in self.opened.values { opened.standIn?.setMembers(self.members, self.hub.allSuccessors) }
+        for opened in self.opened.values { opened.standIn?.follow(self.view) }
         // Members that are out of reach may still have messages for its sessions.
         guard !self.hub.hasSilentMembers else { return }
         for (owner, opened) in self.opened where opened.isGiven { self.close(owner, isDone: true) }
     }
 
     /// This node and its peers, for a stand-in. Stand-ins find each other through their hosts.
-    private var members: Set<StandIn.Member> {
+    private var view: StandIn.View {
         var members: Set<StandIn.Member> = []
         for peer in self.hub.peers.values where !self.hub.isStandIn(peer.name) {
             let node = NodeID(name: peer.name, epoch: peer.epoch)
@@ -166,7 +205,13 @@ final class Succession {
             let own = NodeID(name: self.hub.configuration.name, epoch: self.hub.configuration.epoch)
             members.insert(StandIn.Member(node: own, address: address))
         }
-        return members
+        let silent = Set(self.hub.gone.filter(\.value.isSilent).keys)
+        return StandIn.View(
+            members: members,
+            silent: silent,
+            successors: self.hub.successors,
+            open: self.hub.openCopies
+        )
     }
 
     func send(_ message: TakeoverMessage, to peer: String) {
@@ -181,7 +226,10 @@ final class Succession {
 
     /// A client has connected to this node or another one. Returns the nodes whose copies here have its session.
     func onClient(_ clientID: String) -> [NodeID] {
-        let kept = self.keeper.owners(of: clientID).filter(self.isNewest)
+        // One that another backup has opened may be needed yet, if that dies.
+        let kept = self.keeper.owners(of: clientID).filter {
+            self.isNewest($0) || self.hub.hasSeveralCopies($0.name) && !self.hub.hasSuccessor($0)
+        }
         let client = ClientIndex.hash(clientID)
         let opened = self.opened.filter { !$0.value.isClosing && $0.value.clients.contains(client) }.keys
         for owner in kept { self.core.onClient(of: owner, now: self.hub.loop.now) }
@@ -215,7 +263,7 @@ final class Succession {
 
     private func decide() {
         guard !self.isStopping else { return }
-        let copies = self.keeper.wholeOwners.filter(self.isNewest)
+        let copies = self.keeper.wholeOwners.filter { self.isNewest($0) && self.isNext(for: $0) }
         for instruction in self.core.decide(copies: copies, doubtful: self.doubtful, now: self.hub.loop.now) {
             switch instruction {
             case .open(let owner, let isOwnerDead): self.open(owner, isOwnerDead: isOwnerDead)
@@ -264,7 +312,8 @@ final class Succession {
             "a node is gone: its clients find their sessions here",
             metadata: ["owner": "\(notice.owner.name)", "dead": "\(opened.isOwnerDead)"]
         )
-        standIn.begin(with: self.members, self.hub.allSuccessors)
+        if self.hub.hasSeveralCopies(notice.owner.name) { self.hub.awaitCopies(of: notice.node.name) }
+        standIn.begin(with: self.view)
         self.sendToAll(.standIn(notice))
         self.hub.onStandIn(notice, at: self.hub.configuration.name)
         self.hub.opening[notice.owner] = nil
@@ -290,7 +339,10 @@ final class Succession {
         opened.giving = Task(executorPreference: self.maker.executor) {
             await standIn.giveAll(to: name)
             guard !Task.isCancelled else { return }
-            bound.eventLoop.execute { bound.value.opened[owner]?.isGiven = true }
+            bound.eventLoop.execute {
+                bound.value.opened[owner]?.isGiven = true
+                bound.value.hub.onCopied(standIn.notice.node.name)
+            }
         }
     }
 

@@ -12,7 +12,7 @@ package struct SuccessionCore: Sendable {
         /// How long an owner must be silent until its copy is opened though none of its clients has come.
         package var silenceMax = TimeAmount.minutes(5)
         /// After so long a silence it counts as dead: other nodes keep nothing for it any longer.
-        package var goneMax = TimeAmount.minutes(10)
+        package var goneMax = TimeAmount.minutes(30)
 
         package init() {}
     }
@@ -59,6 +59,8 @@ package struct SuccessionCore: Sendable {
 
     /// Nodes that are proven dead.
     package var dead: Set<NodeID> { Set(self.absences.lazy.filter(\.value.isDead).map(\.key)) }
+
+    package func isAbsent(_ node: NodeID) -> Bool { self.absences[node] != nil }
 
     // MARK: Events
 

@@ -260,8 +260,11 @@ extension TakeoverCore {
     }
 
     mutating func finishIfDone(_ number: UInt64, now: NIODeadline) -> [Action] {
-        guard let claim = self.claims[number], claim.isAnswered, claim.arrivals.values.allSatisfy(\.isDone) else {
+        guard var claim = self.claims[number], claim.isAnswered, claim.arrivals.values.allSatisfy(\.isDone) else {
             return []
+        }
+        if claim.isOvertaken, claim.isForAnyNode, claim.arrivals.isEmpty, claim.refusal == nil {
+            claim.refusal = .interrupted
         }
         self.claims[number] = nil
         if !claim.awaited.isEmpty {

@@ -56,6 +56,11 @@ extension TakeoverCore {
     /// A peer says which sessions it has.
     mutating func onOwned(_ sessions: [HeldSession], from peer: String, now: NIODeadline) -> [Action] {
         for session in sessions { self.directory.note(session.clientID, at: peer, epoch: session.epoch) }
+        // One that had come from there may be back, given to the peer without a claim that this node has seen.
+        if let node = self.id(of: peer) {
+            for session in sessions { self.moves.forget(session.clientID, from: node) }
+        }
+        self.noteOvertaken(sessions, by: peer)
         guard self.reachable(now).contains(peer) else {
             for session in sessions { self.untried[peer, default: [:]][session.clientID] = session.epoch }
             return []

@@ -31,6 +31,38 @@ extension TakeoverCore {
         return actions
     }
 
+    /// A peer is gone. If it was a stand-in, another backup of its owner may open the next one.
+    mutating func awaitNextStandIn(after peer: String, if hasSeveralCopies: (String) -> Bool, now: NIODeadline) {
+        guard let owner = self.standIns.first(where: { $0.value == peer })?.key, hasSeveralCopies(owner.name) else {
+            return
+        }
+        for (number, claim) in self.claims where claim.isForAnyNode && claim.copies[owner] == nil {
+            guard claim.awaited.contains(peer) || claim.arrivals[peer]?.isWhole == false else { continue }
+            self.claims[number]?.copies[owner] = now + self.settings.standInTimeout
+        }
+    }
+
+    /// A stand-in has given all sessions away. Who still waits for it has to ask again where they are now.
+    package mutating func onSessionsMoved(from owner: NodeID, now: NIODeadline) -> [Action] {
+        var actions: [Action] = []
+        for number in self.claims.keys.sorted() where self.claims[number]?.copies.removeValue(forKey: owner) != nil {
+            self.claims[number]?.isOvertaken = true
+            actions += self.finishIfDone(number, now: now)
+        }
+        return actions
+    }
+
+    /// A peer has sessions that it may have got from a stand-in after it had answered the claims for them.
+    mutating func noteOvertaken(_ sessions: [HeldSession], by peer: String) {
+        guard !self.standIns.isEmpty, let node = self.id(of: peer) else { return }
+        for session in sessions {
+            guard let number = self.claimsByClient[session.clientID],
+                self.claims[number]?.answered.contains(node) == true
+            else { continue }
+            self.claims[number]?.isOvertaken = true
+        }
+    }
+
     /// A peer has a copy of the session that a claim is for.
     mutating func onCopy(_ number: UInt64, of owner: NodeID, now: NIODeadline) -> [Action] {
         // Another node's copy of this one's sessions tells nothing that this one does not know.

@@ -149,6 +149,8 @@ package struct TakeoverCore: Sendable {
         var answered: Set<NodeID> = []
         /// Nodes whose copies have the session, and until when the claim waits for a stand-in once they are dead.
         var copies: [NodeID: NIODeadline] = [:]
+        /// The session may have moved to a node that had answered already.
+        var isOvertaken = false
         var arrivals: [String: Arrival] = [:]
         var refusal: Refusal?
         /// Other nodes' claims with a higher epoch. They have their turn when this one is over.
@@ -347,7 +349,7 @@ package struct TakeoverCore: Sendable {
             return self.onCopy(number, of: owner, now: now)
         case .moved(let sessions):
             return sessions.map { .discard($0) }
-        case .standIn, .standInOver, .copiedElsewhere, .successors:
+        case .standIn, .standInOver, .copiedElsewhere, .successors, .backups, .noCopy:
             // `TakeoverShell` has passed it on.
             return []
         }

@@ -103,6 +103,10 @@ package enum TakeoverMessage: Hashable, Sendable {
     /// By name, members whose sessions have moved to other nodes by a stand-in that is over. The last thing that a node
     /// tells of stand-ins when a link is made.
     case successors([String: LinkHello.Successor])
+    /// The sender's backups that are in step. If it dies, the first one that lives opens its copy.
+    case backups([NodeID])
+    /// The sender has no copy of this node that it could open, so the next backup need not wait for it.
+    case noCopy(owner: NodeID)
 }
 
 extension TakeoverMessage {
@@ -136,6 +140,8 @@ extension TakeoverMessage {
         case moved = 16
         case copiedElsewhere = 17
         case successors = 18
+        case backups = 19
+        case noCopy = 20
     }
 
     // MARK: Writing
@@ -212,6 +218,12 @@ extension TakeoverMessage {
             Self.write(sessions, as: .moved, into: &body)
         case .copiedElsewhere(let batch):
             body.write(Kind.copiedElsewhere.rawValue, batch)
+        case .backups(let nodes):
+            body.write(Kind.backups.rawValue, 0)
+            body.writeNodes(nodes)
+        case .noCopy(let owner):
+            body.write(Kind.noCopy.rawValue, 0)
+            body.writeNode(owner)
         case .successors(let successors):
             body.write(Kind.successors.rawValue, UInt64(successors.count))
             for (name, successor) in successors.sorted(by: { $0.key < $1.key }) {
@@ -361,6 +373,10 @@ extension TakeoverMessage {
             return .standInOver(try reader.node(), isDone: try reader.flag())
         case .copiedElsewhere:
             return .copiedElsewhere(batch: claim)
+        case .backups:
+            return .backups(try reader.nodes())
+        case .noCopy:
+            return .noCopy(owner: try reader.node())
         case .successors:
             guard claim <= UInt64(reader.remaining / 11) else {
                 throw LinkError(.malformed, "more successors than there are bytes for")

@@ -81,6 +81,7 @@ final class TakeoverShell: LinkObserver {
         self.slots[peer] = nil
         self.tables[peer] = nil
         self.cuts[peer] = nil
+        self.core.awaitNextStandIn(after: peer, if: self.hub.hasSeveralCopies, now: self.loop.now)
         self.carryOut(self.core.onPeerGone(peer, hasCopies: self.hub.hasCopies(peer), now: self.loop.now))
     }
 
@@ -115,6 +116,8 @@ final class TakeoverShell: LinkObserver {
         case .copiedElsewhere(let batch):
             let owner = NodeID(name: peer, epoch: self.hub.peers[peer]?.epoch ?? 0)
             self.hub.keeper?.noteOtherBackup(of: owner, goesOn: !self.hub.beginsAnew(peer), batch)
+        case .backups(let nodes): self.hub.succession?.onBackups(nodes, of: peer)
+        case .noCopy(let owner): self.hub.succession?.onNoCopy(of: owner, at: peer)
         case .successors(let successors): self.hub.onSuccessors(successors, from: peer)
         default: break
         }
@@ -127,6 +130,10 @@ final class TakeoverShell: LinkObserver {
 
     func standInDismissed(_ name: String) {
         self.carryOut(self.core.onStandInDismissed(name, now: self.loop.now))
+    }
+
+    func sessionsMoved(from owner: NodeID) {
+        self.carryOut(self.core.onSessionsMoved(from: owner, now: self.loop.now))
     }
 
     /// Has other nodes' claims wait until `releaseClaims`.

@@ -47,7 +47,7 @@ struct NodeOptions: ParsableArguments {
 
     /// Settings that need other nodes, on a node that can have none.
     private var aloneConflicts: [String] {
-        let keys = (self.cluster.join.isEmpty ? [] : ["join"]) + (self.replicas.replicas == 0 ? [] : ["replicas"])
+        let keys = (self.cluster.join.isEmpty ? [] : ["join"]) + (self.replicas.replicas ?? 0 == 0 ? [] : ["replicas"])
         if self.addresses.gossipPort == .off {
             return keys.map { "\($0) needs gossip: leave out \($0), or gossip-port off" }
         }
@@ -67,6 +67,8 @@ struct NodeOptions: ParsableArguments {
         standing["console-port"] = self.consolePort.defaultValueDescription
         standing["console-bind"] = self.consoleHost
         standing["console-anonymous"] = self.consoleAnonymous.rawValue
+        standing["replicas"] =
+            self.storage.data != nil && self.addresses.gossipPort != .off && self.addresses.linkPort != .off ? "1" : "0"
         return standing
     }
 }

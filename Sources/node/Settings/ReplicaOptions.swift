@@ -5,12 +5,12 @@ import Dunlin
 struct ReplicaOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
-            "How many other nodes have a copy of this node's sessions, 0 or 1. (default: 0)",
+            "How many other nodes have a copy of this node's sessions, 0 to 3. (default: 1 with --data, else 0)",
             valueName: "count"
         ),
-        transform: Number.count(0...1)
+        transform: Number.count(0...3)
     )
-    var replicas = 0
+    var replicas: Int?
 
     @Option(
         help: ArgumentHelp(
@@ -33,7 +33,7 @@ struct ReplicaOptions: ParsableArguments {
     ///
     /// - Parameter given: the settings that have a value from any source.
     func conflicts(given: Set<String>) -> [String] {
-        guard !given.contains("replicas") else { return [] }
+        guard !given.contains("replicas"), !given.contains("data") else { return [] }
         return ["without-replica", "zone"].filter(given.contains).map {
             "\($0) has no effect alone: set replicas too, as in replicas 1"
         }

@@ -124,4 +124,26 @@ struct BackupChoiceTests {
         choice.onMembers([Member(name: "b")], now: Self.start)
         #expect(choice.chosen == ["b"])
     }
+
+    @Test("several backups are in different zones")
+    func spread() {
+        var choice = BackupChoice(owner: .init(name: "owner", zone: "a"), count: 2)
+        let members = ["a1", "b1", "b2", "b3", "b4", "b5", "b6", "c1"].map {
+            BackupChoice.Member(name: $0, zone: String($0.prefix(1)))
+        }
+        choice.onMembers(members, now: .uptimeNanoseconds(0))
+        #expect(Set(choice.chosen.map { $0.prefix(1) }) == ["b", "c"])
+    }
+
+    @Test(
+        "copies that nobody has asked for wait for a second data directory, and for the last node of an earlier release"
+    )
+    func automatic() {
+        let fitting = BackupChoice.Member(name: "a")
+        let diskless = BackupChoice.Member(name: "b", hasReplicas: false, hasStorage: false)
+        #expect(!BackupChoice.allowsCopies([]) && !BackupChoice.allowsCopies([diskless]))
+        #expect(BackupChoice.allowsCopies([fitting, diskless]))
+        #expect(!BackupChoice.allowsCopies([fitting, .init(name: "old", linkVersion: 1, hasReplicas: false)]))
+        #expect(!BackupChoice.allowsCopies([fitting, .init(name: "unknown", isLinked: false, hasReplicas: false)]))
+    }
 }

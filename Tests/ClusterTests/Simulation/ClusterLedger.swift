@@ -115,12 +115,16 @@ struct ClusterLedger {
     var deaths: [UInt64: UInt64] = [:]
     /// The boot epochs of nodes that have a data directory.
     var storing: Set<UInt64> = []
+    /// The boot epochs of nodes whose copies were opened. Others were back with their disks before that.
+    var opened: Set<UInt64> = []
     /// Other nodes have copies of sessions.
     var hasCopies = false
     /// A node died while it may have been the only one with some session.
     var wasShortOfCopies = false
     /// Nodes only seem to be dead at times, so their copies may be opened while their clients go on there.
     var areDeathsCertain = true
+    /// A backup died while it took over sessions, and there was another one. Messages may come twice, and none may be lost.
+    var hasSecondDeath = false
     /// No node is declared dead in this run.
     var areNodesSound = true
 
@@ -159,8 +163,9 @@ struct ClusterLedger {
             self.messages[number].isResent && self.deaths[self.messages[number].epoch] != nil
             && !self.isKnownAgain(number, by: client)
         let isUnclear =
-            hasLost || self.isUnsure || self.clients[client].isSplit
+            hasLost || self.isUnsure || self.hasSecondDeath || self.clients[client].isSplit
             || self.clients[self.messages[number].publisher].isSplit || self.mayHaveTwoSessions(client)
+            || self.isOfTwoSessions(number) || self.hasDiedInMove(client, givenAt: earlier?.time)
         guard !publish.retain, !isUnclear else { return nil }
         if earlier != nil, publish.qos == .exactlyOnce || self.messages[number].qos == .atMostOnce {
             return "is given \(self.words(number)) twice, at \(publish.qos)"
@@ -175,14 +180,17 @@ struct ClusterLedger {
         let message = self.messages[number]
         return message.qos == .exactlyOnce && self.hasCopies && self.areDeathsCertain && !self.wasShortOfCopies
             && !self.subscriptions.contains { $0.client == client && $0.group != nil && $0.matches(message.topic) }
-            && !self.hasMoved(client, since: message) && self.isSentAgainOnce(message)
+            && self.opened.contains(message.epoch) && !self.hasMoved(client, since: message)
+            && self.isSentAgainOnce(message)
     }
 
     /// Whether the publisher has had the same session since, and has been to one other node only.
     private func isSentAgainOnce(_ message: Message) -> Bool {
         let publisher = self.clients[message.publisher]
         let later = publisher.visits.lazy.filter { $0.time > message.sentAt && $0.epoch != message.epoch }.map(\.epoch)
-        return publisher.generationAt <= message.sentAt && Set(later).count <= 1
+        // The session of a publisher that stays away moves too, when the node that has taken it over dies.
+        let deaths = self.deaths.values.count { $0 >= message.sentAt }
+        return publisher.generationAt <= message.sentAt && Set(later).count <= 1 && deaths <= 1
     }
 
     /// Whether a client has changed nodes since a message was sent, except once because its own node died with that of the
@@ -198,6 +206,23 @@ struct ClusterLedger {
     /// changed nodes by then may get messages of both.
     func mayHaveTwoSessions(_ client: Int) -> Bool {
         self.hasCopies && !self.areDeathsCertain && Set(self.clients[client].visits.map(\.node)).count > 1
+    }
+
+    /// The same of the message's publisher: each of its sessions may take a message that it sends again, or publish its will.
+    private func isOfTwoSessions(_ number: Int) -> Bool {
+        let message = self.messages[number]
+        return (message.isResent || self.wills.contains { $0.message == number })
+            && self.mayHaveTwoSessions(message.publisher)
+    }
+
+    /// Whether a message was given to a client at a node to which its session had moved just before that one or the old owner died.
+    /// The old owner, or its copy, does not know then that the session has arrived.
+    private func hasDiedInMove(_ client: Int, givenAt time: UInt64?) -> Bool {
+        guard let time, self.hasCopies else { return false }
+        let visits = self.clients[client].visits.filter { $0.time <= time }
+        guard let new = visits.last, let old = visits.dropLast().last(where: \.isConnected), old.epoch != new.epoch
+        else { return false }
+        return [old, new].contains { self.deaths[$0.epoch].map((new.time..<new.time + 500_000_000).contains) ?? false }
     }
 
     /// Checks the order of messages from one publisher's connection on one topic. Repeated messages do not count.

@@ -6,6 +6,9 @@ import Protocol
 /// What goes wrong, by weather.
 extension ClusterSimulation {
     func planFaults(milliseconds: Double) {
+        if let packets = self.secondDeathAfter {
+            return self.plan(in: 1_000...2_000) { [unowned self] in self.killNodeAndBackup(after: packets) }
+        }
         self.planClocks(milliseconds: milliseconds)
         for _ in 0..<Int.random(in: 0...8, using: &self.generator) {
             self.plan(in: 0...milliseconds) { [unowned self] in self.breakLink() }
@@ -92,6 +95,26 @@ extension ClusterSimulation {
             guard self.isBusy else { return }
             self.network.silent.remove(node.site)
             self.start(node)
+        }
+    }
+
+    /// Kills the node with most sessions, and the one that takes them over when so many packets have gone between nodes.
+    private func killNodeAndBackup(after packets: Int) {
+        let kept = { (node: VirtualNode) in self.clients.count { $0.isKept && $0.node === node } }
+        guard let node = self.living.max(by: { kept($0) < kept($1) }),
+            let backups = node.process?.links.backups?.inStep, backups.count == 2,
+            let backup = self.nodes.first(where: { $0.name == backups[0].name })
+        else { return self.breaks("a node has no two backups") }
+        let owner = NodeID(name: node.name, epoch: node.epoch)
+        self.ledger.hasSecondDeath = true
+        self.end(node, isTold: true)
+        var left = packets
+        self.network.onPacketBetweenNodes = { [unowned self] in
+            left -= 1
+            self.wasSuccessionOver = !self.isBusy || backup.process?.hub.hasSuccessor(owner) == true
+            guard left <= 0 || self.wasSuccessionOver else { return }
+            self.network.onPacketBetweenNodes = nil
+            self.time.plan(inMilliseconds: 0) { if self.isBusy { self.end(backup, isTold: true) } }
         }
     }
 

@@ -52,6 +52,7 @@ extension ClusterSimulation {
         guard self.weather != .links else { return false }
         let message = self.ledger.messages[number]
         let client = self.ledger.clients[subscription.client]
+        if self.ledger.hasSecondDeath, self.clients[subscription.client].isKept { return false }
         if client.isSplit || self.ledger.isUnsure { return true }
         // A node's death takes what it had in memory: messages for the session, and those just coming from the
         // publisher.
@@ -75,9 +76,13 @@ extension ClusterSimulation {
         }
         guard !self.clients[subscription.client].isKept else { return false }
         // A session that ends with its connection gets nothing from nodes that take its own node for dead.
+        let later = self.ledger.clients[message.publisher].visits.filter {
+            message.isResent && (message.sentAt...max(message.sentAt, message.acknowledgedAt ?? 0)).contains($0.time)
+        }
+        let sources = [message.node] + later.map(\.node)
         return self.membership.farewells.contains {
-            ($0.observer == message.node && homes.contains($0.target))
-                || ($0.target == message.node && homes.contains($0.observer))
+            (sources.contains($0.observer) && homes.contains($0.target))
+                || (sources.contains($0.target) && homes.contains($0.observer))
         }
     }
 

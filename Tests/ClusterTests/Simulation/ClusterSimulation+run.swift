@@ -203,6 +203,11 @@ extension ClusterSimulation {
         self.run(milliseconds: 2_000)
         for client in self.clients.filter(\.isKept) { self.forget(client) }
         self.runWhileSound(milliseconds: 15_000)
+        // A node that takes a better backup just now tells the others so.
+        for _ in 0..<10
+        where self.living.contains(where: { $0.process?.hub.statistics.contains { $0.queuedMessages > 0 } == true }) {
+            self.run(milliseconds: 100)
+        }
         self.judgeRest()
     }
 

@@ -61,7 +61,8 @@ extension ClusterSimulation {
     /// anew or has sent it again as its node was dead or taken for dead, or one of the clients had two sessions.
     private func isForOne(_ number: Int, _ members: [ClusterLedger.Subscription]) -> Bool {
         let message = self.ledger.messages[number]
-        guard message.qos == .exactlyOnce, members.allSatisfy({ $0.qos == .exactlyOnce }) else { return false }
+        guard !self.ledger.hasSecondDeath, message.qos == .exactlyOnce, members.allSatisfy({ $0.qos == .exactlyOnce })
+        else { return false }
         return !Set(members.map(\.client) + [message.publisher]).contains { self.ledger.clients[$0].isSplit }
             && !(message.isResent && self.isForsaken(message))
     }

@@ -24,8 +24,13 @@ final class ClusterSimulation: @unchecked Sendable {
     let weather: Weather
     let isTelling: Bool
     let isCompressed: Bool
-    /// Each node has a copy of its sessions at another one.
-    let hasReplicas: Bool
+    /// At how many others each node has a copy of its sessions.
+    let replicas: Int
+    var hasReplicas: Bool { self.replicas > 0 }
+    /// In place of the weather's faults one node is killed, and its first backup after so many packets between the others.
+    let secondDeathAfter: Int?
+    /// The backup had taken over all sessions by then.
+    var wasSuccessionOver = false
     let time = VirtualTime()
     let network: VirtualNetwork
     var generator: SplitMix64
@@ -55,18 +60,22 @@ final class ClusterSimulation: @unchecked Sendable {
     private static let subscriberMax = 6
     static let sharedTopic = "r/all"
 
-    init(seed: UInt64, weather: Weather, isTelling: Bool = false) throws {
+    init(seed: UInt64, weather: Weather, secondDeathAfter: Int? = nil, isTelling: Bool = false) throws {
+        self.secondDeathAfter = secondDeathAfter
         self.seed = seed
         self.weather = weather
         self.isTelling = isTelling
         self.generator = SplitMix64(seed: seed)
         self.network = VirtualNetwork(time: self.time, seed: self.generator.next())
         self.isCompressed = Int.random(in: 0..<8, using: &self.generator) == 0
-        self.hasReplicas = Int.random(in: 0..<3, using: &self.generator) > 0
-        let count = [2, 2, 3, 3, 3, 4, 5, 7][Int.random(in: 0..<8, using: &self.generator)]
+        let hasReplicas = Int.random(in: 0..<3, using: &self.generator) > 0
+        var count = [2, 2, 3, 3, 3, 4, 5, 7][Int.random(in: 0..<8, using: &self.generator)]
+        if secondDeathAfter != nil { count = 3 + count % 2 }
+        let wanted = seed % 9 == 0 ? 3 : seed % 3 == 0 ? 2 : 1
+        self.replicas = secondDeathAfter != nil ? 2 : hasReplicas ? min(wanted, count - 1) : 0
         let isStoring = self.chance(50)
         for index in 0..<count {
-            let hasDisk = isStoring && self.chance(self.hasReplicas ? 95 : 85)
+            let hasDisk = isStoring && self.chance(secondDeathAfter != nil ? 100 : self.hasReplicas ? 95 : 85)
             self.nodes.append(VirtualNode(index: index, hasDisk: hasDisk, simulation: self))
         }
         self.makeClients()
@@ -158,7 +167,7 @@ final class ClusterSimulation: @unchecked Sendable {
     func end(_ node: VirtualNode, isTold: Bool) {
         guard let process = node.process else { return }
         self.tell("\(node.name) \(isTold ? "is killed" : "vanishes")")
-        if self.ledger.hasCopies, !self.ledger.wasShortOfCopies, self.isShortOfCopies {
+        if self.ledger.hasCopies, !self.ledger.wasShortOfCopies, !self.ledger.hasSecondDeath, self.isShortOfCopies {
             self.tell("some sessions may have no copy")
             self.ledger.wasShortOfCopies = true
         }
@@ -214,7 +223,7 @@ final class ClusterSimulation: @unchecked Sendable {
 
     /// The process that the client was connected to has died, or another one that may have had its session.
     private func hasLostNode(_ client: VirtualClient) -> Bool {
-        guard !self.ledger.isUnsure else { return true }
+        guard !self.ledger.isUnsure, !self.ledger.hasSecondDeath else { return true }
         return self.ledger.clients[client.index].visits.contains { self.ledger.deaths[$0.epoch] != nil }
     }
 
@@ -238,7 +247,9 @@ final class ClusterSimulation: @unchecked Sendable {
                 if !ledgerClient.isSplit, !self.ledger.isUnsure, self.ledger.isBack(client.index) {
                     self.breaks("\(client.name) is back at \(from) and has lost its session")
                 }
-                if !ledgerClient.isSplit, self.ledger.isCopied(client.index), self.isAmongAll(client, since: since) {
+                if !ledgerClient.isSplit || self.ledger.hasSecondDeath, self.ledger.isCopied(client.index),
+                    self.isAmongAll(client, since: since)
+                {
                     self.breaks("\(client.name) does not find its session at \(from), though there was a copy")
                 }
                 let mayHaveEnded = self.ledger.mayHaveEnded(client.index, isKept: true, since: 0)
@@ -397,6 +408,7 @@ final class ClusterSimulation: @unchecked Sendable {
 
     private func crashSometimes(_ node: VirtualNode, percent: Int) {
         guard self.isBusy, self.weather == .crashes || self.weather == .all, self.living.count > 1,
+            self.secondDeathAfter == nil,
             self.chance(percent)
         else { return }
         self.time.plan(inMilliseconds: 0) { [unowned self] in self.crash(node) }

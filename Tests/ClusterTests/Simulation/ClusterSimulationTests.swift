@@ -3,13 +3,14 @@ import Testing
 
 @testable import Cluster
 
-/// `DUNLIN_SIMULATION_RUNS` sets how many seeds each kind of weather runs with, `DUNLIN_SIMULATION_SEED` runs one
-/// alone, `DUNLIN_SIMULATION_WEATHER` leaves out the other weathers.
+/// `DUNLIN_SIMULATION_RUNS` sets how many seeds each kind of weather runs with, `DUNLIN_SIMULATION_FIRST` the first one.
+/// `DUNLIN_SIMULATION_SEED` runs one alone, `DUNLIN_SIMULATION_WEATHER` leaves out the other weathers.
 @Suite("A simulated cluster")
 struct ClusterSimulationTests {
     private static var seeds: [UInt64] {
         if let only = TestEnvironment.number("DUNLIN_SIMULATION_SEED") { return [only] }
-        return Array(1...max(1, TestEnvironment.number("DUNLIN_SIMULATION_RUNS") ?? 60))
+        let first = TestEnvironment.number("DUNLIN_SIMULATION_FIRST") ?? 1
+        return Array(first..<first + max(1, TestEnvironment.number("DUNLIN_SIMULATION_RUNS") ?? 60))
     }
 
     private static var weathers: [ClusterSimulation.Weather] {
@@ -20,11 +21,15 @@ struct ClusterSimulationTests {
     }
 
     /// Runs a seed again, with words.
-    private static func story(_ seed: UInt64, _ weather: ClusterSimulation.Weather) throws -> String {
-        let simulation = try ClusterSimulation(seed: seed, weather: weather, isTelling: true)
+    private static func story(
+        _ seed: UInt64,
+        _ weather: ClusterSimulation.Weather,
+        secondDeathAfter packets: Int? = nil
+    ) throws -> String {
+        let simulation = try ClusterSimulation(seed: seed, weather: weather, secondDeathAfter: packets, isTelling: true)
         let wrong = simulation.run() ?? "nothing: only with SWIFT_DETERMINISTIC_HASHING=1 a seed replays exactly"
         return "\nThe same again, with the words of all nodes; it ended with: \(wrong)\n"
-            + simulation.story.suffix(3_000).joined(separator: "\n")
+            + simulation.story.suffix(10_000).joined(separator: "\n")
     }
 
     @Test(
@@ -53,5 +58,39 @@ struct ClusterSimulationTests {
         }
         for failure in failures { Issue.record("\(failure)") }
         #expect(received > 0)
+    }
+
+    @Test("with two backups nothing is lost, after whichever packet of a failover the first one dies")
+    func secondDeath() throws {
+        // Each seed makes some hundred clusters.
+        for seed in Self.seeds.prefix(max(1, Self.seeds.count / 60)) {
+            for packets in 1... {
+                let simulation = try ClusterSimulation(seed: seed, weather: .crashes, secondDeathAfter: packets)
+                if let wrong = simulation.run() {
+                    let story = try Self.story(seed, .crashes, secondDeathAfter: packets)
+                    Issue.record("DUNLIN_SIMULATION_SEED=\(seed) (after \(packets) packets): \(wrong)\(story)")
+                    break
+                }
+                guard simulation.wasSuccessionOver else { continue }
+                #expect(packets > 10)
+                break
+            }
+        }
+    }
+
+    @Test(
+        "rare courses of events do no harm",
+        .enabled(if: TestEnvironment.text("SWIFT_DETERMINISTIC_HASHING") != nil, "the order of dictionaries is chance"),
+        arguments: [
+            // A publisher moves with an open receipt, and its new node dies.
+            (37, ClusterSimulation.Weather.crashes),
+            // A session leaves a node and is given back to it before it dies.
+            (441, .crashes),
+            // The dead node's clock is ahead of its backup's, which retains something that expires.
+            (1237, .all),
+        ]
+    )
+    func rare(seed: UInt64, weather: ClusterSimulation.Weather) throws {
+        #expect(try ClusterSimulation(seed: seed, weather: weather).run() == nil)
     }
 }

@@ -67,6 +67,7 @@ final class VirtualWay {
         guard let target = self.target else { return }
         if case .end = item { self.connection.onWayEnded() }
         self.network.time.plan(at: self.network.time.now, on: target.loop) { target.onArrival(item) }
+        if case .node = self.from, case .node = self.to { self.network.onPacketBetweenNodes?() }
     }
 
     /// The path works again. The bytes come after a while, with TCP's next attempt to resend them.
@@ -142,6 +143,8 @@ final class VirtualConnection {
 
 /// Hosts and what connects them.
 final class VirtualNetwork {
+    /// Called whenever a node gets something from another one.
+    var onPacketBetweenNodes: (() -> Void)?
     struct Path: Hashable {
         var from: VirtualSite
         var to: VirtualSite

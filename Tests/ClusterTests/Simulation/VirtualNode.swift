@@ -14,7 +14,7 @@ final class VirtualNode: @unchecked Sendable {
     let disk: MemoryStorage?
     private var hasReplicas: Bool { self.simulation.hasReplicas }
     private let diskDelayMaxMilliseconds: Double
-    private unowned let simulation: ClusterSimulation
+    unowned let simulation: ClusterSimulation
     let clock: VirtualClock
     private(set) var process: Process?
     /// Set while a new process reads its storage and does not take part yet.
@@ -121,7 +121,7 @@ final class VirtualNode: @unchecked Sendable {
         try await storage?.loadRetained(into: shared)
         let shards = [Broker.makeShard(0, on: loop, shared)]
         // Otherwise the other nodes are asked first.
-        if configuration.standsIn != nil || !self.asksForSessions {
+        if configuration.standsIn != nil || storage?.hasHadCopies != true {
             try await storage?.loadSessions(into: shards, shared)
         } else {
             storage?.writer.hold()
@@ -147,7 +147,7 @@ final class VirtualNode: @unchecked Sendable {
             address: try self.linkAddress
         )
         var configuration = self.clusterConfiguration
-        if self.asksForSessions { configuration.lastBootEpoch = broker.lastBootEpoch }
+        if broker.hasHadCopies { configuration.lastBootEpoch = broker.lastBootEpoch }
         let links = ClusterService.makeLinks(
             of: broker,
             configuration,
@@ -172,7 +172,7 @@ final class VirtualNode: @unchecked Sendable {
                 }
             }
         }
-        if self.asksForSessions {
+        if broker.hasHadCopies {
             self.loadSessions(of: broker, links.value.hub, loop, executor, then: serve)
         } else {
             serve()
@@ -181,8 +181,6 @@ final class VirtualNode: @unchecked Sendable {
     }
 
     /// With copies, another node may have taken over the sessions that are on the disk.
-    private var asksForSessions: Bool { self.hasReplicas && self.disk != nil }
-
     private func loadSessions(
         of broker: Broker,
         _ hub: LinkHub,
@@ -217,7 +215,7 @@ final class VirtualNode: @unchecked Sendable {
         _ executor: VirtualExecutor
     ) {
         var configuration = self.clusterConfiguration
-        configuration.replicas = ReplicaConfiguration(count: 1, hasStorage: self.disk != nil)
+        configuration.replicas = ReplicaConfiguration(count: self.simulation.replicas, hasStorage: self.disk != nil)
         links.beginCopies(
             of: broker,
             configuration,
@@ -236,7 +234,7 @@ final class VirtualNode: @unchecked Sendable {
 
     /// What other nodes know of it, as gossip would tell them.
     var tags: [String: String] {
-        var replicas = ReplicaConfiguration(count: self.hasReplicas ? 1 : 0, hasStorage: self.disk != nil)
+        var replicas = ReplicaConfiguration(count: self.simulation.replicas, hasStorage: self.disk != nil)
         if self.disk != nil { replicas.lastBootEpoch = self.process?.broker.lastBootEpoch ?? 0 }
         return replicas.tags
     }
@@ -327,6 +325,7 @@ private struct VirtualStandInMaker: StandInMaker, @unchecked Sendable {
     var executor: (any TaskExecutor)? { self.processExecutor }
 
     func make(_ copy: StoredCopy, willsHeldSeconds: UInt32) async throws -> StandIn {
+        self.node.simulation.ledger.opened.insert(copy.head.epoch)
         let now = self.host.nowMilliseconds.shifted(by: -copy.head.shift)
         let clock = StoredClock(self.node.clock.reading, steadyMilliseconds: now)
         try await copy.storage.write([.put(.setting(clock.setting))], isDurable: false)

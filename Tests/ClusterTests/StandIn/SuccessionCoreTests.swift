@@ -36,12 +36,12 @@ struct SuccessionCoreTests {
             if comes { core.onClient(of: self.owner, now: self.start + .minutes(4)) }
             let now = self.start + (comes ? .minutes(4) : .minutes(5))
             #expect(decide(&core, [self.owner], now) == [.open(self.owner, isOwnerDead: false)])
-            #expect(decide(&core, [], self.start + .minutes(9)).isEmpty)
+            #expect(decide(&core, [], self.start + .minutes(29)).isEmpty)
             if comes {
-                #expect(decide(&core, [], self.start + .minutes(10)) == [.settle(self.owner)])
+                #expect(decide(&core, [], self.start + .minutes(30)) == [.settle(self.owner)])
             } else {
                 // The others have said that they have no newer one.
-                #expect(core.decide(copies: [], now: self.start + .minutes(9)) == [.settle(self.owner)])
+                #expect(core.decide(copies: [], now: self.start + .minutes(29)) == [.settle(self.owner)])
             }
         }
     }
@@ -63,10 +63,10 @@ struct SuccessionCoreTests {
             let now = self.start + (comes ? .minutes(4) : .minutes(5))
             if comes { core.onClient(of: self.owner, now: now) }
             #expect(core.decide(copies: [self.owner], now: now) == [.open(self.owner, isOwnerDead: false)])
-            // After ten minutes nobody keeps anything for it any more.
-            #expect(core.decide(copies: [], now: self.start + .minutes(9)).isEmpty)
-            #expect(core.decide(copies: [], now: self.start + .minutes(10)) == [.settle(self.owner)])
-            #expect(core.decide(copies: [], now: self.start + .minutes(11)).isEmpty)
+            // After half an hour nobody keeps anything for it any more.
+            #expect(core.decide(copies: [], now: self.start + .minutes(29)).isEmpty)
+            #expect(core.decide(copies: [], now: self.start + .minutes(30)) == [.settle(self.owner)])
+            #expect(core.decide(copies: [], now: self.start + .minutes(31)).isEmpty)
         }
     }
 

@@ -191,6 +191,8 @@ final class LinkTestNode: LinkHost, LinkObserver {
 
     func standInKnown(_ name: String, of owner: NodeID) {}
 
+    func sessionsMoved(from owner: NodeID) {}
+
     func standInDismissed(_ name: String) {
         self.seen.withLock { $0.dismissed.append(name) }
     }

@@ -179,4 +179,19 @@ struct StandInWaitTests {
         #expect(core.nextDeadline == died + .seconds(5))
         #expect(self.finishes(core.onTime(died + .seconds(5)), number))
     }
+
+    @Test("a session that has gone back to a node is not ended in that node's copy")
+    func movedBack() {
+        var core = self.core()
+        core.moves.note(OfferedSession(clientID: "s", userName: nil, epoch: 3), from: self.owner, now: self.now)
+        _ = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 4)]), from: "a", now: self.now)
+        #expect(core.moves.sessions(from: self.owner).isEmpty)
+    }
+
+    @Test("a client asks again if the stand-in is over before it was reached")
+    func overtaken() {
+        var core = self.cutOff()
+        let number = self.connect(&core)
+        #expect(core.onSessionsMoved(from: self.owner, now: self.now) == [.finish(number, oldOwners: [], .interrupted)])
+    }
 }

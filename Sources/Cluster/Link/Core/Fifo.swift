@@ -17,6 +17,11 @@ struct Fifo<Element> {
         }
     }
 
+    /// The newest element of a kind.
+    func last(where isWanted: (Element) -> Bool) -> Element? {
+        self.elements[self.head...].last { $0.map(isWanted) ?? false } ?? nil
+    }
+
     mutating func append(_ element: Element) {
         self.elements.append(element)
     }

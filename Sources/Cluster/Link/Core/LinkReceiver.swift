@@ -53,6 +53,9 @@ package struct LinkReceiver: Hashable, Sendable {
     /// answer to its hello; the rest is resent.
     package var acknowledgeable: UInt64 { min(self.stored, self.next.map { $0 - 1 } ?? self.answered) }
 
+    /// Up to where messages are taken in, stored or not.
+    package var held: UInt64 { min(self.highest, self.next.map { $0 - 1 } ?? self.answered) }
+
     /// Some messages of the latest batch are still to be stored.
     ///
     /// - Parameter first: the batch's first number.

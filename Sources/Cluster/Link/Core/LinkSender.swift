@@ -221,7 +221,7 @@ package struct LinkSender: Sendable {
             self.droppableMessages -= batch.content.count
         } else {
             self.sequencedBatches -= 1
-            self.finished = self.sequencedBatches == 0 ? self.taken : batch.takenThrough
+            self.finished = self.sequencedBatches == 0 ? self.taken : max(self.finished, batch.takenThrough)
         }
         if self.isCongested, self.bytes <= self.limits.bytesMax / 4, self.messages <= self.limits.messagesMax / 4 {
             self.isCongested = false
@@ -280,6 +280,12 @@ package struct LinkSender: Sendable {
         guard sequence <= self.acknowledged || self.unacknowledged.first.map({ sequence < $0.last }) == true else {
             throw LinkError(.sequence, "the peer acknowledges \(sequence), which was not sent")
         }
+    }
+
+    /// The peer has everything up to `sequence`, and it is kept here until it is acknowledged: two nodes have it.
+    package mutating func onHeld(_ sequence: UInt64) {
+        guard let batch = self.unacknowledged.last(where: { $0.last <= sequence }) else { return }
+        self.finished = max(self.finished, batch.takenThrough)
     }
 
     /// The connection is gone. Unacknowledged batches will be sent again, before all others.

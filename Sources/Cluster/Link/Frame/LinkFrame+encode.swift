@@ -15,6 +15,7 @@ extension LinkFrame {
         case .retainedRecords: LinkFrameType.retainedRecords.rawValue
         case .heartbeat: LinkFrameType.heartbeat.rawValue
         case .acknowledgement: LinkFrameType.acknowledgement.rawValue
+        case .held: LinkFrameType.held.rawValue
         case .snapshotRequest: LinkFrameType.snapshotRequest.rawValue
         case .retainedRequest: LinkFrameType.retainedRequest.rawValue
         case .goodbye: LinkFrameType.goodbye.rawValue
@@ -98,6 +99,8 @@ extension LinkFrame {
             body.writeLinkInteger(beat.tableSequence)
             body.writeInteger(beat.tableDigest)
             body.writeInteger(beat.retainedDigest)
+        case .held(let sequence):
+            body.writeLinkInteger(sequence)
         case .acknowledgement(let sequence, let tableSequence):
             body.writeLinkInteger(sequence)
             body.writeLinkInteger(tableSequence)

@@ -27,6 +27,7 @@ package enum LinkFrameType: UInt8, CaseIterable, Sendable {
     case checkReport = 129
     case question = 130
     case answer = 131
+    case held = 132
 
     /// From this number on, unknown frames are skipped, so that later releases can add frames that earlier ones may
     /// ignore.
@@ -138,6 +139,8 @@ package enum LinkFrame: Hashable, Sendable {
     // From the called node, on the same connection.
     case helloAnswer(LinkHelloAnswer)
     case acknowledgement(sequence: UInt64, tableSequence: UInt64)
+    /// Up to here it has the messages, though its backup may not. As the opener keeps them too, publishers need not wait.
+    case held(sequence: UInt64)
     case snapshotRequest
     case retainedRequest(digests: [UInt64])
     case checkReport(CheckReport)

@@ -116,6 +116,8 @@ package struct LinkFrameDecoder: Sendable {
                     retainedDigest: try reader.integer()
                 )
             )
+        case .held:
+            return .held(sequence: try reader.linkInteger())
         case .acknowledgement:
             return .acknowledgement(sequence: try reader.linkInteger(), tableSequence: try reader.linkInteger())
         case .snapshotRequest:

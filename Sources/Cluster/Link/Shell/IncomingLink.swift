@@ -181,10 +181,11 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         }
         switch frame {
         case .publish(let batch):
-            self.unacknowledged += batch.sequenced
             switch try peer.receiver.onBatch(sequenced: batch.sequenced) {
             case .take: self.publishSequenced(batch, from: peer)
-            case .drop: peer.statistics.duplicatesDropped += UInt64(batch.sequenced)
+            case .drop:
+                self.unacknowledged += batch.sequenced
+                peer.statistics.duplicatesDropped += UInt64(batch.sequenced)
             }
         case .publishOnce(let batch):
             self.publish(batch, from: peer, position: nil) {}
@@ -219,7 +220,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         case .skipped:
             break
         case .hello, .helloAnswer, .acknowledgement, .snapshotRequest, .retainedRequest, .checkReport, .answer, .relay,
-            .relayAnswer, .copy, .copied:
+            .relayAnswer, .copy, .copied, .held:
             throw LinkError(.unexpectedFrame, "type \(frame.type) from an opener")
         }
     }
@@ -247,7 +248,13 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
             hub?.onStored(first: first, position)
         }
         if !areStored { peer.receiver.onStoring(first: first) }
+        // An acknowledgement that says nothing new would only put off the next one.
+        if areStored || self.tellsHeld { self.unacknowledged += batch.sequenced }
     }
+
+    /// Whether the peer's publishers need not wait for this node's backup. An earlier release would not give a stand-in what
+    /// it has kept.
+    private var tellsHeld: Bool { self.hub.tellsHeld && self.version >= LinkProtocol.copiesSince }
 
     @discardableResult
     private func publish(
@@ -271,8 +278,8 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     }
 
     /// More may be acknowledged than before.
-    func onStored() {
-        self.unacknowledged += 1
+    func onStored(count: Int) {
+        self.unacknowledged += count
         self.acknowledgeIfDue()
     }
 
@@ -373,14 +380,18 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         let now = self.hub.loop.now
         self.acknowledging.onFlushed(at: now)
         self.lastAnswered = now
+        if self.tellsHeld, peer.receiver.held > peer.receiver.acknowledgeable {
+            self.send(.held(sequence: peer.receiver.held), flushes: false)
+        }
         self.send(.acknowledgement(sequence: peer.receiver.acknowledgeable, tableSequence: peer.table.sequence))
     }
 
-    func send(_ frame: LinkFrame) {
+    func send(_ frame: LinkFrame, flushes: Bool = true) {
         guard let context = self.context else { return }
         var buffer = context.channel.allocator.buffer(capacity: 64)
         frame.encode(into: &buffer)
-        context.writeAndFlush(self.wrapOutboundOut(buffer), promise: nil)
+        context.write(self.wrapOutboundOut(buffer), promise: nil)
+        if flushes { context.flush() }
     }
 
     // MARK: Ending

@@ -5,6 +5,9 @@ package import NIOCore
 /// Members that come, go and come back: each has a link while it is alive, and what it has not acknowledged is kept for
 /// a while when it is gone.
 extension LinkHub {
+    /// How long publishers wait for the stand-in of a member with several backups.
+    static let standInPatience = TimeAmount.seconds(2)
+
     /// A member with a link port is alive: there is a link to it from now on.
     package func memberAlive(name: String, epoch: UInt64, address: SocketAddress) {
         guard !self.isStopping, name != self.configuration.name else { return }
@@ -91,6 +94,7 @@ extension LinkHub {
         {
             self.standIns[standIn.notice.owner]?.isOver = true
             self.memberGone(name: standIn.notice.node.name, epoch: standIn.notice.node.epoch, hasLeft: hasLeft)
+            self.turnToRival(of: standIn)
         }
     }
 
@@ -99,6 +103,14 @@ extension LinkHub {
         for standIn in self.standIns.values where standIn.host == host && standIn.isOver {
             self.loseStandIn(standIn.notice.node.name)
         }
+    }
+
+    /// A member was declared dead before this node had proof of it.
+    func onProvenDead(_ node: NodeID) {
+        guard let gone = self.gone[node.name], gone.epoch == node.epoch, !gone.isDead else { return }
+        self.gone[node.name]?.isDead = true
+        self.observer?.memberLost(node.name)
+        self.loseStandIns(at: node.name)
     }
 
     /// Nothing more comes from a stand-in.
@@ -121,6 +133,9 @@ extension LinkHub {
         if routes.isEmpty {
             self.detach(peer.outlet)
         } else {
+            // Until a stand-in has them, messages are on this node alone.
+            let owner = peer.outgoing.owner?.name ?? peer.name
+            peer.outlet.awaitedUntil = self.hasSeveralCopies(owner) ? self.loop.now + Self.standInPatience : nil
             self.host.setAway(peer.outlet, true)
             self.observer?.detached(peer: peer.name)
             self.host.replaceRoutes(routes, of: peer.outlet)
@@ -137,7 +152,9 @@ extension LinkHub {
             outlet: routes.isEmpty ? nil : peer.outlet,
             takenBefore: peer.outgoing.takenBefore,
             owner: peer.outgoing.owner,
-            until: self.loop.now + self.configuration.goneGrace
+            // As long as its backup takes it for one that may be alive.
+            until: self.loop.now
+                + (self.hasCopies(peer.name) ? SuccessionCore.Settings().goneMax : self.configuration.goneGrace)
         )
         self.onProgress()
     }
@@ -228,6 +245,7 @@ extension LinkHub {
 
     func forgetForGood(_ name: String, _ peer: GonePeer) {
         self.gone[name] = nil
+        self.outdatedStandIns[name] = nil
         if let owner = peer.owner { self.standIns[owner] = nil }
         if !self.isStopping { self.observer?.memberLost(name) }
         self.drop(peer, of: name)

@@ -33,7 +33,11 @@ package final class LinkHub {
     /// How earlier processes of other nodes were succeeded, by name: told to those that are back. Not those whose
     /// stand-ins are still there.
     var successors: [String: LinkHello.Successor] = [:]
-    /// Copies that this node is about to open.
+    /// Stand-ins in this process whose confirmations do not count yet: they would die with this node.
+    var uncopied: Set<String> = []
+    /// Set if this node is a stand-in itself.
+    var standsInFor: NodeID?
+    /// Copies that this node is about to open. For a stand-in, all that its host knows to be open.
     var opening: [NodeID: LinkHello.Successor] = [:]
     /// What is kept for processes that are dead and whose nodes have begun anew: for their stand-ins.
     var orphaned: [NodeID: GonePeer] = [:]
@@ -41,6 +45,10 @@ package final class LinkHub {
     var beginsAnew: (String) -> Bool = { _ in false }
     /// Whether other nodes have copies of what a member stores.
     var hasCopies: (String) -> Bool = { _ in false }
+    /// Whether a member has more than one backup, so that its sessions must outlive a second death.
+    var hasSeveralCopies: (String) -> Bool = { _ in false }
+    /// Whether peers are told of messages that are here and not yet at the backup.
+    var tellsHeld = false
     /// Nil when links are accepted and opened.
     var firstWords: FirstWords?
     /// Set if another node has this one's stored sessions.
@@ -312,7 +320,7 @@ package final class LinkHub {
     func onStored(first: UInt64, _ position: PeerPosition) {
         if let peer = self.peers[position.name], peer.epoch == position.epoch {
             peer.receiver.onStored(first: first, stream: position.stream)
-            peer.incoming?.onStored()
+            peer.incoming?.onStored(count: Int(position.sequence + 1 - first))
         } else if self.gone[position.name]?.epoch == position.epoch {
             self.gone[position.name]?.receiver.onStored(first: first, stream: position.stream)
         }

@@ -31,6 +31,9 @@ protocol LinkObserver: AnyObject {
     /// The owner of a stand-in is alive, and so the stand-in is about to be detached.
     func standInDismissed(_ name: String)
 
+    /// A member's stand-in has given all sessions to other nodes.
+    func sessionsMoved(from owner: NodeID)
+
     /// A control message has come, in order with the peer's messages and the changes of its table.
     func onControl(_ body: ByteBuffer, from peer: String) throws(LinkError)
 }

@@ -60,7 +60,7 @@ extension OutgoingLink {
 
     /// Tells the broker which messages the peer has, and whether to hold publishers back.
     func reportProgress() {
-        if self.sender.finished > self.takenBefore {
+        if self.sender.finished > self.takenBefore, !self.hub.uncopied.contains(self.name) {
             self.outlet.onFinished(self.sender.finished - self.takenBefore)
         }
         guard self.sender.isCongested != self.wasCongested else { return }

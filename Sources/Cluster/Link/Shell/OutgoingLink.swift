@@ -212,6 +212,9 @@ package final class OutgoingLink: LinkOpener {
             self.hub.releaseBarrier()
             self.reportProgress()
             if self.isStopping { self.stopIfDone() }
+        case (.up, .held(let sequence)):
+            self.sender.onHeld(sequence)
+            self.reportProgress()
         case (.up, .snapshotRequest):
             self.feed?.startSnapshot(of: self.hub.ownTable)
             self.drain()

@@ -36,11 +36,10 @@ struct OwnerCopies: Sendable {
     /// - Returns: false if the batch belongs to a copy that is given up.
     mutating func apply(_ batch: ReplicaReceiver.Batch, epoch: UInt64, shift: Int64 = 0) async throws -> Bool {
         if batch.isFirst { try await self.begin(batch.position.generation, epoch: epoch) }
-        guard var copy = self.newest, copy.head.epoch == epoch,
-            copy.head.position.generation == batch.position.generation
+        guard let head = self.newest?.head, head.epoch == epoch, head.position.generation == batch.position.generation
         else { return false }
-        try await copy.apply(batch, shift: shift)
-        self.newest = copy
+        // In place: a second reference would have its tables copied for each batch.
+        try await self.newest?.apply(batch, shift: shift)
         if batch.isLast { await self.deleteOlder() }
         return true
     }
@@ -109,12 +108,6 @@ struct OwnerCopies: Sendable {
 
     /// Opens all copies in a directory.
     static func find(in root: String, _ logger: Logger) async -> [OwnerCopies] {
-        // If this fails, the first copy fails and says why. The file system can only be watched by a directory that exists.
-        try? FileManager.default.createDirectory(
-            atPath: root,
-            withIntermediateDirectories: true,
-            attributes: [.posixPermissions: 0o750]
-        )
         var found: [OwnerCopies] = []
         for folder in Self.names(in: root) {
             var copies: [StoredCopy] = []

@@ -23,6 +23,8 @@ final class ReplicaKeeper {
         var isComparing = false
         /// The owner has had another backup since, or none.
         var isOutdated = false
+        var backlog = CopyBacklog()
+        var isTimerArmed = false
 
         init(_ copies: OwnerCopies, epoch: UInt64, executor: (any TaskExecutor)?, logger: Logger) {
             let newest = copies.newest.flatMap { $0.isDamaged ? nil : $0.head }
@@ -92,7 +94,13 @@ final class ReplicaKeeper {
         kept.clock = PeerClock()
         kept.unfollowedSince = nil
         earlier?.close(.superseded)
-        link.send(.copied(kept.receiver.onConnected(epoch: epoch, shortage: self.room.shortage)))
+        // A new copy would only pile up behind what a stalled disk has not taken.
+        let isStalled =
+            self.directory != nil
+            && self.loop.now - (kept.backlog.since ?? self.loop.now) >= ReplicaSender.Limits().silenceMax
+        link.send(
+            .copied(kept.receiver.onConnected(epoch: epoch, shortage: isStalled ? .diskShort : self.room.shortage))
+        )
     }
 
     func onClosed(_ link: IncomingLink, from owner: String) {
@@ -114,9 +122,12 @@ final class ReplicaKeeper {
         case .answer(let answer): link.send(.copied(answer))
         case .apply(let batch):
             let bound = NIOLoopBound((self, kept), eventLoop: self.loop)
+            let isWhole = kept.receiver.isWhole && kept.receiver.applied?.generation == batch.position.generation
+            let number = kept.backlog.add(batch, isOfWholeCopy: isWhole, now: self.loop.now)
             kept.store.apply(batch, epoch: kept.receiver.epoch, shift: kept.clock.shift) { refusal in
-                bound.eventLoop.execute { bound.value.0.onApplied(batch, refusal, of: bound.value.1) }
+                bound.eventLoop.execute { bound.value.0.onApplied(batch, number, refusal, of: bound.value.1) }
             }
+            self.confirmLate(kept)
         case .compare(let page):
             // Pages come at the owner's pace. What a slow disk does not manage comes again.
             guard !kept.isComparing else { break }
@@ -126,6 +137,7 @@ final class ReplicaKeeper {
                 bound.eventLoop.execute {
                     let kept = bound.value
                     kept.isComparing = false
+                    if refusal == .diskShort { kept.backlog.onWritten(.max) }
                     guard let refusal, let answer = kept.receiver.onCompared(page, refusal) else { return }
                     kept.link?.send(.copied(answer))
                 }
@@ -188,7 +200,9 @@ final class ReplicaKeeper {
     }
 
     /// The last batch in the whole copy of an owner.
-    func batch(of owner: String) -> UInt64 { self.owners[owner]?.store.wholeHead?.position.batch ?? 0 }
+    func batch(of owner: String) -> UInt64 {
+        self.owners[owner].flatMap { $0.backlog.lastConfirmed ?? $0.store.wholeHead?.position.batch } ?? 0
+    }
 
     /// Whether the whole copy of an owner may lack what was acknowledged last.
     func isOld(_ owner: String) -> Bool { self.owners[owner]?.store.wholeHead?.isOld ?? false }
@@ -197,8 +211,10 @@ final class ReplicaKeeper {
     func owners(of clientID: String) -> [NodeID] {
         guard !self.owners.isEmpty else { return [] }
         let client = ClientIndex.hash(clientID)
-        return self.owners.values.filter { !$0.isOutdated && $0.store.wholeClients?.contains(client) == true }
-            .compactMap(\.store.wholeOwner)
+        return self.owners.values.filter {
+            !$0.isOutdated && ($0.store.wholeClients?.contains(client) == true || $0.backlog.hasSession(of: clientID))
+        }
+        .compactMap(\.store.wholeOwner)
     }
 
     /// Who has sessions in the whole copy of an owner.
@@ -235,7 +251,24 @@ final class ReplicaKeeper {
         self.opened[owner] = nil
     }
 
-    private func onApplied(_ batch: ReplicaReceiver.Batch, _ refusal: CopyRefusal?, of kept: Kept) {
+    /// Confirms what a stalled disk holds up.
+    private func confirmLate(_ kept: Kept) {
+        guard self.directory != nil else { return }
+        if let batch = kept.backlog.takeLate(now: self.loop.now), let answer = kept.receiver.onApplied(batch) {
+            kept.link?.send(.copied(answer))
+        }
+        guard !kept.isTimerArmed, let due = kept.backlog.nextDue else { return }
+        kept.isTimerArmed = true
+        self.loop.assumeIsolated().scheduleTask(deadline: due) { [weak self] in
+            kept.isTimerArmed = false
+            self?.confirmLate(kept)
+        }
+    }
+
+    private func onApplied(_ batch: ReplicaReceiver.Batch, _ number: UInt64, _ refusal: CopyRefusal?, of kept: Kept) {
+        defer { self.confirmLate(kept) }
+        // After a failure the store says nothing of the batches behind it.
+        if kept.backlog.onWritten(refusal == nil ? number : .max) { return }
         let answer = refusal.map { kept.receiver.onFailed($0) } ?? kept.receiver.onApplied(batch)
         if kept.receiver.isWhole { kept.isOutdated = false }
         if let answer { kept.link?.send(.copied(answer)) }

@@ -62,8 +62,9 @@ final class ReplicaRoom: Sendable {
 
     private static func isDiskShort(_ directory: String) -> Bool {
         var system = statvfs()
-        // If nothing can be said of the disk, writing will tell.
-        guard statvfs(directory, &system) == 0 else { return false }
+        // The directory comes with the first copy. If nothing can be said of the disk, writing will tell.
+        let parent = directory.lastIndex(of: "/").map { String(directory[...$0]) } ?? "."
+        guard statvfs(directory, &system) == 0 || statvfs(parent, &system) == 0 else { return false }
         let block = UInt64(system.f_frsize)
         let least = min(UInt64(system.f_blocks) * block / self.diskPart, self.diskBytesMax)
         return UInt64(system.f_bavail) * block < least

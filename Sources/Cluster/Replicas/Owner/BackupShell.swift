@@ -45,7 +45,12 @@ final class BackupShell {
     private var aloneBefore = TimeAmount.zero
     private var unsafeMessages: UInt64 = 0
 
-    /// `begin` must follow at once.
+    /// Has the storage hand over its batches, and returns the number of the last one before them. Nil once it was called.
+    var beginCopies: (() -> UInt64)?
+    private var hasBegun: Bool { self.beginCopies == nil }
+    /// The backups that are in step, the one that has been for longest first.
+    private(set) var inStep: [NodeID] = []
+
     init(
         hub: LinkHub,
         configuration: ReplicaConfiguration,
@@ -63,15 +68,16 @@ final class BackupShell {
             hasStorage: configuration.hasStorage
         )
         self.backups = BackupSet(owner: self.owner, count: configuration.count, stored: 0)
-        self.aloneSince = hub.loop.now
         let bound = NIOLoopBound(self, eventLoop: hub.loop)
         self.timer = hub.loop.scheduleRepeatedTask(initialDelay: Self.timerDistance, delay: Self.timerDistance) { _ in
             bound.value.onTime()
         }
     }
 
-    /// - Parameter stored: the number of the last batch before the first one that comes here.
-    func begin(after stored: UInt64) {
+    /// Looks for backups from now on.
+    func begin() {
+        guard let stored = self.beginCopies.take()?() else { return }
+        self.aloneSince = self.hub.loop.now
         self.lastBatch = stored
         self.backups = BackupSet(
             owner: self.owner,
@@ -117,22 +123,31 @@ final class BackupShell {
     /// Whether a member that has copies has begun with nothing.
     func beginsAnew(_ name: String) -> Bool { self.hasCopies(name) && !self.goesOn(name) }
 
-    func hasCopies(_ name: String) -> Bool { self.tags[name]?[ReplicaConfiguration.countTag] != nil }
+    func hasCopies(_ name: String) -> Bool { self.backupCount(of: name) > 0 }
+
+    /// How many backups a member wants. As long as this node waits with its copies, so do the others.
+    func backupCount(of name: String) -> Int {
+        self.hasBegun ? self.tags[name]?[ReplicaConfiguration.countTag].flatMap { Int($0) } ?? 0 : 0
+    }
 
     /// Takes over who is a member, and who is linked.
     func updateMembers() {
         guard !self.isStopping else { return }
-        self.tags = self.tags.filter { self.hub.peers[$0.key] != nil }
+        self.tags = self.tags.filter { self.hub.peers[$0.key] != nil || self.hub.gone[$0.key] != nil }
         let members = self.hub.peers.values.map { peer in
             BackupChoice.Member(peer, tags: self.tags[peer.name] ?? [:])
         }.sorted { $0.name < $1.name }
-        guard members != self.members else { return }
+        if !self.hasBegun, BackupChoice.allowsCopies(members) || self.hub.keeper?.stores.isEmpty == false {
+            self.begin()
+        }
+        guard self.hasBegun, members != self.members else { return }
         self.members = members
         self.carryOut(self.backups.onMembers(members, now: self.hub.loop.now))
     }
 
     private func onTime() {
         self.updateMembers()
+        guard self.hasBegun else { return }
         self.carryOut(self.backups.onTime(self.hub.loop.now))
         if self.withoutReplica == .reject, self.backups.isAlone {
             self.refuse(since: self.hub.loop.now - Self.rejectTime)
@@ -175,7 +190,11 @@ final class BackupShell {
                 let link = CopyLink(to: name, hub: self.hub, shell: self)
                 self.links[name] = link
                 link.connect()
-            case .disconnect(let name): self.links.removeValue(forKey: name)?.stop()
+            case .disconnect(let name):
+                self.links.removeValue(forKey: name)?.stop()
+                guard let index = self.inStep.firstIndex(where: { $0.name == name }) else { break }
+                self.inStep.remove(at: index)
+                if self.wanted > 1, !self.isStopping { self.hub.succession?.tellOfBackups() }
             case .send(let copy, let name): self.links[name]?.send(copy)
             case .read(let read, let generation):
                 self.gate.want(read, generation: generation)
@@ -183,6 +202,7 @@ final class BackupShell {
             case .copied(let through): self.release(through)
             case .inStep(let name):
                 self.lastChange = ["peer": "\(name)"]
+                self.inStep.append(NodeID(name: name, epoch: self.hub.peers[name]?.epoch ?? 0))
                 self.hub.succession?.tellOfBackups()
             case .givenUp(let name, let ending):
                 self.lastChange = ["peer": "\(name)", "reason": "\(ending.words)"]
@@ -240,8 +260,9 @@ final class BackupShell {
         }
     }
 
-    /// Without the copies that this node keeps.
-    var status: ReplicaStatus {
+    /// Without the copies that this node keeps. Nil before copies have begun.
+    var status: ReplicaStatus? {
+        guard self.hasBegun else { return nil }
         var status = ReplicaStatus()
         status.wanted = self.wanted
         status.batch = self.lastBatch

@@ -1,0 +1,87 @@
+import LocalBroker
+import NIOCore
+
+/// The batches of one owner that the disk has not taken yet, and which of them are confirmed all the same.
+///
+/// A memory card may stall for seconds, and the owner's clients must not wait for that. A copy has to outlive its owner, not
+/// this process, so it is enough that a batch is in memory here. A value without IO or clock.
+struct CopyBacklog: Sendable {
+    private struct Entry: Sendable {
+        let number: UInt64
+        let batch: ReplicaReceiver.Batch
+        let bytes: Int
+        let since: NIODeadline
+        let isOfWholeCopy: Bool
+    }
+
+    /// A disk that takes longer than this has stalled.
+    static let patience = TimeAmount.milliseconds(20)
+    /// How much may be confirmed and not written. Beyond that the owner goes at the disk's pace, or gives this backup up.
+    static let bytesMax = 8 << 20
+    /// About what a change takes in memory, besides its message.
+    private static let changeBytes = 128
+
+    private var confirmed = Fifo<Entry>()
+    private var confirmedBytes = 0
+    private var unconfirmed = Fifo<Entry>()
+    private var lastNumber: UInt64 = 0
+
+    /// When the oldest batch came; nil if there is none.
+    var since: NIODeadline? { (self.confirmed.first ?? self.unconfirmed.first)?.since }
+
+    /// The last batch that is confirmed and not written.
+    var lastConfirmed: UInt64? { self.confirmed.last?.batch.position.batch }
+
+    /// When to call `takeLate`.
+    var nextDue: NIODeadline? {
+        guard self.unconfirmed.first?.isOfWholeCopy == true, self.confirmedBytes < Self.bytesMax else { return nil }
+        return self.since.map { $0 + Self.patience }
+    }
+
+    /// - Parameter isOfWholeCopy: only then do clients wait for it.
+    /// - Returns: its number for `onWritten`.
+    mutating func add(_ batch: ReplicaReceiver.Batch, isOfWholeCopy: Bool, now: NIODeadline) -> UInt64 {
+        var bytes = (batch.changes.count + 1) * Self.changeBytes
+        for case .put(.message(let message)) in batch.changes { bytes += message.record.count }
+        self.lastNumber += 1
+        self.unconfirmed.append(
+            Entry(number: self.lastNumber, batch: batch, bytes: bytes, since: now, isOfWholeCopy: isOfWholeCopy)
+        )
+        return self.lastNumber
+    }
+
+    /// The last one of the batches that are to be confirmed now, though they are not written.
+    mutating func takeLate(now: NIODeadline) -> ReplicaReceiver.Batch? {
+        var last: ReplicaReceiver.Batch?
+        while let due = self.nextDue, due <= now, let entry = self.unconfirmed.popFirst() {
+            self.confirmed.append(entry)
+            self.confirmedBytes += entry.bytes
+            last = entry.batch
+        }
+        return last
+    }
+
+    /// The disk is done with all batches up to this one.
+    ///
+    /// - Returns: whether it was confirmed before.
+    @discardableResult
+    mutating func onWritten(_ number: UInt64) -> Bool {
+        var wasConfirmed = false
+        while let entry = self.confirmed.first, entry.number <= number {
+            _ = self.confirmed.popFirst()
+            self.confirmedBytes -= entry.bytes
+            wasConfirmed = entry.number == number
+        }
+        while let entry = self.unconfirmed.first, entry.number <= number { _ = self.unconfirmed.popFirst() }
+        return wasConfirmed
+    }
+
+    /// Whether a client has a session in what is confirmed and not written.
+    func hasSession(of clientID: String) -> Bool {
+        self.confirmed.last { entry in
+            entry.batch.changes.contains {
+                if case .put(.session(let session)) = $0 { session.clientID == clientID } else { false }
+            }
+        } != nil
+    }
+}

@@ -1,0 +1,60 @@
+import LocalBroker
+import NIOCore
+import Testing
+
+@testable import Cluster
+
+@Suite("A backup whose disk stalls")
+struct CopyBacklogTests {
+    private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
+    private var late: NIODeadline { self.start + CopyBacklog.patience }
+
+    private func batch(_ number: UInt64, bytes: Int = 1) -> ReplicaReceiver.Batch {
+        let session = Stored.Session(
+            number: number,
+            clientID: "c\(number)",
+            userName: nil,
+            expirySeconds: 9,
+            disconnectedAt: 0
+        )
+        let message = Stored.Message(number: number, record: Array(repeating: 0, count: bytes))
+        return ReplicaReceiver.Batch(
+            position: CopyPosition(generation: 1, batch: number, page: 1),
+            changes: [.put(.session(session)), .put(.message(message))],
+            isFirst: false,
+            isLast: false
+        )
+    }
+
+    @Test("it confirms from memory after a moment, then at once, and knows the sessions in there")
+    func confirms() {
+        var backlog = CopyBacklog()
+        let first = backlog.add(self.batch(1), isOfWholeCopy: true, now: self.start)
+        #expect(backlog.takeLate(now: self.start) == nil)
+        #expect(backlog.takeLate(now: self.late) == self.batch(1))
+        _ = backlog.add(self.batch(2), isOfWholeCopy: true, now: self.late)
+        #expect(backlog.takeLate(now: self.late) == self.batch(2))
+        #expect(backlog.onWritten(first) == true)
+        #expect(backlog.hasSession(of: "c2") && !backlog.hasSession(of: "c1") && backlog.lastConfirmed == 2)
+    }
+
+    @Test("beyond a bound it confirms only as much as the disk takes")
+    func bound() {
+        var backlog = CopyBacklog()
+        let numbers = (1...4).map {
+            backlog.add(self.batch($0, bytes: CopyBacklog.bytesMax / 2), isOfWholeCopy: true, now: self.start)
+        }
+        #expect(backlog.takeLate(now: self.late)?.position.batch == 2)
+        #expect(backlog.nextDue == nil)
+        backlog.onWritten(numbers[0])
+        #expect(backlog.takeLate(now: self.late)?.position.batch == 3)
+    }
+
+    @Test("a copy that is being filled goes at the disk's pace")
+    func filling() {
+        var backlog = CopyBacklog()
+        let number = backlog.add(self.batch(1), isOfWholeCopy: false, now: self.start)
+        #expect(backlog.takeLate(now: self.late) == nil)
+        #expect(backlog.onWritten(number) == false)
+    }
+}

@@ -1,0 +1,37 @@
+import Testing
+
+@testable import Cluster
+
+@Suite("Which backup opens its copy")
+struct SuccessionOrderTests {
+    private let owner = NodeID(name: "owner", epoch: 7)
+    private let backups = ["a", "b", "c"].map { NodeID(name: $0, epoch: 1) }
+
+    private func order(at own: String) -> SuccessionOrder {
+        var order = SuccessionOrder(own: own)
+        order.onBackups(self.backups, of: self.owner)
+        return order
+    }
+
+    @Test("the first one that lives, and one that is not listed yet comes last", arguments: 0...3)
+    func first(dead: Int) {
+        let living = Array(["a", "b", "c", "new"].dropFirst(dead))
+        let opening = living.filter { self.order(at: $0).isNext(for: self.owner) { living.contains($0.name) } }
+        #expect(opening == [living[0]])
+    }
+
+    @Test("one that has lost its copy is not waited for")
+    func declined() {
+        var order = self.order(at: "b")
+        #expect(order.duties == [self.owner])
+        order.onNoCopy(of: self.owner, at: "a")
+        #expect(order.isNext(for: self.owner) { _ in true })
+    }
+
+    @Test("the order outlives a restart of the owner")
+    func restarted() {
+        var order = self.order(at: "b")
+        order.onBackups([], of: NodeID(name: "owner", epoch: 8))
+        #expect(!order.isNext(for: self.owner) { _ in true })
+    }
+}
