@@ -75,6 +75,7 @@ def test_all_nodes_are_killed_under_load_and_their_copies_are_old(cluster, tmp_p
             # A backup does not wait until a copy is on its disk.
             with stopped(nodes):
                 for folder in folders:
+                    folder.mkdir(exist_ok=True)
                     shutil.copytree(folder, folder.with_name("old"))
             crowd.go_on(crowd.random.randrange(1, 2000))
             crowd.kill_all()

@@ -113,7 +113,12 @@ final class Succession {
             if let notice = opened.standIn?.notice, !opened.isClosing { self.send(.standIn(notice), to: peer) }
         }
         self.tellOfBackups(peer)
-        self.send(.successors(self.hub.successors), to: peer)
+        // The peer will never hear of a stand-in that is just ending, so it must hear that its sessions have moved.
+        var successors = self.hub.successors
+        for (owner, opened) in self.opened where opened.isClosing && opened.isGiven && self.hub.isStoodInFor(owner) {
+            successors[owner.name] = opened.standIn?.notice.successor
+        }
+        self.send(.successors(successors), to: peer)
     }
 
     /// Former backups must not open what they still have.

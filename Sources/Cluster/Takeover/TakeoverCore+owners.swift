@@ -61,11 +61,13 @@ extension TakeoverCore {
             for session in sessions { self.moves.forget(session.clientID, from: node) }
         }
         self.noteOvertaken(sessions, by: peer)
+        // Also if the peer's link was quicker than this node's: it says this only once.
+        let taken = self.onOwnedAgain(sessions, by: peer, now: now)
         guard self.reachable(now).contains(peer) else {
             for session in sessions { self.untried[peer, default: [:]][session.clientID] = session.epoch }
-            return []
+            return taken
         }
-        return self.onOwnedAgain(sessions, by: peer, now: now)
+        return taken
             + sessions.filter { !self.isClaimed($0.clientID, from: peer) }.map { .compare($0, peer: peer) }
     }
 

@@ -348,7 +348,9 @@ package struct TakeoverCore: Sendable {
         case .copy(let number, let owner):
             return self.onCopy(number, of: owner, now: now)
         case .moved(let sessions):
-            return sessions.map { .discard($0) }
+            // One that is on its way to another node will be united with the sender's.
+            let leaving = Set(self.departures.values.map(\.claim.clientID))
+            return sessions.filter { !leaving.contains($0.clientID) }.map { .discard($0) }
         case .standIn, .standInOver, .copiedElsewhere, .successors, .backups, .noCopy:
             // `TakeoverShell` has passed it on.
             return []

@@ -266,8 +266,7 @@ final class TakeoverShell: LinkObserver {
         case .adopt(let session, let peer):
             self.adopt(session, peer)
         case .discard(let session):
-            // Later they may be at other nodes.
-            guard self.heldClaims != nil else { return }
+            guard self.hub.standsInFor != nil else { return }
             self.broker.fence(clientID: session.clientID, userName: session.userName, discards: true, by: "") { _ in }
         case .offersOver:
             self.onOffersOver.take()?.succeed()

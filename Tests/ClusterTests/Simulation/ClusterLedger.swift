@@ -165,7 +165,7 @@ struct ClusterLedger {
         let isUnclear =
             hasLost || self.isUnsure || self.hasSecondDeath || self.clients[client].isSplit
             || self.clients[self.messages[number].publisher].isSplit || self.mayHaveTwoSessions(client)
-            || self.isOfTwoSessions(number) || self.hasDiedInMove(client, givenAt: earlier?.time)
+            || self.isOfTwoSessions(number)
         guard !publish.retain, !isUnclear else { return nil }
         if earlier != nil, publish.qos == .exactlyOnce || self.messages[number].qos == .atMostOnce {
             return "is given \(self.words(number)) twice, at \(publish.qos)"
@@ -187,7 +187,7 @@ struct ClusterLedger {
     /// Whether the publisher has had the same session since, and has been to one other node only.
     private func isSentAgainOnce(_ message: Message) -> Bool {
         let publisher = self.clients[message.publisher]
-        let later = publisher.visits.lazy.filter { $0.time > message.sentAt && $0.epoch != message.epoch }.map(\.epoch)
+        let later = publisher.visits.lazy.filter { $0.time > message.sentAt }.map(\.epoch)
         // The session of a publisher that stays away moves too, when the node that has taken it over dies.
         let deaths = self.deaths.values.count { $0 >= message.sentAt }
         return publisher.generationAt <= message.sentAt && Set(later).count <= 1 && deaths <= 1
@@ -213,16 +213,6 @@ struct ClusterLedger {
         let message = self.messages[number]
         return (message.isResent || self.wills.contains { $0.message == number })
             && self.mayHaveTwoSessions(message.publisher)
-    }
-
-    /// Whether a message was given to a client at a node to which its session had moved just before that one or the old owner died.
-    /// The old owner, or its copy, does not know then that the session has arrived.
-    private func hasDiedInMove(_ client: Int, givenAt time: UInt64?) -> Bool {
-        guard let time, self.hasCopies else { return false }
-        let visits = self.clients[client].visits.filter { $0.time <= time }
-        guard let new = visits.last, let old = visits.dropLast().last(where: \.isConnected), old.epoch != new.epoch
-        else { return false }
-        return [old, new].contains { self.deaths[$0.epoch].map((new.time..<new.time + 500_000_000).contains) ?? false }
     }
 
     /// Checks the order of messages from one publisher's connection on one topic. Repeated messages do not count.

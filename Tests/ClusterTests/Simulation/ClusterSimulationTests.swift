@@ -86,6 +86,8 @@ struct ClusterSimulationTests {
             (37, ClusterSimulation.Weather.crashes),
             // A session leaves a node and is given back to it before it dies.
             (441, .crashes),
+            // A node dies just after a session has come to it, or has left it.
+            (789, .crashes), (1769, .crashes),
             // The dead node's clock is ahead of its backup's, which retains something that expires.
             (1237, .all),
         ]
