@@ -78,19 +78,21 @@ struct ClusterSimulationTests {
         }
     }
 
+    static let rareCourses: [(UInt64, ClusterSimulation.Weather)] = [
+        // A publisher moves with an open receipt, and its new node dies.
+        (37, .crashes),
+        // A session leaves a node and is given back to it before it dies.
+        (441, .crashes),
+        // A node dies just after a session has come to it, or has left it.
+        (789, .crashes), (1769, .crashes),
+        // The dead node's clock is ahead of its backup's, which retains something that expires.
+        (1237, .all),
+    ]
+
     @Test(
         "rare courses of events do no harm",
         .enabled(if: TestEnvironment.text("SWIFT_DETERMINISTIC_HASHING") != nil, "the order of dictionaries is chance"),
-        arguments: [
-            // A publisher moves with an open receipt, and its new node dies.
-            (37, ClusterSimulation.Weather.crashes),
-            // A session leaves a node and is given back to it before it dies.
-            (441, .crashes),
-            // A node dies just after a session has come to it, or has left it.
-            (789, .crashes), (1769, .crashes),
-            // The dead node's clock is ahead of its backup's, which retains something that expires.
-            (1237, .all),
-        ]
+        arguments: Self.rareCourses
     )
     func rare(seed: UInt64, weather: ClusterSimulation.Weather) throws {
         #expect(try ClusterSimulation(seed: seed, weather: weather).run() == nil)
