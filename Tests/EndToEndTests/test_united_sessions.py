@@ -5,7 +5,9 @@ import collections
 import pytest
 
 from dunlin import Client, unique, until
+from durable import Flow
 from test_node_status import wait_for_links
+from wire import PUBREL, u16
 
 
 @pytest.mark.parametrize("place", [0, 1], ids=["goes on where the older one was", "goes on where the newer one is"])
@@ -44,3 +46,21 @@ def test_two_sessions_with_long_queues_become_one(cluster, tmp_path, place):
     for node in nodes:
         with Client(node) as client:
             client.publish(topic, "again", 1)
+
+
+def test_an_identifier_that_the_older_session_had_in_use_is_released(cluster, tmp_path):
+    older = cluster.node("older", flags=["--data", str(tmp_path / "data"), "--replicas", "0"])
+    newer = cluster.node("newer", join=[older])
+    wait_for_links(older, newer)
+    with Flow(older, "device") as flow, Client(older) as publisher:
+        flow.subscribe("kept", 2)
+        publisher.publish("kept", "once", 2)
+        message = flow.message(*flow.packet())
+        flow.acknowledge(message)
+        release = (PUBREL, u16(message.identifier))
+        assert flow.packet() == release
+        older.kill()
+    # For all that the nodes know, the client has never got that PUBREL.
+    with Flow(newer, "device") as flow:
+        older.start()
+        assert flow.packet() == release

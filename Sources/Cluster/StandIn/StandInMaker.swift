@@ -28,7 +28,8 @@ struct LocalStandInMaker: StandInMaker {
             nowMilliseconds: now.shifted(by: -copy.head.shift),
             willsHeldSeconds: willsHeldSeconds,
             epoch: copy.head.epoch,
-            freed: copy.freed
+            freed: copy.freed,
+            turn: copy.turn
         )
         do {
             let cluster = try await ClusterService.start(

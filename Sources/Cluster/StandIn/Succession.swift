@@ -290,8 +290,9 @@ final class Succession {
         let held = isOwnerDead ? 0 : UInt32(self.settings.silenceMax.nanoseconds / 1_000_000_000)
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
         self.keeper.takeOut(owner.name) { [maker, logger = self.hub.logger] copy in
-            guard let copy else { return bound.value.onClosed(owner) }
-            Task(executorPreference: maker.executor) {
+            guard var copy else { return bound.value.onClosed(owner) }
+            copy.turn = bound.value.order.predecessors(for: owner).count
+            Task(executorPreference: maker.executor) { [copy] in
                 do {
                     let standIn = try await maker.make(copy, willsHeldSeconds: held)
                     bound.eventLoop.execute { bound.value.onOpened(standIn) }

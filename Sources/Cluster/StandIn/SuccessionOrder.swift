@@ -31,8 +31,12 @@ struct SuccessionOrder: Sendable {
     ///
     /// - Parameter isMember: whether this process of a backup is alive.
     func isNext(for owner: NodeID, isMember: (NodeID) -> Bool) -> Bool {
-        let backups = self.lists[owner.name]?.first { $0.owner == owner }?.backups ?? []
-        return !backups.prefix { $0.name != self.own }.contains(where: isMember)
+        !self.predecessors(for: owner).contains(where: isMember)
+    }
+
+    /// The backups that come before this node, alive or not.
+    func predecessors(for owner: NodeID) -> ArraySlice<NodeID> {
+        (self.lists[owner.name]?.first { $0.owner == owner }?.backups ?? []).prefix { $0.name != self.own }
     }
 
     /// The owners for which other backups would wait for this node.

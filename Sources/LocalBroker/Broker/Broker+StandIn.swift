@@ -2,6 +2,8 @@ extension Broker {
     /// The packet identifiers of a stand-in's sessions begin so far ahead of the last ones that are known: the node that
     /// it stands in for may have given more of them before it died, or may still give some behind a broken network.
     static let packetIDsAhead: UInt16 = 16_384
+    /// And so much further for each backup whose turn came before.
+    static let packetIDsOfTurn: UInt16 = 4_096
 
     /// Makes another broker in this process, with the sessions of a dead node. It has no listeners: its sessions stay
     /// until other nodes claim them.
@@ -13,18 +15,22 @@ extension Broker {
     ///   - willsHeldSeconds: how much later its wills are due, as the node may be alive, with its clients.
     ///   - epoch: the node's boot epoch.
     ///   - freed: what became free in the storage.
+    ///   - turn: how many of the node's backups come before this one.
     package func makeStandIn(
         name: String,
         storage: any Storage,
         nowMilliseconds: UInt64,
         willsHeldSeconds: UInt32,
         epoch: UInt64,
-        freed: FreedIdentifiers
+        freed: FreedIdentifiers,
+        turn: Int = 0
     ) async throws -> Broker {
         let clock = StoredClock(.now, steadyMilliseconds: nowMilliseconds)
         try await storage.write([.put(.setting(clock.setting))], isDurable: false)
         let former = freed.formerNodes(epoch)
-        return try await Broker.make(configuration: self.standInConfiguration(name, storage, willsHeldSeconds, former))
+        return try await Broker.make(
+            configuration: self.standInConfiguration(name, storage, willsHeldSeconds, former, turn: turn)
+        )
     }
 
     /// The limits are this broker's.
@@ -32,7 +38,8 @@ extension Broker {
         _ name: String,
         _ storage: any Storage,
         _ willsHeldSeconds: UInt32,
-        _ former: FormerNodes
+        _ former: FormerNodes,
+        turn: Int = 0
     ) -> BrokerConfiguration {
         var configuration = self.shared.configuration
         configuration.listeners = []
@@ -45,7 +52,7 @@ extension Broker {
         configuration.memoryMark = .off
         configuration.systemIntervalSeconds = 0
         configuration.standsIn = StandInSettings(
-            packetIDsAhead: Self.packetIDsAhead,
+            packetIDsAhead: Self.packetIDsAhead + Self.packetIDsOfTurn * UInt16(min(turn, 3)),
             willsHeldSeconds: willsHeldSeconds,
             former: former
         )

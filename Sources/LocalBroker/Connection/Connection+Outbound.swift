@@ -106,6 +106,16 @@ extension Connection {
         if !session.state.retained.isEmpty { self.pumpRetained() }
     }
 
+    /// Frees the packet identifiers that only another session of the client had in use.
+    func sendOwedReleases() {
+        guard let session = self.session, session.state.owedReleases.count > 0 else { return }
+        for packetID in exchange(&session.state.owedReleases, with: PacketIDSet()).all
+        where session.state.log.find(packetID) == nil {
+            _ = self.releasedUnknown.insert(packetID)
+            self.acknowledge(.pubRel, packetID, .success)
+        }
+    }
+
     /// Sends again what an earlier connection left unfinished. False if the message is too large for this client: then
     /// it counts as delivered. [MQTT-3.1.2-25]
     private func sendAgain(_ entry: OutboundLog.Entry, _ record: UnsafeRawBufferPointer) -> Bool {

@@ -354,6 +354,7 @@ final class Connection: ChannelInboundHandler {
         if self.version == .v5 {
             self.receivedLimit = session.state.received.count + Int(self.shard.shared.configuration.receiveMaximum)
         }
+        self.sendOwedReleases()
         self.pump()
         self.resume()
     }

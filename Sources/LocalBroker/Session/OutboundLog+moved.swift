@@ -10,6 +10,14 @@ extension OutboundLog {
         }
     }
 
+    /// The packet identifiers of QoS 2 that the client may be holding. Whether a message was sent is not stored, so the first
+    /// waiting ones count too.
+    fileprivate var unreleased: [UInt16] {
+        self.entries.prefix(self.inFlight + 1024).filter {
+            $0.qos == .exactlyOnce && $0.state != .done && $0.packetID != 0
+        }.map(\.packetID)
+    }
+
     /// Appends a message in the state that it had on the other node: in flight or waiting.
     ///
     /// - Returns: false if that state is impossible here.
@@ -75,6 +83,7 @@ extension SessionState {
             self.filterBytes += filter.bytes.count
             self.retained += other.retained.filter { $0.filter == filter.bytes }
         }
+        for packetID in other.log.unreleased + other.owedReleases.all { _ = self.owedReleases.insert(packetID) }
         var shares = self.shares
         var messages = OutboundLog()
         messages.appendUndelivered(of: other.log) { number in

@@ -125,6 +125,9 @@ struct SessionState: Sendable {
     var received = PacketIDSet()
     /// Those that an earlier process of this broker received: the peers may not have the messages.
     var unconfirmed = PacketIDSet()
+    /// Packet identifiers of another session of the client that was united with this one. Until the client has PUBREL for one, it
+    /// would drop a new message with it as a duplicate.
+    var owedReleases = PacketIDSet()
     /// The peers' confirmations that were missing when the client went away; nil if there are none.
     var openReceipts: OpenReceipts?
     /// The storage knows that the peers have the messages of all `received`.

@@ -131,6 +131,11 @@ struct ClusterLedger {
     /// Sessions may have been lost with nodes that their clients were never connected to: those that took them over.
     var isUnsure: Bool { self.hasCopies && self.wasShortOfCopies }
 
+    /// Whether less is promised to a client as it has had two sessions. Not where every node had a copy when it died.
+    func isExcusedBySplit(_ client: Int) -> Bool {
+        self.clients[client].isSplit && !(self.hasCopies && self.areDeathsCertain && !self.wasShortOfCopies)
+    }
+
     // MARK: While it runs
 
     /// - Returns: what is wrong.
@@ -163,7 +168,7 @@ struct ClusterLedger {
             self.messages[number].isResent && self.deaths[self.messages[number].epoch] != nil
             && !self.isKnownAgain(number, by: client)
         let isUnclear =
-            hasLost || self.isUnsure || self.hasSecondDeath || self.clients[client].isSplit
+            hasLost || self.isUnsure || self.hasSecondDeath || self.isExcusedBySplit(client)
             || self.clients[self.messages[number].publisher].isSplit || self.mayHaveTwoSessions(client)
             || self.isOfTwoSessions(number)
         guard !publish.retain, !isUnclear else { return nil }

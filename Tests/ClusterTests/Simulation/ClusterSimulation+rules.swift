@@ -53,7 +53,7 @@ extension ClusterSimulation {
         let message = self.ledger.messages[number]
         let client = self.ledger.clients[subscription.client]
         if self.ledger.hasSecondDeath, self.clients[subscription.client].isKept { return false }
-        if client.isSplit || self.ledger.isUnsure { return true }
+        if self.ledger.isExcusedBySplit(subscription.client) || self.ledger.isUnsure { return true }
         // A node's death takes what it had in memory: messages for the session, and those just coming from the
         // publisher.
         let since = subscription.acknowledgedAt ?? 0

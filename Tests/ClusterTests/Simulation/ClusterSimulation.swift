@@ -247,7 +247,7 @@ final class ClusterSimulation: @unchecked Sendable {
                 if !ledgerClient.isSplit, !self.ledger.isUnsure, self.ledger.isBack(client.index) {
                     self.breaks("\(client.name) is back at \(from) and has lost its session")
                 }
-                if !ledgerClient.isSplit || self.ledger.hasSecondDeath, self.ledger.isCopied(client.index),
+                if self.ledger.isCopied(client.index),
                     self.isAmongAll(client, since: since)
                 {
                     self.breaks("\(client.name) does not find its session at \(from), though there was a copy")

@@ -331,7 +331,13 @@ private struct VirtualStandInMaker: StandInMaker, @unchecked Sendable {
         try await copy.storage.write([.put(.setting(clock.setting))], isDurable: false)
         let name = StandIn.name(of: copy.head.process, at: self.node.name)
         let former = copy.freed.formerNodes(copy.head.epoch)
-        let configuration = self.host.standInConfiguration(name, copy.storage, willsHeldSeconds, former)
+        let configuration = self.host.standInConfiguration(
+            name,
+            copy.storage,
+            willsHeldSeconds,
+            former,
+            turn: copy.turn
+        )
         let loop = VirtualLoop(self.loop.time, inProcessOf: self.loop)
         let broker = try await self.node.makeBroker(loop, self.processExecutor, configuration)
         let cluster = try await ClusterService.start(

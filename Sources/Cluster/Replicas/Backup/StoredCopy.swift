@@ -77,6 +77,9 @@ struct StoredCopy: Sendable {
     /// What became free in the owner's storage since the copy was begun.
     private(set) var freed = FreedIdentifiers(after: .max)
 
+    /// How many of the owner's backups come before this node. Set when it is opened.
+    var turn = 0
+
     /// Begins an empty one.
     ///
     /// - Parameter directory: where to keep it; nil for memory. What is there is lost.

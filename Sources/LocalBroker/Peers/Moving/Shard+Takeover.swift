@@ -430,6 +430,7 @@ extension Shard {
     /// Adds to a session what the same client had at another node.
     func unite(_ state: SessionState, into session: Session) {
         let messages = session.state.unite(state)
+        session.connection?.sendOwedReleases()
         if session.state.log.tail.count > 0 {
             // They come after what is in the storage only.
             self.appendEarly(messages, to: session)
