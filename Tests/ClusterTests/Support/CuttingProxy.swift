@@ -15,6 +15,7 @@ final class CuttingProxy: Sendable {
     private let target: SocketAddress
     private let connections = Mutex<[any Channel]>([])
     private let server = Mutex<(any Channel)?>(nil)
+    private let isStopped = Atomic(false)
     private let relayed = Mutex<[UInt8]>([])
     private let group = MultiThreadedEventLoopGroup.singleton
 
@@ -25,10 +26,13 @@ final class CuttingProxy: Sendable {
     /// - Parameter port: the earlier port, to start there again.
     @discardableResult
     func start(port: Int = 0) async throws -> SocketAddress {
+        self.isStopped.store(false, ordering: .sequentiallyConsistent)
         let bootstrap = ServerBootstrap(group: self.group)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .childChannelInitializer { channel in
                 self.connections.withLock { $0.append(channel) }
+                // The listener closes on its own loop, and a node that was cut off may be back before that.
+                guard !self.isStopped.load(ordering: .sequentiallyConsistent) else { return channel.close() }
                 return ClientBootstrap(group: channel.eventLoop)
                     .connect(to: self.target)
                     .flatMapThrowing { far in
@@ -79,6 +83,7 @@ final class CuttingProxy: Sendable {
     }
 
     func stop() {
+        self.isStopped.store(true, ordering: .sequentiallyConsistent)
         self.server.withLock { $0 }?.close(promise: nil)
         self.cut()
     }
