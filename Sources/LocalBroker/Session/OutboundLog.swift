@@ -38,9 +38,12 @@ struct OutboundLog: Sendable {
         case received(Entry)
     }
 
-    /// When so much waits a queue is likely to grow further, so it gets a buffer that can grow without copies. Messages in
-    /// flight do not count: they are soon gone, and each page of such a buffer costs a fault.
+    /// When so much waits a queue is likely to grow further, so it gets a buffer that grows without copies and goes back to
+    /// the system with it.
     private static let largeBytes = 16 * 1024
+    /// Messages in flight count only from here on: most are soon gone, and each page of such a buffer costs a fault. Those
+    /// of a client that does not read stay.
+    private static let largeInFlightBytes = 96 * 1024
 
     /// Begins with the oldest unfinished entry. The first `inFlight` have been sent.
     var entries: CircularBuffer<Entry>
@@ -102,7 +105,7 @@ struct OutboundLog: Sendable {
     ) {
         let start = self.bytes.writerIndex - self.bytes.readerIndex
         if start > Self.largeBytes, self.bytes.storageCapacity < ProcessMemory.largeBlockBytes,
-            self.waitingMemory > Self.largeBytes
+            start > Self.largeInFlightBytes || self.waitingMemory > Self.largeBytes
         {
             self.bytes.reserveCapacity(ProcessMemory.largeBlockBytes)
         }
