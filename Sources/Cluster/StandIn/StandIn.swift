@@ -1,5 +1,6 @@
 import LocalBroker
 import NIOCore
+import Synchronization
 
 #if canImport(FoundationEssentials)
 import FoundationEssentials
@@ -39,6 +40,8 @@ final class StandIn: Sendable {
     private let cluster: ClusterService
     /// Where its storage is; nil for memory.
     private let directory: String?
+    /// Its event loop ends with its broker, and must not be given anything after that.
+    private let hasLoop = Mutex(true)
 
     /// - Parameters:
     ///   - copy: what the broker was made from.
@@ -78,7 +81,7 @@ final class StandIn: Sendable {
     }
 
     func follow(_ view: View) {
-        self.cluster.follow(view, for: self.notice.owner)
+        self.hasLoop.withLock { if $0 { self.cluster.follow(view, for: self.notice.owner) } }
     }
 
     /// Publishes the wills that are due, and then gives sessions to the nodes that claim them.
@@ -89,7 +92,7 @@ final class StandIn: Sendable {
             // A client goes on as soon as it has its session. What it publishes then comes by other links than its will.
             await self.cluster.whenDelivered()
         }
-        await self.cluster.releaseClaims()
+        if self.hasLoop.withLock({ $0 }) { await self.cluster.releaseClaims() }
     }
 
     /// Gives all sessions to a node. Returns when none is left, or the task is cancelled.
@@ -107,6 +110,7 @@ final class StandIn: Sendable {
     /// - Parameter deletes: whether nobody needs the sessions any more.
     func stop(deletes: Bool) async {
         await self.cluster.stop()
+        self.hasLoop.withLock { $0 = false }
         await self.broker.stop()
         // What cannot be deleted is deleted with the next copy.
         if deletes, let directory = self.directory { try? FileManager.default.removeItem(atPath: directory) }
