@@ -309,7 +309,9 @@ extension Connection {
         case .pubComp:
             if session.state.log.onComplete(ack.packetID) {
                 self.pump()
-            } else if !self.releasedUnknown.remove(ack.packetID) {
+            } else if self.releasedUnknown.remove(ack.packetID) {
+                _ = session.state.owedReleases.remove(ack.packetID)
+            } else {
                 try self.checkKind(of: ack, session)
             }
         case .pubRel:

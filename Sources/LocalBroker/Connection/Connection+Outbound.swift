@@ -106,13 +106,16 @@ extension Connection {
         if !session.state.retained.isEmpty { self.pumpRetained() }
     }
 
-    /// Frees the packet identifiers that only another session of the client had in use.
+    /// Frees the packet identifiers that only another session of the client had in use. They stay owed until PUBCOMP.
     func sendOwedReleases() {
         guard let session = self.session, session.state.owedReleases.count > 0 else { return }
-        for packetID in exchange(&session.state.owedReleases, with: PacketIDSet()).all
-        where session.state.log.find(packetID) == nil {
-            _ = self.releasedUnknown.insert(packetID)
-            self.acknowledge(.pubRel, packetID, .success)
+        for packetID in session.state.owedReleases.all {
+            if session.state.log.find(packetID) != nil {
+                _ = session.state.owedReleases.remove(packetID)
+            } else if !self.releasedUnknown.contains(packetID) {
+                _ = self.releasedUnknown.insert(packetID)
+                self.acknowledge(.pubRel, packetID, .success)
+            }
         }
     }
 

@@ -136,6 +136,11 @@ struct ClusterLedger {
         self.clients[client].isSplit && !(self.hasCopies && self.areDeathsCertain && !self.wasShortOfCopies)
     }
 
+    /// Whether all sessions that a client may come to have its packet identifiers from one origin, themselves or by a copy.
+    func hasOneSeriesOfIdentifiers(_ client: Int) -> Bool {
+        !self.isUnsure && (!self.clients[client].isSplit || self.hasCopies && self.clients[client].generation == 1)
+    }
+
     // MARK: While it runs
 
     /// - Returns: what is wrong.

@@ -9,6 +9,7 @@ extension ClusterSimulation {
     func judge() {
         self.judgeConnections()
         self.judgeMessages()
+        self.judgeIdentifiers()
         self.judgeShares()
         self.judgeWills()
         self.judgeRetained()
@@ -44,6 +45,14 @@ extension ClusterSimulation {
                         + "subscribed to \(subscription.filter) since \((subscription.acknowledgedAt ?? 0) / 1_000_000)"
                 )
             }
+        }
+    }
+
+    /// No client waits for a PUBREL. It would drop the next message with that identifier.
+    private func judgeIdentifiers() {
+        for client in self.clients where self.ledger.hasOneSeriesOfIdentifiers(client.index) {
+            guard let packetID = client.unreleased.keys.min() else { continue }
+            return self.breaks("\(client.name) never gets PUBREL for identifier \(packetID)")
         }
     }
 

@@ -87,6 +87,8 @@ struct ClusterSimulationTests {
         (789, .crashes), (1769, .crashes),
         // The dead node's clock is ahead of its backup's, which retains something that expires.
         (1237, .all),
+        // Two sessions become one while their client's connection ends, and it goes to a third node.
+        (1536, .pauses),
     ]
 
     @Test(

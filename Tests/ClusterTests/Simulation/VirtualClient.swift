@@ -33,7 +33,8 @@ final class VirtualClient {
     private(set) var node: VirtualNode?
     private(set) var isOnline = false
     private var outgoing: [Outgoing] = []
-    private var unreleased: Set<UInt16> = []
+    /// The payloads of QoS 2 messages for which it has had no PUBREL, by packet identifier.
+    private(set) var unreleased: [UInt16: ByteBuffer] = [:]
     private var lastPacketID: UInt16 = 0
     private var subscribing: [UInt16: [Int]] = [:]
 
@@ -222,7 +223,7 @@ final class VirtualClient {
         self.isOnline = true
         let lost = answer.sessionPresent ? [] : self.outgoing.map(\.message)
         if !answer.sessionPresent {
-            self.unreleased = []
+            self.unreleased = [:]
             self.outgoing = []
         }
         self.simulation.onConnected(self, isPresent: answer.sessionPresent, forgotten: lost)
@@ -239,9 +240,15 @@ final class VirtualClient {
     }
 
     private func onPublish(_ publish: Publish) {
-        var isNew = true
-        if publish.qos == .exactlyOnce { isNew = self.unreleased.insert(publish.packetID).inserted }
-        if isNew { self.simulation.onReceived(self, publish) }
+        let held =
+            publish.qos == .exactlyOnce ? self.unreleased.updateValue(publish.payload, forKey: publish.packetID) : nil
+        if held == nil {
+            self.simulation.onReceived(self, publish)
+        } else if held != publish.payload, self.simulation.ledger.hasOneSeriesOfIdentifiers(self.index) {
+            self.simulation.breaks(
+                "\(self.name) takes a new message for a repetition of identifier \(publish.packetID)"
+            )
+        }
         switch publish.qos {
         case .atMostOnce: break
         case .atLeastOnce: self.send(.ack(Ack(.pubAck, packetID: publish.packetID)))
@@ -252,7 +259,7 @@ final class VirtualClient {
     private func onAck(_ ack: Ack) {
         switch ack.kind {
         case .pubRel:
-            self.unreleased.remove(ack.packetID)
+            self.unreleased[ack.packetID] = nil
             self.send(.ack(Ack(.pubComp, packetID: ack.packetID)))
         case .pubAck, .pubRec:
             guard let index = self.outgoing.firstIndex(where: { $0.publish.packetID == ack.packetID }) else { return }

@@ -33,7 +33,8 @@ final class VirtualTime {
         }
 
         fileprivate func precedes(_ other: Plan) -> Bool {
-            (self.time, self.number) < (other.time, other.number)
+            // Without the optimizer a comparison of tuples looks up their type each time.
+            self.time == other.time ? self.number < other.number : self.time < other.time
         }
     }
 

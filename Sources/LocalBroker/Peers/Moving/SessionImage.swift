@@ -16,6 +16,7 @@ import Protocol
 ///                                length u32, record
 ///                 former u8, if 1: boot epoch u64, batch u64,                if its node has died: `FormerNode`
 ///                          count u32, { packet identifier u16, batch u64, copied u8 }
+///                 count u32, { packet identifier u16 }                     PUBREL is owed, without a message
 /// filter, key     length u16, bytes
 /// ```
 ///
@@ -57,9 +58,7 @@ enum SessionImage {
         buffer.writeInteger(state.log.lastPacketID)
         // Packet identifiers from before this node's restart are left out: if such a message is sent again, the new
         // owner has to take it.
-        let received = state.received.all.filter { !state.unconfirmed.contains($0) }
-        buffer.writeInteger(UInt32(received.count))
-        for packetID in received { buffer.writeInteger(packetID) }
+        buffer.writePacketIDs(state.received.all.filter { !state.unconfirmed.contains($0) })
         buffer.writeInteger(UInt32(state.retained.count))
         for delivery in state.retained {
             buffer.writeInteger(delivery.options.rawValue & 0b1111)
@@ -75,7 +74,9 @@ enum SessionImage {
         }
         self.encode(state.log, shift, into: &buffer)
         self.encode(state.absence, nowMilliseconds, into: &buffer)
-        if !isForOldNode { self.encode(state.former, into: &buffer) }
+        guard !isForOldNode else { return buffer }
+        self.encode(state.former, into: &buffer)
+        buffer.writePacketIDs(state.owedReleases.all)
         return buffer
     }
 
@@ -171,18 +172,13 @@ enum SessionImage {
         state.userName = subscribed.userName
         guard let version = bytes.readInteger(as: UInt8.self), (1...self.version).contains(version),
             let expiry = bytes.readInteger(as: UInt32.self),
-            let lastPacketID = bytes.readInteger(as: UInt16.self), let received = bytes.readInteger(as: UInt32.self),
-            Int(received) <= bytes.readableBytes / 2
+            let lastPacketID = bytes.readInteger(as: UInt16.self), bytes.readPacketIDs(into: &state.received)
         else { return nil }
         state.expirySeconds = expiry
-        for _ in 0..<received {
-            guard let packetID = bytes.readInteger(as: UInt16.self), packetID > 0 else { return nil }
-            _ = state.received.insert(packetID)
-        }
         guard self.decodeRetained(&bytes, into: &state), let shares = self.decodeShares(&bytes, into: &state),
             self.decodeLog(&bytes, shares, shift, into: &state),
             self.decodeAbsence(&bytes, nowMilliseconds, into: &state),
-            version == 1 || self.decodeFormer(&bytes, into: &state)
+            version == 1 || self.decodeFormer(&bytes, into: &state) && bytes.readPacketIDs(into: &state.owedReleases)
         else { return nil }
         state.log.lastPacketID = lastPacketID
         return bytes.readableBytes == 0 ? state : nil
@@ -310,6 +306,20 @@ extension ByteBuffer {
         self.withUnsafeMutableReadableBytes { bytes in
             MessageRecord.shiftExpiry(UnsafeMutableRawBufferPointer(rebasing: bytes[start...]), shift)
         }
+    }
+
+    fileprivate mutating func writePacketIDs(_ packetIDs: [UInt16]) {
+        self.writeInteger(UInt32(packetIDs.count))
+        for packetID in packetIDs { self.writeInteger(packetID) }
+    }
+
+    fileprivate mutating func readPacketIDs(into set: inout PacketIDSet) -> Bool {
+        guard let count = self.readInteger(as: UInt32.self), Int(count) <= self.readableBytes / 2 else { return false }
+        for _ in 0..<count {
+            guard let packetID = self.readInteger(as: UInt16.self), packetID > 0 else { return false }
+            _ = set.insert(packetID)
+        }
+        return true
     }
 
     fileprivate mutating func writeShort(_ bytes: [UInt8]) {

@@ -166,6 +166,15 @@ struct SessionImageTests {
         }
     }
 
+    @Test("it takes along the identifiers for which the client is owed PUBREL")
+    func owedReleases() throws {
+        var state = self.state()
+        for packetID: UInt16 in [9, 40_000] { _ = state.owedReleases.insert(packetID) }
+        let image = SessionImage.encode(state, nowMilliseconds: 5)
+        let decoded = SessionImage.decode(image, subscribed: try self.subscribed(state), nowMilliseconds: 5)
+        #expect(decoded?.owedReleases.all == [9, 40_000])
+    }
+
     @Test("messages of QoS 0 that wait stay behind, and the others go")
     func atMostOnce() throws {
         var state = self.state()
