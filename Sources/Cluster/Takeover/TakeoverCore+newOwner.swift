@@ -197,6 +197,7 @@ extension TakeoverCore {
         let key = ClaimKey(newOwner: self.name, number: number)
         let peers = self.reachable(now).filter { !self.isAmong(arrival.unsettled, $0) }.union([oldOwner])
         arrival.awaitedMarkers = peers.union([self.name])
+        arrival.asked = Set(peers.compactMap(self.id))
         arrival.tableSequence = tableSequence
         self.claims[number]?.arrivals[oldOwner] = arrival
         let cut = Self.cut(number, oldOwner, arrival)
@@ -210,12 +211,19 @@ extension TakeoverCore {
         isReadable: Bool,
         now: NIODeadline
     ) -> [Action] {
-        guard self.claims[number]?.arrivals[oldOwner] != nil else { return [] }
+        guard let arrival = self.claims[number]?.arrivals[oldOwner] else { return [] }
         guard isReadable else { return self.fail(number, oldOwner, now: now) }
         self.claims[number]?.arrivals[oldOwner]?.isWhole = true
         // The old owner may have stopped waiting for some markers, which then may not come here either.
         self.claims[number]?.arrivals[oldOwner]?.deadline = now + self.settings.markerTimeout
-        return self.finishIfDone(number, now: now)
+        // Stand-ins that appeared during the move. The old owner has no marker of them and keeps nothing of them, so it has not met
+        // them yet and will leave their wills to this node.
+        let unmet = Set(self.standIns.values.filter { $0 != oldOwner }.compactMap(self.id))
+            .subtracting(arrival.asked).subtracting(arrival.stragglers).subtracting(arrival.marked)
+        self.claims[number]?.arrivals[oldOwner]?.marked.formUnion(unmet)
+        self.claims[number]?.arrivals[oldOwner]?.restarted.formUnion(unmet)
+        return unmet.sorted().map { .markerForArriving(number, oldOwner: oldOwner, origin: $0.name) }
+            + self.finishIfDone(number, now: now)
     }
 
     /// The sessions that a finished claim has brought are stored.

@@ -26,6 +26,7 @@ extension TakeoverCore {
                     !self.isAmong(arrival.unsettled, peer)
                 else { continue }
                 self.claims[number]?.arrivals[oldOwner]?.awaitedMarkers?.insert(peer)
+                if let node = self.id(of: peer) { self.claims[number]?.arrivals[oldOwner]?.asked.insert(node) }
                 actions.append(.send(Self.cut(number, oldOwner, arrival), to: peer))
             }
         }

@@ -166,8 +166,10 @@ package struct TakeoverCore: Sendable {
         /// Nil until the session's routes are installed.
         var awaitedMarkers: Set<String>?
         var marked: Set<NodeID> = []
-        /// Those among them that have sent no marker, as they were restarted when the session was here.
+        /// Those among them that need no marker, as the old owner did not know of them when the session left.
         var restarted: Set<NodeID> = []
+        /// Nodes that were asked for their markers.
+        var asked: Set<NodeID> = []
         /// Nodes that must not send their markers yet: the old owner has not got all that it is to take of them.
         var unsettled: Set<NodeID> = []
         /// Nodes whose markers the old owner has not got.

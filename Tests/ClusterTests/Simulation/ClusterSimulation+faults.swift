@@ -9,6 +9,7 @@ extension ClusterSimulation {
         if let packets = self.secondDeathAfter {
             return self.plan(in: 1_000...2_000) { [unowned self] in self.killNodeAndBackup(after: packets) }
         }
+        guard !self.movesAtDeath else { return self.plan(in: 1_000...2_000) { [unowned self] in self.killAndMove() } }
         self.planClocks(milliseconds: milliseconds)
         for _ in 0..<Int.random(in: 0...8, using: &self.generator) {
             self.plan(in: 0...milliseconds) { [unowned self] in self.breakLink() }
@@ -115,6 +116,18 @@ extension ClusterSimulation {
             guard left <= 0 || self.wasSuccessionOver else { return }
             self.network.onPacketBetweenNodes = nil
             self.time.plan(inMilliseconds: 0) { if self.isBusy { self.end(backup, isTold: true) } }
+        }
+    }
+
+    /// Kills a node. The sessions at the others are on their way when its stand-in appears.
+    private func killAndMove() {
+        let dying = self.pick(self.living)
+        self.end(dying, isTold: true)
+        for client in self.clients {
+            guard let home = client.node, home !== dying else { continue }
+            self.plan(in: 0...60) { [unowned self] in
+                self.connect(client, to: self.pick(self.living.filter { $0 !== home }), closingFirst: true)
+            }
         }
     }
 

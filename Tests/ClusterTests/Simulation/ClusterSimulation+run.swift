@@ -96,7 +96,7 @@ extension ClusterSimulation {
         for client in self.clients where !self.publishing[client.index].isEmpty {
             self.keepPublishing(client, until: end)
         }
-        for client in self.clients where self.chance(70) { self.keepMoving(client, until: end) }
+        for client in self.clients where self.chance(70) && !self.movesAtDeath { self.keepMoving(client, until: end) }
     }
 
     private func keepPublishing(_ client: VirtualClient, until end: UInt64) {

@@ -43,7 +43,10 @@ extension ClusterSimulation {
             if will.end == .left, !receivers.isEmpty, isOver {
                 return self.breaks("\(words) with a goodbye, comes to c\(receivers)")
             }
-            guard self.weather == .links else { continue }
+            let hasDied = self.ledger.deaths[self.ledger.messages[will.message].epoch] != nil
+            guard self.weather == .links || self.movesAtDeath && hasDied && self.clients[will.client].isKept else {
+                continue
+            }
             switch self.fate(of: will, endedAt) {
             case .either: break
             case .never:

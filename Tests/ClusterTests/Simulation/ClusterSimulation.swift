@@ -29,6 +29,8 @@ final class ClusterSimulation: @unchecked Sendable {
     var hasReplicas: Bool { self.replicas > 0 }
     /// In place of the weather's faults one node is killed, and its first backup after so many packets between the others.
     let secondDeathAfter: Int?
+    /// In place of the weather's faults one node is killed, just as the clients of all others change nodes.
+    let movesAtDeath: Bool
     /// The backup had taken over all sessions by then.
     var wasSuccessionOver = false
     let time = VirtualTime()
@@ -60,7 +62,14 @@ final class ClusterSimulation: @unchecked Sendable {
     private static let subscriberMax = 6
     static let sharedTopic = "r/all"
 
-    init(seed: UInt64, weather: Weather, secondDeathAfter: Int? = nil, isTelling: Bool = false) throws {
+    init(
+        seed: UInt64,
+        weather: Weather,
+        secondDeathAfter: Int? = nil,
+        movesAtDeath: Bool = false,
+        isTelling: Bool = false
+    ) throws {
+        self.movesAtDeath = movesAtDeath
         self.secondDeathAfter = secondDeathAfter
         self.seed = seed
         self.weather = weather
@@ -68,14 +77,15 @@ final class ClusterSimulation: @unchecked Sendable {
         self.generator = SplitMix64(seed: seed)
         self.network = VirtualNetwork(time: self.time, seed: self.generator.next())
         self.isCompressed = Int.random(in: 0..<8, using: &self.generator) == 0
-        let hasReplicas = Int.random(in: 0..<3, using: &self.generator) > 0
+        let hasReplicas = Int.random(in: 0..<3, using: &self.generator) > 0 || movesAtDeath
         var count = [2, 2, 3, 3, 3, 4, 5, 7][Int.random(in: 0..<8, using: &self.generator)]
-        if secondDeathAfter != nil { count = 3 + count % 2 }
+        if secondDeathAfter != nil || movesAtDeath { count = 3 + count % 2 }
         let wanted = seed % 9 == 0 ? 3 : seed % 3 == 0 ? 2 : 1
         self.replicas = secondDeathAfter != nil ? 2 : hasReplicas ? min(wanted, count - 1) : 0
         let isStoring = self.chance(50)
         for index in 0..<count {
-            let hasDisk = isStoring && self.chance(secondDeathAfter != nil ? 100 : self.hasReplicas ? 95 : 85)
+            let hasDisk =
+                isStoring && self.chance(secondDeathAfter != nil || movesAtDeath ? 100 : self.hasReplicas ? 95 : 85)
             self.nodes.append(VirtualNode(index: index, hasDisk: hasDisk, simulation: self))
         }
         self.makeClients()
@@ -85,13 +95,13 @@ final class ClusterSimulation: @unchecked Sendable {
         let topics = ["t/0", "t/1", "w/a/x", "w/b/x", "w/a/y", "s/0", "s/1"]
         let isSharing = self.chance(40)
         for index in 0..<Int.random(in: 2...Self.subscriberMax, using: &self.generator) {
-            let isKept = self.chance(60)
+            let isKept = self.chance(60) || self.movesAtDeath
             self.clients.append(VirtualClient(index: index, isKept: isKept, simulation: self))
             var filters = self.chance(50) ? ["t/0"] : ["t/0", "t/1"]
             if self.chance(50) { filters.append(self.pick(["w/+/x", "w/#", "w/a/+", "w/a/x"])) }
             if self.chance(60), !isSharing { filters.append(self.pick(["$share/g/s/#", "$share/h/s/0"])) }
             if self.chance(30) { filters.append("r/#") }
-            if self.chance(50) { filters.append("\(Self.willTopic)#") }
+            if self.chance(50) || self.movesAtDeath { filters.append("\(Self.willTopic)#") }
             self.wishes.append(
                 filters.map { ($0, self.pick([.atMostOnce, .atLeastOnce, .exactlyOnce, .exactlyOnce])) }
             )
@@ -113,6 +123,7 @@ final class ClusterSimulation: @unchecked Sendable {
             self.publishing.append(plan)
         }
         for client in self.clients where self.chance(50) { client.willDelaySeconds = self.pick([0, 0, 1, 2]) }
+        for client in self.clients where self.movesAtDeath && client.isKept { client.willDelaySeconds = 0 }
         self.ledger.clients = self.clients.map { _ in ClusterLedger.Client() }
         self.ledger.areNodesSound = self.weather == .links
     }
@@ -408,7 +419,7 @@ final class ClusterSimulation: @unchecked Sendable {
 
     private func crashSometimes(_ node: VirtualNode, percent: Int) {
         guard self.isBusy, self.weather == .crashes || self.weather == .all, self.living.count > 1,
-            self.secondDeathAfter == nil,
+            self.secondDeathAfter == nil, !self.movesAtDeath,
             self.chance(percent)
         else { return }
         self.time.plan(inMilliseconds: 0) { [unowned self] in self.crash(node) }

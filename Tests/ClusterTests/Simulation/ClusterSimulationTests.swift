@@ -24,9 +24,16 @@ struct ClusterSimulationTests {
     private static func story(
         _ seed: UInt64,
         _ weather: ClusterSimulation.Weather,
-        secondDeathAfter packets: Int? = nil
+        secondDeathAfter packets: Int? = nil,
+        movesAtDeath: Bool = false
     ) throws -> String {
-        let simulation = try ClusterSimulation(seed: seed, weather: weather, secondDeathAfter: packets, isTelling: true)
+        let simulation = try ClusterSimulation(
+            seed: seed,
+            weather: weather,
+            secondDeathAfter: packets,
+            movesAtDeath: movesAtDeath,
+            isTelling: true
+        )
         let wrong = simulation.run() ?? "nothing: only with SWIFT_DETERMINISTIC_HASHING=1 a seed replays exactly"
         return "\nThe same again, with the words of all nodes; it ended with: \(wrong)\n"
             + simulation.story.suffix(10_000).joined(separator: "\n")
@@ -75,6 +82,19 @@ struct ClusterSimulationTests {
                 #expect(packets > 10)
                 break
             }
+        }
+    }
+
+    @Test("sessions that move while a node dies get the wills of its clients")
+    func movesAtDeath() throws {
+        for seed in Self.seeds {
+            guard let wrong = try ClusterSimulation(seed: seed, weather: .crashes, movesAtDeath: true).run() else {
+                continue
+            }
+            Issue.record(
+                "DUNLIN_SIMULATION_SEED=\(seed): \(wrong)\(try Self.story(seed, .crashes, movesAtDeath: true))"
+            )
+            break
         }
     }
 
