@@ -8,8 +8,7 @@ was acknowledged with PUBACK or PUBREC is checked, at every subscriber:
 3. At QoS 2 it comes once, also if its publisher has sent it again because its own node had died; unless the subscriber
    has gone from one living node to another in between.
 4. The will of a connection that ended without a goodbye comes once, and before anything new that its client sends
-   afterwards; it may come later to a subscriber that has gone from one living node to another since the death. The will
-   of any other connection never comes.
+   afterwards. The will of any other connection never comes.
 
 A client that changes sides while the network is broken is in doubt, and so are all when all nodes were killed. What
 is published by such a client or comes to it, up to the next time that all is quiet, may come twice and in another
@@ -298,8 +297,7 @@ class Received:
         deaths = self.publisher.deaths
         while self._deaths < len(deaths) and deaths[self._deaths][1] <= number:
             connection = deaths[self._deaths][0]
-            has_moved = moved_at >= self.publisher.crowd.death_at > 0
-            if connection not in self._wills and not is_excused and not has_moved:
+            if connection not in self._wills and not is_excused:
                 return f"before the will of connection {connection}"
             self._deaths += 1
         return None
