@@ -2,9 +2,11 @@
 
 import contextlib
 import json
+import select
 import shlex
 import shutil
 import signal
+import socket
 import subprocess
 import threading
 
@@ -12,6 +14,7 @@ import pytest
 from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
 
+import wire
 from certificates import make_authority
 from dunlin import BINARY, ENVIRONMENT, PATIENCE, Client, require, unique, until
 
@@ -359,3 +362,25 @@ def knows(node, *others):
     with Client(node) as client:
         client.subscribe("$SYS/broker/servers/mqtt")
         return {node.host, *(other.host for other in others)} == set(client.receive().payload.decode().split())
+
+
+@pytest.mark.parametrize("closes", [True, False])
+def test_a_publisher_does_not_close_while_the_server_may_still_write(closes):
+    """A server whose write fails drops what it has not read yet, as mosquitto does."""
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        server.settimeout(PATIENCE)
+        port = str(server.getsockname()[1])
+        command = [BINARY, "pub", "-h", "127.0.0.1", "-p", port, "-t", "a", "-m", "last words"]
+        with subprocess.Popen(command, env=ENVIRONMENT) as publisher, server.accept()[0] as peer:
+            peer.settimeout(PATIENCE)
+            assert peer.recv(1024)[0] == wire.CONNECT
+            peer.sendall(wire.packet(wire.CONNACK, b"\0\0"))
+            received = b""
+            while not received.endswith(b"last words" + wire.packet(wire.DISCONNECT)):
+                part = peer.recv(1024)
+                assert part, received
+                received += part
+            assert select.select([peer], [], [], 0.2)[0] == [], "it has closed at once"
+            if closes:
+                peer.close()
+            assert publisher.wait(PATIENCE) == 0

@@ -14,8 +14,13 @@ final class ClientConnection: ChannelInboundHandler {
         /// The server has accepted the client, which checks that it is the right one.
         case checking(ConnAck)
         case accepted(since: NIODeadline)
+        /// DISCONNECT is out, and nothing else is said or heard.
+        case leaving(since: NIODeadline, servedSeconds: Double)
         case closed
     }
+
+    /// How long the server may take to close the connection after DISCONNECT.
+    private static let linger = TimeAmount.seconds(1)
 
     private let shell: ClientShell
     private let server: ServerAddress
@@ -125,6 +130,7 @@ final class ClientConnection: ChannelInboundHandler {
             ending.servedSeconds = Double((NIODeadline.now() - since).nanoseconds) / 1e9
             ending.members = self.shell.members(of: self.server)
             self.shell.onDisconnected()
+        case .leaving(_, let seconds): ending.servedSeconds = seconds
         case .waiting where self.ending == nil && self.connect.version == .v5:
             // Some old servers close without a word.
             ending.isVersionUnknown = true
@@ -140,6 +146,7 @@ final class ClientConnection: ChannelInboundHandler {
         var bytes = self.unwrapInboundIn(data)
         self.shell.statistics.update { $0.bytesReceived += UInt64(bytes.readableBytes) }
         self.pingSent = nil
+        if case .leaving = self.state { return }
         if self.buffer.readableBytes == 0 {
             self.buffer = bytes
         } else {
@@ -300,15 +307,18 @@ final class ClientConnection: ChannelInboundHandler {
                 self.write(bytes)
                 if self.isReading { self.pingSent = now }
             }
+        case .leaving(let since, _):
+            if now - since > patience { self.close(self.wantedEnding) }
         case .closed: break
         }
     }
 
-    /// Says DISCONNECT, and closes when it is out.
+    /// Says DISCONNECT, and waits for the server to close. A server that still writes to a closed connection gets an error, and then
+    /// drops what it has not read yet: the last messages, and the DISCONNECT that keeps the will from being published.
     ///
     /// - Parameter publishesWill: whether the server is to publish the will all the same. (MQTT 5)
     func sayGoodbye(publishesWill: Bool = false) {
-        guard let context, case .accepted = self.state else { return self.close(self.wantedEnding) }
+        guard let context, case .accepted(let since) = self.state else { return self.close(self.wantedEnding) }
         var bytes = ByteBuffer()
         ShortPackets.writeDisconnect(
             publishesWill ? .disconnectWithWillMessage : .success,
@@ -316,9 +326,16 @@ final class ClientConnection: ChannelInboundHandler {
             into: &bytes
         )
         if self.ending == nil { self.ending = self.wantedEnding }
-        context.writeAndFlush(self.wrapOutboundOut(bytes)).assumeIsolated().whenComplete { _ in
-            self.context?.close(promise: nil)
-        }
+        self.state = .leaving(since: .now(), servedSeconds: Double((NIODeadline.now() - since).nanoseconds) / 1e9)
+        self.shell.onDisconnected()
+        self.setReading(true)
+        context.writeAndFlush(self.wrapOutboundOut(bytes)).assumeIsolated().whenComplete { _ in self.closeLater() }
+    }
+
+    private func closeLater() {
+        guard let context, case .leaving = self.state else { return }
+        let timer = context.eventLoop.assumeIsolated().scheduleTask(in: Self.linger) { self.close(self.wantedEnding) }
+        self.ended.futureResult.whenComplete { _ in timer.cancel() }
     }
 
     private var wantedEnding: ConnectionEnding {
