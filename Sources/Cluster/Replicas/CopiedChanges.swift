@@ -18,7 +18,7 @@ package enum CopiedChanges {
     package static func encode(_ changes: some Sequence<StorageChange>) -> ByteBuffer {
         var writer = ChangeWriter()
         for change in changes { writer.write(change) }
-        return writer.buffer
+        return ByteBuffer(bytes: writer.bytes)
     }
 
     package static func decode(_ bytes: ByteBuffer) throws(LinkError) -> [StorageChange] {
@@ -69,7 +69,8 @@ enum ChangeFlag {
 
 /// Appends changes to a buffer.
 private struct ChangeWriter {
-    var buffer = ByteBuffer()
+    /// A `ByteBuffer` takes much longer for a single byte.
+    var bytes: [UInt8] = []
     private var session: UInt64 = 0
     private var message: UInt64 = 0
 
@@ -95,16 +96,16 @@ private struct ChangeWriter {
             self.write(.putSession, value.userName == nil ? 0 : ChangeFlag.hasOptional)
             self.write(session: value.number)
             self.write(value.clientID.utf8)
-            self.buffer.writeLinkInteger(UInt64(value.expirySeconds))
-            self.buffer.writeLinkInteger(value.disconnectedAt)
+            self.write(integer: UInt64(value.expirySeconds))
+            self.write(integer: value.disconnectedAt)
             if let userName = value.userName { self.write(userName.utf8) }
         case .subscription(let value):
             self.write(.putSubscription, value.retainedFrom == nil ? 0 : ChangeFlag.hasOptional)
             self.write(session: value.session)
             self.write(value.filter)
-            self.buffer.writeInteger(value.options)
-            self.buffer.writeLinkInteger(UInt64(value.identifier))
-            self.buffer.writeLinkInteger(UInt64(value.share))
+            self.bytes.append(value.options)
+            self.write(integer: UInt64(value.identifier))
+            self.write(integer: UInt64(value.share))
             if let topic = value.retainedFrom { self.write(topic) }
         case .message(let value):
             self.write(.putMessage)
@@ -114,14 +115,14 @@ private struct ChangeWriter {
         case .receipt(let value):
             self.write(.putReceipt)
             self.write(session: value.session)
-            self.buffer.writeLinkInteger(UInt64(value.packetID))
+            self.write(integer: UInt64(value.packetID))
         case .will(let value):
             self.write(.putWill, value.expirySeconds == nil ? 0 : ChangeFlag.hasOptional)
             self.write(session: value.session)
             self.write(value.record)
-            self.buffer.writeLinkInteger(UInt64(value.delaySeconds))
-            self.buffer.writeLinkInteger(value.dueAt)
-            if let expiry = value.expirySeconds { self.buffer.writeLinkInteger(UInt64(expiry)) }
+            self.write(integer: UInt64(value.delaySeconds))
+            self.write(integer: value.dueAt)
+            if let expiry = value.expirySeconds { self.write(integer: UInt64(expiry)) }
         case .retained: break
         }
     }
@@ -133,10 +134,10 @@ private struct ChangeWriter {
         self.write(.putDelivery, flags)
         self.write(session: value.session)
         self.write(message: value.message)
-        self.buffer.writeLinkInteger(UInt64(value.packetID))
-        self.buffer.writeLinkInteger(UInt64(value.share))
-        self.buffer.writeLinkInteger(UInt64(value.identifier))
-        self.buffer.writeLinkInteger(UInt64(value.size))
+        self.write(integer: UInt64(value.packetID))
+        self.write(integer: UInt64(value.share))
+        self.write(integer: UInt64(value.identifier))
+        self.write(integer: UInt64(value.size))
     }
 
     private mutating func delete(_ key: StorageKey) {
@@ -162,7 +163,7 @@ private struct ChangeWriter {
         case .receipt(let session, let packetID):
             self.write(.deleteReceipt)
             self.write(session: session)
-            self.buffer.writeLinkInteger(UInt64(packetID))
+            self.write(integer: UInt64(packetID))
         case .will(let session):
             self.write(.deleteWill)
             self.write(session: session)
@@ -171,21 +172,25 @@ private struct ChangeWriter {
     }
 
     private mutating func write(_ kind: ChangeKind, _ flags: UInt8 = 0) {
-        self.buffer.writeInteger(kind.rawValue | flags)
+        self.bytes.append(kind.rawValue | flags)
     }
 
     private mutating func write(_ bytes: some Collection<UInt8>) {
-        self.buffer.writeLinkInteger(UInt64(bytes.count))
-        self.buffer.writeBytes(bytes)
+        self.write(integer: UInt64(bytes.count))
+        self.bytes.append(contentsOf: bytes)
+    }
+
+    private mutating func write(integer: UInt64) {
+        LinkInteger.forEachByte(of: integer) { self.bytes.append($0) }
     }
 
     private mutating func write(session: UInt64) {
-        self.buffer.writeLinkInteger(Self.difference(session, self.session))
+        self.write(integer: Self.difference(session, self.session))
         self.session = session
     }
 
     private mutating func write(message: UInt64) {
-        self.buffer.writeLinkInteger(Self.difference(message, self.message))
+        self.write(integer: Self.difference(message, self.message))
         self.message = message
     }
 

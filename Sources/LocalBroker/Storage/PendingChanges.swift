@@ -2,6 +2,9 @@
 ///
 /// A later change replaces an earlier one with the same key. So a message that is delivered before it was written is
 /// never written. Its record is written for the first session that gets it, and deleted with the last.
+///
+/// Most new messages are not changed before they are written. They are only appended to a journal, which is sorted into the
+/// dictionary when a change may concern one of them.
 struct PendingChanges: Sendable {
     private struct Change: Sendable {
         /// Nil to delete the value.
@@ -10,7 +13,19 @@ struct PendingChanges: Sendable {
         var isNew: Bool
     }
 
+    private struct Attempt: Sendable {
+        var changes: [StorageKey: Change]
+        var journal: [StorageChange]
+        var sessions: Set<UInt64>
+        var retained: [[UInt8]: UInt64]
+    }
+
     private var changes: [StorageKey: Change] = [:]
+    /// No key in `changes` has a higher message number.
+    private var highestChanged: UInt64 = 0
+    /// New messages and deliveries, whose keys are not in `changes`, and the lowest message number among them.
+    private var journal: [StorageChange] = []
+    private var lowestJournaled = UInt64.max
     private var deletedSessions: Set<UInt64> = []
     /// Sessions that have ended while the storage has deliveries of them, with higher numbers than these.
     private(set) var tails: [UInt64: UInt64] = [:]
@@ -21,9 +36,11 @@ struct PendingChanges: Sendable {
     /// The highest message number of all that were loaded.
     private var loadedThrough: UInt64 = 0
     /// The changes being written, in case that fails.
-    private var underWay: (changes: [StorageKey: Change], sessions: Set<UInt64>, retained: [[UInt8]: UInt64])?
+    private var underWay: Attempt?
 
-    var isEmpty: Bool { self.changes.isEmpty && self.deletedSessions.isEmpty && self.deletedRetained.isEmpty }
+    var isEmpty: Bool {
+        self.changes.isEmpty && self.journal.isEmpty && self.deletedSessions.isEmpty && self.deletedRetained.isEmpty
+    }
 
     /// Counts the deliveries that the storage has. Messages with a single one are not listed, as there may be millions.
     ///
@@ -40,12 +57,12 @@ struct PendingChanges: Sendable {
         case .put(.retained(let value)): self.putRetained(value)
         case .put(let value): self.put(value, isNew: false)
         case .enqueue(let delivery, let record):
-            let count = self.deliveries[delivery.message, default: 0]
-            if count == 0 {
-                self.put(.message(Stored.Message(number: delivery.message, record: record)), isNew: true)
+            if let count = self.deliveries.updateValue(1, forKey: delivery.message) {
+                self.deliveries[delivery.message] = count + 1
+            } else {
+                self.putNew(.message(Stored.Message(number: delivery.message, record: record)), of: delivery.message)
             }
-            self.deliveries[delivery.message] = count + 1
-            self.put(.delivery(delivery), isNew: true)
+            self.putNew(.delivery(delivery), of: delivery.message)
         case .delete(let key):
             self.delete(key)
             if case .delivery(_, let message) = key { self.release(message) }
@@ -70,8 +87,30 @@ struct PendingChanges: Sendable {
         if deliveries.isEmpty { self.add(.deleteSession(session)) }
     }
 
+    private mutating func putNew(_ value: StoredValue, of message: UInt64) {
+        guard message > self.highestChanged else { return self.put(value, isNew: true) }
+        self.journal.append(.put(value))
+        self.lowestJournaled = min(self.lowestJournaled, message)
+    }
+
+    /// Must be called before a key is looked up in `changes`.
+    private mutating func willChange(_ key: StorageKey) {
+        switch key {
+        case .message(let message), .delivery(_, let message):
+            if message >= self.lowestJournaled { self.sortJournal() }
+            self.highestChanged = max(self.highestChanged, message)
+        case .setting, .session, .subscription, .receipt, .will, .retained: break
+        }
+    }
+
+    private mutating func sortJournal() {
+        self.lowestJournaled = .max
+        for case .put(let value) in exchange(&self.journal, with: []) { self.put(value, isNew: true) }
+    }
+
     private mutating func put(_ value: StoredValue, isNew: Bool) {
         let key = value.key
+        self.willChange(key)
         let isNew = self.changes[key].map(\.isNew) ?? isNew
         self.changes[key] = Change(value: value, isNew: isNew)
     }
@@ -88,6 +127,7 @@ struct PendingChanges: Sendable {
     }
 
     private mutating func delete(_ key: StorageKey) {
+        self.willChange(key)
         if self.changes[key]?.isNew == true {
             self.changes[key] = nil
         } else {
@@ -110,13 +150,20 @@ struct PendingChanges: Sendable {
     /// Takes all changes that can be written now. `onWritten` or `onFailed` must follow.
     mutating func take() -> [StorageChange] {
         precondition(self.underWay == nil, "the changes before are still being written")
+        if !self.deletedSessions.isEmpty { self.sortJournal() }
         var changes = self.changes
         if !self.deletedSessions.isEmpty {
             changes = changes.filter { key, _ in key.session.map { !self.deletedSessions.contains($0) } ?? true }
         }
-        self.underWay = (changes, self.deletedSessions, self.deletedRetained)
-        var all: [StorageChange] = []
-        all.reserveCapacity(changes.count + self.deletedSessions.count + self.deletedRetained.count)
+        self.underWay = Attempt(
+            changes: changes,
+            journal: self.journal,
+            sessions: self.deletedSessions,
+            retained: self.deletedRetained
+        )
+        var all = exchange(&self.journal, with: [])
+        self.lowestJournaled = .max
+        self.highestChanged = 0
         for (key, change) in changes { all.append(change.value.map { .put($0) } ?? .delete(key)) }
         for number in self.deletedSessions { all.append(.deleteSession(number)) }
         for (topic, stamp) in self.deletedRetained { all.append(.deleteRetained(topic: topic, stamp: stamp)) }
@@ -133,8 +180,13 @@ struct PendingChanges: Sendable {
     /// Nothing was written: joins the changes with later ones.
     mutating func onFailed() {
         guard let failed = self.underWay.take() else { preconditionFailure("nothing was being written") }
+        self.sortJournal()
         let newer = (changes: self.changes, sessions: self.deletedSessions, retained: self.deletedRetained)
         self.changes = failed.changes
+        // Until the next attempt nothing goes to the journal.
+        self.highestChanged = .max
+        self.journal = failed.journal
+        self.sortJournal()
         self.deletedSessions = failed.sessions.union(newer.sessions)
         self.deletedRetained = failed.retained
         for (topic, stamp) in newer.retained { self.add(.deleteRetained(topic: topic, stamp: stamp)) }

@@ -28,10 +28,9 @@ struct SortedList<Element> {
 
     /// The first place whose element does not come before the sought one.
     func lowerBound(_ precedes: (Element) -> Bool) -> Position {
+        // New elements mostly belong at the end.
+        if self.leaves.last?.last.map(precedes) != false { return Position(leaf: self.leaves.count, offset: 0) }
         let leaf = Self.partition(0..<self.leaves.count) { precedes(self.leaves[$0][self.leaves[$0].count - 1]) }
-        guard leaf < self.leaves.count else {
-            return Position(leaf: leaf, offset: 0)
-        }
         return Position(
             leaf: leaf,
             offset: Self.partition(0..<self.leaves[leaf].count) { precedes(self.leaves[leaf][$0]) }

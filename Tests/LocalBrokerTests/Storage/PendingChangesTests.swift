@@ -1,3 +1,4 @@
+import TestSupport
 import Testing
 
 @testable import LocalBroker
@@ -135,6 +136,54 @@ struct PendingChangesTests {
         pending.add(.put(.retained("t", "old", stamp: 4)))
         pending.add(.deleteRetained(topic: Self.topic, stamp: 5))
         #expect(pending.take() == [.deleteRetained(topic: Self.topic, stamp: 5)])
+    }
+
+    @Test("messages that nothing has changed are written in their order")
+    func journal() {
+        var pending = PendingChanges()
+        pending.add(self.enqueue(1, 1))
+        _ = pending.take()
+        pending.onWritten()
+        pending.add(self.delivered(1, 1))
+        for message in 2...50 as ClosedRange<UInt64> { pending.add(self.enqueue(1, message)) }
+        let numbers = pending.take().compactMap { if case .put(.message(let new)) = $0 { new.number } else { nil } }
+        #expect(numbers == Array(2...50))
+    }
+
+    @Test("whatever is queued, delivered and fails, the storage ends with what waits", arguments: 1...20)
+    func anyOrder(seed: Int) async throws {
+        var generator = SplitMix64(seed: UInt64(seed))
+        var pending = PendingChanges()
+        let storage = MemoryStorage()
+        var waiting: [(session: UInt64, message: UInt64)] = []
+        for round in 0..<100 as Range<UInt64> {
+            let changes = pending.take()
+            let keys = changes.compactMap { if case .put(let value) = $0 { value.key } else { $0.deletedKey } }
+            #expect(Set(keys).count == changes.count)
+            for _ in 0..<Int.random(in: 0...8, using: &generator) {
+                if !waiting.isEmpty, Int.random(in: 0..<3, using: &generator) == 0 {
+                    let over = waiting.remove(at: Int.random(in: waiting.indices, using: &generator))
+                    pending.add(self.delivered(over.session, over.message))
+                    continue
+                }
+                // Shards number their messages each by itself, so they do not come in order.
+                let new = (UInt64.random(in: 1...3, using: &generator), 1 + round * 4 + generator.next() % 8)
+                guard !waiting.contains(where: { $0 == new }) else { continue }
+                waiting.append(new)
+                pending.add(self.enqueue(new.0, new.1))
+            }
+            if Int.random(in: 0..<4, using: &generator) == 0 {
+                pending.onFailed()
+            } else {
+                try await storage.write(changes, isDurable: false)
+                pending.onWritten()
+            }
+        }
+        try await storage.write(pending.take(), isDurable: false)
+        let deliveries = try await storage.read(.deliveries, after: nil, limit: .max).map(\.key)
+        #expect(Set(deliveries) == Set(waiting.map { .delivery(session: $0.session, message: $0.message) }))
+        let messages = try await storage.read(.messages, after: nil, limit: .max).map(\.key)
+        #expect(Set(messages) == Set(waiting.map { .message($0.message) }))
     }
 
     // MARK: After a failure

@@ -15,6 +15,16 @@ enum LinkInteger {
         max(1, (UInt64.bitWidth - value.leadingZeroBitCount + 6) / 7)
     }
 
+    @inline(__always)
+    static func forEachByte(of value: UInt64, _ write: (UInt8) -> Void) {
+        var rest = value
+        while rest >= 0x80 {
+            write(UInt8(truncatingIfNeeded: rest) | 0x80)
+            rest >>= 7
+        }
+        write(UInt8(truncatingIfNeeded: rest))
+    }
+
     /// Reads a number at `offset`; `nil` if the bytes end before the number does.
     ///
     /// - Throws: `malformed` if it is longer than `bytesMax`, does not fit 64 bits, or is not in its shortest form.
@@ -48,12 +58,7 @@ enum LinkInteger {
 extension ByteBuffer {
     /// Appends a variable-length integer.
     package mutating func writeLinkInteger(_ value: UInt64) {
-        var rest = value
-        while rest >= 0x80 {
-            self.writeInteger(UInt8(truncatingIfNeeded: rest) | 0x80)
-            rest >>= 7
-        }
-        self.writeInteger(UInt8(truncatingIfNeeded: rest))
+        LinkInteger.forEachByte(of: value) { self.writeInteger($0) }
     }
 }
 
