@@ -7,6 +7,15 @@ extension BrokerStorage {
     /// How many waiting messages a start reads. The others are read when their clients come.
     static let loadedCountMax = 20_000
 
+    /// A session while it is read. It is large, and as a value of a dictionary it would be copied again and again.
+    private final class Loading {
+        var session: LoadedSession
+
+        init(_ session: LoadedSession) {
+            self.session = session
+        }
+    }
+
     /// Gives every stored session to a shard. When this returns, messages reach them.
     ///
     /// - Parameter areGone: another node has them all, so they end here.
@@ -31,20 +40,20 @@ extension BrokerStorage {
             guard case .subscription(let subscription) = value else { return }
             let isValid = subscription.filter.withUnsafeBytes { TopicFilter.isValid($0, shared: true) }
             if isValid, sessions[subscription.session] != nil {
-                sessions[subscription.session]?.add(subscription)
+                sessions[subscription.session]?.session.add(subscription)
             } else {
                 // This is left of a damaged database.
                 self.submit(.delete(value.key))
             }
         }
-        let last = try await self.readMessages(into: &sessions)
+        let last = try await self.readMessages(into: sessions)
         try await self.forEach(.receipts) { value in
             guard case .receipt(let receipt) = value else { return }
             if sessions[receipt.session] == nil { self.submit(.delete(value.key)) }
-            sessions[receipt.session]?.add(receipt)
+            sessions[receipt.session]?.session.add(receipt)
         }
         var (wills, lastWill) = try await self.readWills(
-            into: &sessions,
+            into: sessions,
             nowMilliseconds: nowMilliseconds,
             heldSeconds: shared.configuration.standsIn?.willsHeldSeconds ?? 0
         )
@@ -55,8 +64,10 @@ extension BrokerStorage {
         }
         shared.lastSessionNumber.store(max(sessions.keys.max() ?? 0, lastWill), ordering: .relaxed)
         var parts = [[(LoadedSession, SessionDirectory.Owner)]](repeating: [], count: shards.count)
+        for shard in parts.indices { parts[shard].reserveCapacity(sessions.count / shards.count + 1) }
         // If a client has two sessions, the later one counts: the end of the earlier one was not stored in time.
-        for (number, session) in sessions.sorted(by: { $0.key > $1.key }) {
+        for (number, loading) in sessions.sorted(by: { $0.key > $1.key }) {
+            let session = loading.session
             let shard = Int(number % UInt64(shards.count))
             let claim = shared.directory.claim(session.clientID, shard: shard, userName: session.state.userName)
             if let claim, claim.previous == nil {
@@ -68,7 +79,7 @@ extension BrokerStorage {
                 self.submit(session.state.log.endOfSession(number))
             }
         }
-        let servedGroups = Set(sessions.values.lazy.flatMap(\.servedGroups))
+        let servedGroups = Set(sessions.values.lazy.flatMap(\.session.servedGroups))
         for (shard, part) in zip(shards, parts) {
             let operations = try await shard.eventLoop.submit {
                 shard.value.beginTick()
@@ -92,7 +103,7 @@ extension BrokerStorage {
     /// - Parameter heldSeconds: how much later all are due.
     /// - Returns: the wills to publish at once, and the highest number of all.
     private func readWills(
-        into sessions: inout [UInt64: LoadedSession],
+        into sessions: [UInt64: Loading],
         nowMilliseconds: UInt64,
         heldSeconds: UInt32
     ) async throws -> (due: [Stored.Will], last: UInt64) {
@@ -108,7 +119,7 @@ extension BrokerStorage {
                 due.append(stored)
                 return
             }
-            sessions[stored.session]?.will = (will, stored.dueAt)
+            sessions[stored.session]?.session.will = (will, stored.dueAt)
             if wasConnected || heldSeconds > 0 { self.submit(.put(.will(stored))) }
         }
         return (due, last)
@@ -117,34 +128,37 @@ extension BrokerStorage {
     /// Puts messages into their sessions' queues, and counts those that stay in the storage only.
     ///
     /// - Returns: the highest number of a message.
-    private func readMessages(into sessions: inout [UInt64: LoadedSession]) async throws -> UInt64 {
-        var loaded = sessions
-        sessions = [:]
-        defer { sessions = loaded }
+    private func readMessages(into sessions: [UInt64: Loading]) async throws -> UInt64 {
         var last: UInt64 = 0
         var messages: [UInt64] = []
         var loadedCount = 0
+        // Deliveries come session by session.
+        var current: (number: UInt64, loading: Loading?)?
+        func owner(of delivery: Stored.Delivery) -> Loading? {
+            if current?.number != delivery.session { current = (delivery.session, sessions[delivery.session]) }
+            return current?.loading
+        }
         try await self.forEachDelivery { delivery in
             messages.append(delivery.message)
             last = max(last, delivery.message)
             let memory = loadedCount < Self.loadedCountMax ? self.queueMemoryBytes : 0
-            guard loaded[delivery.session]?.takes(delivery, memory: memory) == true else { return false }
+            guard owner(of: delivery)?.session.takes(delivery, memory: memory) == true else { return false }
             loadedCount += 1
             return true
         } _: { delivery, record in
             if let record {
-                if loaded[delivery.session]?.add(delivery, record: record) == true { return }
-            } else if loaded[delivery.session]?.addToTail(delivery) != nil {
+                if owner(of: delivery)?.session.add(delivery, record: record) == true { return }
+            } else if owner(of: delivery)?.session.addToTail(delivery) != nil {
                 return
             }
             self.submit(.delete(.delivery(session: delivery.session, message: delivery.message)))
         }
         // Messages before one that the client has received must have been sent too.
-        for (number, session) in loaded where session.receivedThrough != 0 {
-            let after = session.state.log.tail.after
-            try await self.forEachMessage(of: number, after: after, through: session.receivedThrough) { message in
-                loaded[number]?.state.log.removeFromTail(message.delivery)
-                if loaded[number]?.add(message.delivery, record: message.record) != true {
+        for (number, loading) in sessions where loading.session.receivedThrough != 0 {
+            let (after, through) = (loading.session.state.log.tail.after, loading.session.receivedThrough)
+            try await self.forEachMessage(of: number, after: after, through: through) { message in
+                loading.session.state.log.removeFromTail(message.delivery)
+                if !loading.session.add(message.delivery, record: message.record) {
                     self.submit(.delete(.delivery(session: number, message: message.delivery.message)))
                 }
             }
@@ -158,8 +172,8 @@ extension BrokerStorage {
     ///
     /// - Parameter wallLead: how far the wall clock is ahead of the broker's. Sessions of one client are ordered by the
     ///   wall clock.
-    private func readSessions(nowMilliseconds: UInt64, wallLead: Int64) async throws -> [UInt64: LoadedSession] {
-        var sessions: [UInt64: LoadedSession] = [:]
+    private func readSessions(nowMilliseconds: UInt64, wallLead: Int64) async throws -> [UInt64: Loading] {
+        var sessions: [UInt64: Loading] = [:]
         try await self.forEach(.sessions) { value in
             guard case .session(var stored) = value else { return }
             let session = LoadedSession(stored, nowMilliseconds: nowMilliseconds, wallLead: wallLead)
@@ -167,7 +181,7 @@ extension BrokerStorage {
                 self.submit(.deleteSession(stored.number))
                 return
             }
-            sessions[stored.number] = session
+            sessions[stored.number] = Loading(session)
             guard stored.disconnectedAt == 0 else { return }
             stored.disconnectedAt = nowMilliseconds
             self.submit(.put(.session(stored)))
