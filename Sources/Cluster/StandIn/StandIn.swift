@@ -40,8 +40,8 @@ final class StandIn: Sendable {
     private let cluster: ClusterService
     /// Where its storage is; nil for memory.
     private let directory: String?
-    /// Its event loop ends with its broker, and must not be given anything after that.
-    private let hasLoop = Mutex(true)
+    /// The tasks that use its event loop; nil once it stops. The loop ends with its broker, and must not be given anything after that.
+    private let tasks = Mutex<[Task<Void, Never>]?>([])
 
     /// - Parameters:
     ///   - copy: what the broker was made from.
@@ -81,23 +81,36 @@ final class StandIn: Sendable {
     }
 
     func follow(_ view: View) {
-        self.hasLoop.withLock { if $0 { self.cluster.follow(view, for: self.notice.owner) } }
+        self.tasks.withLock { if $0 != nil { self.cluster.follow(view, for: self.notice.owner) } }
+    }
+
+    /// Begins work that `stop` cancels and waits for; nil if it has been called already.
+    @discardableResult
+    func start(on executor: (any TaskExecutor)?, _ work: @escaping @Sendable () async -> Void) -> Task<Void, Never>? {
+        self.tasks.withLock { tasks in
+            guard tasks != nil else { return nil }
+            let task = Task(executorPreference: executor) { await work() }
+            tasks?.append(task)
+            return task
+        }
     }
 
     /// Publishes the wills that are due, and then gives sessions to the nodes that claim them.
     func serve() async {
         _ = await self.cluster.firstSync(within: Self.syncTimeMax)
+        // Without links the wills would reach nobody.
+        guard !Task.isCancelled else { return }
         if self.notice.isOwnerDead {
             await self.broker.acceptClients()
             // A client goes on as soon as it has its session. What it publishes then comes by other links than its will.
             await self.cluster.whenDelivered()
         }
-        if self.hasLoop.withLock({ $0 }) { await self.cluster.releaseClaims() }
+        await self.cluster.releaseClaims()
     }
 
     /// Gives all sessions to a node. Returns when none is left, or the task is cancelled.
     func giveAll(to node: String) async {
-        if !self.notice.isOwnerDead { await self.broker.acceptClients() }
+        if !self.notice.isOwnerDead, !Task.isCancelled { await self.broker.acceptClients() }
         while !Task.isCancelled {
             let (_, left) = await self.cluster.giveSessionsAway(to: [node], within: Self.roundTimeMax)
             guard left == 0 else { continue }
@@ -109,8 +122,10 @@ final class StandIn: Sendable {
 
     /// - Parameter deletes: whether nobody needs the sessions any more.
     func stop(deletes: Bool) async {
+        let tasks = self.tasks.withLock { $0.take() } ?? []
+        for task in tasks { task.cancel() }
         await self.cluster.stop()
-        self.hasLoop.withLock { $0 = false }
+        for task in tasks { await task.value }
         await self.broker.stop()
         // What cannot be deleted is deleted with the next copy.
         if deletes, let directory = self.directory { try? FileManager.default.removeItem(atPath: directory) }
@@ -162,7 +177,7 @@ extension ClusterService {
             let isDelivered = await self.run(in: .milliseconds(2)) {
                 self.state.value.hub.peers.values.allSatisfy { $0.outgoing.isDelivered() }
             }
-            guard isDelivered == false else { return }
+            guard isDelivered == false, !Task.isCancelled else { return }
         }
     }
 

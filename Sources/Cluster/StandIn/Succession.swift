@@ -324,7 +324,7 @@ final class Succession {
         self.hub.onStandIn(notice, at: self.hub.configuration.name)
         self.hub.opening[notice.owner] = nil
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
-        Task(executorPreference: self.maker.executor) {
+        standIn.start(on: self.maker.executor) {
             await standIn.serve()
             bound.eventLoop.execute { bound.value.onServing(notice.owner) }
         }
@@ -342,7 +342,7 @@ final class Succession {
         guard let standIn = opened.standIn, opened.giving == nil, !opened.isClosing else { return }
         let name = self.hub.configuration.name
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
-        opened.giving = Task(executorPreference: self.maker.executor) {
+        opened.giving = standIn.start(on: self.maker.executor) {
             await standIn.giveAll(to: name)
             guard !Task.isCancelled else { return }
             bound.eventLoop.execute {
