@@ -69,7 +69,7 @@ extension TakeoverCore {
         self.known[peer] = epoch
         self.alive.insert(peer)
         self.goneSince[peer] = nil
-        if !isNew { self.awaitWord(of: peer, now: now) }
+        if isNew { actions += self.takeFromOthers(than: node, now: now) } else { self.awaitWord(of: peer, now: now) }
         // The broker has given the node a new slot, so tell it again which sessions have the node's marker. Where a
         // session has left, a restarted node needs none: before it publishes anything it learns of both owners'
         // subscriptions, and the new owner takes its messages.
@@ -93,6 +93,16 @@ extension TakeoverCore {
                 guard self.claims[number]?.arrivals[oldOwner]?.marked.contains(node) == true else { continue }
                 actions.append(.markerForArriving(number, oldOwner: oldOwner, origin: peer))
             }
+        }
+        return actions
+    }
+
+    /// Sessions refuse stragglers by their names. Those that do so for another process of a node must not refuse this one.
+    private mutating func takeFromOthers(than node: NodeID, now: NIODeadline) -> [Action] {
+        var actions: [Action] = []
+        for key in self.stragglings.keys.sorted(by: MoveKey.order) {
+            let leftOut = self.stragglings[key]?.nodes.filter { $0.key.name == node.name && $0.value.isLeftOut } ?? [:]
+            for other in leftOut.keys.sorted() where other != node { actions += self.takeFrom(key, other, now: now) }
         }
         return actions
     }
@@ -141,8 +151,9 @@ extension TakeoverCore {
         let isLeftOut = claim.isNew && claim.arrivals.count == 1 && isThere
         var nodes: [NodeID: Straggling.Node] = [:]
         for node in missing {
-            // A node that was restarted since has nothing for the earlier session.
-            nodes[node] = Straggling.Node(isLeftOut: isLeftOut && self.isKnown(node))
+            // A node that was restarted since has nothing for the earlier session. One that this node has not met yet may have.
+            let isRestarted = self.known[node.name] != nil && !self.isKnown(node)
+            nodes[node] = Straggling.Node(isLeftOut: isLeftOut && !isRestarted && node.name != self.name)
         }
         let key = MoveKey(number: number, oldOwner: oldOwner)
         self.stragglings[key] = Straggling(

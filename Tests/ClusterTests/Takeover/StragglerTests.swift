@@ -473,4 +473,13 @@ struct StragglerTests {
         _ = core.onPeerGone("x", now: self.now)
         #expect(core.onKnown("x", epoch: 7, now: self.now) == [.markerForDeparting(key, origin: "x")])
     }
+
+    @Test("one that the new owner has not met is left out too, unless it comes as a new process", arguments: [7, 8])
+    func unmet(epoch: UInt64) {
+        var core = self.core("b", knowing: ["a"])
+        let (number, actions) = self.claim(&core, of: "s")
+        #expect(actions.contains(.leaveOut(number, oldOwner: "a", ["x"])))
+        let met = core.onKnown("x", epoch: epoch, now: self.now)
+        #expect(met == (epoch == self.x.epoch ? [] : [.takeFrom(number, node: "x")]))
+    }
 }
