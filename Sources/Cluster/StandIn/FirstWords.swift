@@ -24,17 +24,28 @@ struct FirstWords {
 /// have kept for these sessions here, so they have to wait.
 struct TakenOver {
     static let patience = TimeAmount.milliseconds(500)
+    /// A stand-in that is still open waits for a member that its host cannot reach. With this node back, there is a relay
+    /// between the two, and gossip needs a few seconds to find that out.
+    static let patienceWithStandIn = TimeAmount.seconds(5)
 
     let successor: LinkHello.Successor
-    let until: NIODeadline
+    let since: NIODeadline
 
-    func mustWait(_ hello: LinkHello, now: NIODeadline) -> Bool {
-        now < self.until && hello.versionMax >= LinkProtocol.copiesSince
+    func mustWait(_ hello: LinkHello, isStandInOpen: Bool, now: NIODeadline) -> Bool {
+        now - self.since < (isStandInOpen ? Self.patienceWithStandIn : Self.patience)
+            && hello.versionMax >= LinkProtocol.copiesSince
             && (hello.successor?.epoch ?? 0) < self.successor.epoch
     }
 }
 
 extension LinkHub {
+    /// Whether a member's link is refused for now, as it would bring what is for the sessions that this node had.
+    func mustWait(_ hello: LinkHello) -> Bool {
+        guard let takenOver = self.takenOver else { return false }
+        let former = NodeID(name: self.configuration.name, epoch: takenOver.successor.epoch)
+        return takenOver.mustWait(hello, isStandInOpen: self.isStoodInFor(former), now: self.loop.now)
+    }
+
     /// Waits until all members that are found have said hello.
     ///
     /// - Parameter patience: how long to wait for a first member; nil for `timeout`.
@@ -71,7 +82,7 @@ extension LinkHub {
     func beginLinks() {
         self.finishFirstWords()
         if let successor = self.firstWords?.successor {
-            self.takenOver = TakenOver(successor: successor, until: self.loop.now + TakenOver.patience)
+            self.takenOver = TakenOver(successor: successor, since: self.loop.now)
         }
         self.firstWords = nil
         for peer in self.peers.values.sorted(by: { $0.name < $1.name }) { peer.outgoing.connect() }

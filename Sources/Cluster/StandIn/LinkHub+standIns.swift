@@ -97,8 +97,20 @@ extension LinkHub {
         self.memberGone(name: node.name, epoch: node.epoch, hasLeft: true)
         // Its host may have been taken for gone before.
         self.loseStandIn(node.name)
+        if isDone { self.removeRoutes(ofStandIn: node.name) }
         if self.gone[node.name] == nil { self.standIns[owner] = nil }
         if isDone { self.observer?.sessionsMoved(from: owner) } else { self.turnToRival(of: known) }
+    }
+
+    /// The last changes of a stand-in's table may not have come. Messages for share groups must not wait for it.
+    private func removeRoutes(ofStandIn name: String) {
+        self.collect(forGone: name)
+        guard let outlet = self.gone[name]?.outlet.take(), var sender = self.gone[name]?.sender else { return }
+        self.detach(outlet)
+        let shares = self.takeShares(of: &sender, all: false)
+        self.gone[name]?.sender = sender
+        self.gone[name]?.routes = []
+        if shares.readableBytes > 0 { self.host.redispatch(shares) }
     }
 
     /// Has this node's publishers wait until the sessions of its own stand-in are at nodes with backups, for a bounded time.
@@ -162,6 +174,12 @@ extension LinkHub {
 
     /// Whether the member's process has a stand-in.
     func isStoodInFor(_ owner: NodeID) -> Bool { self.standIns[owner].map { !$0.isOver } ?? false }
+
+    /// Whether a member that is back has not accepted this node's link yet. Its former sessions may be at a stand-in that is not
+    /// known here, and then their routes are still needed.
+    func mayBeTakenOver(_ peer: LinkPeer) -> Bool {
+        peer.outgoing.connects == 0 && peer.outgoing.owner == nil && self.hasCopies(peer.name)
+    }
 
     /// The member was back before this node had heard of the stand-in. What waits for its last process is the stand-in's.
     private func reclaim(for owner: NodeID) {

@@ -10,7 +10,7 @@ struct ClusterSimulationTests {
     private static var seeds: [UInt64] {
         if let only = TestEnvironment.number("DUNLIN_SIMULATION_SEED") { return [only] }
         let first = TestEnvironment.number("DUNLIN_SIMULATION_FIRST") ?? 1
-        return Array(first..<first + max(1, TestEnvironment.number("DUNLIN_SIMULATION_RUNS") ?? 60))
+        return Array(first..<first + max(1, TestEnvironment.number("DUNLIN_SIMULATION_RUNS") ?? 100))
     }
 
     private static var weathers: [ClusterSimulation.Weather] {
@@ -70,7 +70,7 @@ struct ClusterSimulationTests {
     @Test("with two backups nothing is lost, after whichever packet of a failover the first one dies")
     func secondDeath() throws {
         // Each seed makes some hundred clusters.
-        for seed in Self.seeds.prefix(max(1, Self.seeds.count / 60)) {
+        for seed in Self.seeds.prefix(max(1, Self.seeds.count / 100)) {
             for packets in 1... {
                 let simulation = try ClusterSimulation(seed: seed, weather: .crashes, secondDeathAfter: packets)
                 if let wrong = simulation.run() {
@@ -109,6 +109,10 @@ struct ClusterSimulationTests {
         (1237, .all),
         // Two sessions become one while their client's connection ends, and it goes to a third node.
         (1536, .pauses),
+        // A node is back before a third one has heard that its sessions were taken over.
+        (1689, .all),
+        // A session moves to a node that has just started and has not met the publisher's node.
+        (1417, .all), (1814, .all),
     ]
 
     @Test(

@@ -89,6 +89,17 @@ struct StandInLinkTests {
         try await nodes.stop()
     }
 
+    @Test("nothing is collected for one that has given all sessions away, whatever its table said last")
+    func done() async throws {
+        let nodes = try await self.begin(isOwnerDead: true)
+        let kept = TableChange(filter: Array("u".utf8), interest: 1 | TableChange.keptBit)
+        try await nodes.standIn.run { _, hub in hub.ownTableChanged([kept]) }
+        #expect(try await nodes.a.wait { seen, _ in seen.routes["b~1"]?.keys.sorted() == ["u"] })
+        try await nodes.a.run { _, hub in hub.onStandInOver(NodeID(name: "b~1", epoch: 5), isDone: true) }
+        #expect(try await nodes.a.seen().routes["b~1"] == nil)
+        try await nodes.stop()
+    }
+
     @Test("messages are not collected for one that a better one has replaced", arguments: [true, false])
     func replaced(isOver: Bool) async throws {
         let nodes = try await self.begin(isOwnerDead: false)
@@ -190,5 +201,20 @@ struct StandInLinkTests {
         #expect(try await back.wait { seen, _ in seen.linkChanges == ["+a"] })
         try await back.stop()
         try await nodes.stop()
+    }
+
+    @Test("it refuses who has not heard of its stand-in, and for longer while that is open", arguments: [true, false])
+    func refusesUntold(isStandInOpen: Bool) {
+        let successor = LinkHello.Successor(epoch: 1, batch: 1)
+        let takenOver = TakenOver(successor: successor, since: .uptimeNanoseconds(0))
+        func mustWait(after milliseconds: Int64, knowing known: LinkHello.Successor?) -> Bool {
+            let hello = LinkHello(origin: "a", originEpoch: 1, target: "b", targetEpoch: 7, stream: 1, successor: known)
+            let now = takenOver.since + .milliseconds(milliseconds)
+            return takenOver.mustWait(hello, isStandInOpen: isStandInOpen, now: now)
+        }
+        #expect(!mustWait(after: 0, knowing: successor))
+        #expect(mustWait(after: 499, knowing: nil))
+        #expect(mustWait(after: 4_999, knowing: nil) == isStandInOpen)
+        #expect(!mustWait(after: 5_000, knowing: nil))
     }
 }

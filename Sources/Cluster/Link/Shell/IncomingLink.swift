@@ -323,7 +323,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     private func onHeartbeat(_ beat: LinkHeartbeat, from peer: LinkPeer) throws(LinkError) {
         try peer.receiver.onHeartbeat(sequence: beat.sequence)
         self.carryOut(peer.table.onHeartbeat(sequence: beat.tableSequence, digest: beat.tableDigest), for: peer)
-        if !peer.oldRoutes.isEmpty, peer.table.isWhole {
+        if !peer.oldRoutes.isEmpty, peer.table.isWhole, !self.hub.mayBeTakenOver(peer) {
             self.replaceRoutes(peer.table.all, of: peer)
         }
         let digests = self.hub.host.retainedDigests(isDated: self.version < LinkProtocol.clocksSince)
@@ -350,8 +350,10 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     }
 
     private func replaceRoutes(_ all: [TableChange], of peer: LinkPeer) {
-        peer.oldRoutes = []
-        self.hub.host.replaceRoutes(all + self.hub.routesOfOwner(of: peer, besides: all), of: peer.outlet)
+        // The route of a share group would take messages from its other members.
+        peer.oldRoutes = self.hub.mayBeTakenOver(peer) ? peer.oldRoutes.filter { !$0.isShared } : []
+        let routes = all + self.hub.routesOfOwner(of: peer, besides: all)
+        self.hub.host.replaceRoutes(routes + peer.oldRoutes(besides: routes), of: peer.outlet)
     }
 
     // MARK: Answering

@@ -276,9 +276,7 @@ package final class LinkHub {
         }
         let peer = self.peers[hello.origin]
         answer.verdict = self.verdict(hello, peer)
-        if answer.verdict == .accepted, self.takenOver?.mustWait(hello, now: self.loop.now) == true {
-            answer.verdict = .unknownMember
-        }
+        if answer.verdict == .accepted, self.mustWait(hello) { answer.verdict = .unknownMember }
         guard answer.verdict == .accepted, let peer, let version = self.commonVersion(hello) else {
             return (answer, nil)
         }

@@ -12,7 +12,7 @@ package final class LinkPeer {
     var table: PeerTable
     var retainedSync = RetainedSync()
     var incoming: IncomingLink?
-    /// Routes from before the member's restart. The broker keeps them until the new table is here.
+    /// Routes from before the member's restart. The broker keeps them until the new table is here and the member takes messages.
     var oldRoutes: [TableChange] = []
     /// Its process is proven dead.
     var isDead = false
@@ -51,9 +51,13 @@ package final class LinkPeer {
     /// The routes of kept sessions. Messages are collected for these while the member is away.
     var keptRoutes: [TableChange] {
         let known = self.table.all.filter { ($0.interest ?? 0) & TableChange.keptBit != 0 }
-        guard !self.oldRoutes.isEmpty else { return known }
+        return known + self.oldRoutes(besides: known)
+    }
+
+    func oldRoutes(besides known: [TableChange]) -> [TableChange] {
+        guard !self.oldRoutes.isEmpty else { return [] }
         let filters = Set(known.map(\.filter))
-        return known + self.oldRoutes.filter { !filters.contains($0.filter) }
+        return self.oldRoutes.filter { !filters.contains($0.filter) }
     }
 
     /// Whether both links are open, and each side has caught up with what the other had when they were made.
