@@ -48,15 +48,15 @@ struct ClockWatch: Sendable {
 extension Shard {
     /// Called every second on one shard.
     func watchClocks() {
+        // Both clocks are read now: after a long tick the time at which it began would look like a step.
+        let now = self.eventLoop.now
+        let steady = self.shared.clock.milliseconds(at: now)
         let reading = ClockReading(
             boot: self.shared.boot,
-            uptime: self.now,
+            uptime: now,
             wallMilliseconds: self.shared.wallClock()
         )
-        let outcome = self.clockWatch.look(
-            wallMilliseconds: reading.wallMilliseconds,
-            steadyMilliseconds: self.nowMilliseconds
-        )
+        let outcome = self.clockWatch.look(wallMilliseconds: reading.wallMilliseconds, steadyMilliseconds: steady)
         if let step = outcome.step {
             self.logger.notice(
                 "the clock of this machine was set: messages and sessions keep the time that is left to them",
@@ -64,6 +64,6 @@ extension Shard {
             )
         }
         guard outcome.isStoringDue, self.shared.storage != nil else { return }
-        self.store(.put(.setting(StoredClock(reading, steadyMilliseconds: self.nowMilliseconds).setting)))
+        self.store(.put(.setting(StoredClock(reading, steadyMilliseconds: steady).setting)))
     }
 }
