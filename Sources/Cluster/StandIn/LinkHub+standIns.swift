@@ -260,6 +260,7 @@ extension LinkHub {
         if isOwnerDead { self.onProvenDead(owner) }
         guard let gone = self.gone[owner.name] else { return nil }
         if isKept { self.gone[owner.name]?.outlet = nil } else { self.gone[owner.name] = nil }
+        self.gone[owner.name]?.isPassedOn = true
         return self.passOn(gone, of: owner, to: node)
     }
 
@@ -326,6 +327,7 @@ extension LinkHub {
             return self.detach(outlet)
         }
         self.gone[owner.name]?.outlet = outlet
+        self.gone[owner.name]?.isPassedOn = false
         // Both have counted the same messages since the outlet began to.
         self.gone[owner.name]?.takenBefore = taken - min(taken, outlet.appended)
         // A stand-in gets QoS 0 too, but nobody wants it later.

@@ -12,6 +12,8 @@ final class Succession {
         let clients: ClientIndex
         var isOwnerDead: Bool
         var standIn: StandIn?
+        /// It has other nodes' tables, or has waited long enough for them.
+        var isServing = false
         var giving: Task<Void, Never>?
         /// All its sessions are at this node or others.
         var isGiven = false
@@ -332,6 +334,7 @@ final class Succession {
 
     private func onServing(_ owner: NodeID) {
         self.noteOpen(owner)
+        self.opened[owner]?.isServing = true
         if self.opened[owner]?.isOwnerDead == true { self.settle(owner) }
     }
 
@@ -339,7 +342,8 @@ final class Succession {
     private func settle(_ owner: NodeID) {
         guard let opened = self.opened[owner] else { return }
         opened.isOwnerDead = true
-        guard let standIn = opened.standIn, opened.giving == nil, !opened.isClosing else { return }
+        // Before that it knows neither who subscribes to wills nor which sessions have moved already.
+        guard let standIn = opened.standIn, opened.isServing, opened.giving == nil, !opened.isClosing else { return }
         let name = self.hub.configuration.name
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
         opened.giving = standIn.start(on: self.maker.executor) {

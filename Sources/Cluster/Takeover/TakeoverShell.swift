@@ -267,7 +267,7 @@ final class TakeoverShell: LinkObserver {
             self.adopt(session, peer)
         case .discard(let session):
             guard self.hub.standsInFor != nil else { return }
-            self.broker.fence(clientID: session.clientID, userName: session.userName, discards: true, by: "") { _ in }
+            self.broker.discardMoved(clientID: session.clientID, userName: session.userName)
         case .offersOver:
             self.onOffersOver.take()?.succeed()
         case .noteSilence(let peer, let isOver):

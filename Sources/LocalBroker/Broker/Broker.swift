@@ -218,7 +218,12 @@ public final class Broker: Sendable {
     package func acceptClients() async {
         // This fails only if the broker has been stopped.
         try? await self.publishStatus()
-        if let shard = self.shards.first { await self.onLoop(shard) { $0.publishLeftWills() } }
+        if let shard = self.shards.first {
+            await self.onLoop(shard) { shard in
+                shard.publishLeftWills()
+                shard.delivery.releaseWithheldShares()
+            }
+        }
         for listener in self.listeners.withLockedValue({ $0 }) {
             // This fails only if the channel is closed already.
             try? await listener.channel.setOption(.autoRead, value: true).get()

@@ -37,6 +37,8 @@ enum Newcomer: Sendable, CustomStringConvertible {
     case client(SocketAddress?)
     /// To the node of this name.
     case node(String)
+    /// To another node, which has the session already: the one here is a stand-in's copy of it.
+    case earlier
     /// Nobody has connected: the application wants something done with the session.
     case application(ClientOrder)
 
@@ -44,6 +46,7 @@ enum Newcomer: Sendable, CustomStringConvertible {
         switch self {
         case .client(let address): "from \(address.map { "\($0)" } ?? "an unknown address")"
         case .node(let name): "to node \(name.logged)"
+        case .earlier: "to another node"
         case .application: "nowhere"
         }
     }

@@ -248,6 +248,7 @@ extension Delivery {
         for filter in groups.filters {
             var question = ShareChooser.Question(key: groups.key, isOwnOnly: true)
             if isOwnFirst, self.deliverToGroup(message, filter, question) { continue }
+            if self.copiedShares?.withhold(message, for: filter, key: groups.key) == true { continue }
             question.isOwnOnly = groups.hops >= NamedGroups.hopsMax
             self.deliverToGroup(message, filter, question)
         }
@@ -256,6 +257,20 @@ extension Delivery {
         self.shard.flushOverdue()
         self.stallRequest = nil
         return awaited
+    }
+
+    /// The owner of this stand-in counts as dead: what it might have delivered goes to members elsewhere.
+    func releaseWithheldShares() {
+        guard let records = self.copiedShares?.release() else { return }
+        self.shard.beginTick()
+        self.publishToGroups(records)
+    }
+
+    /// - Parameter records: records that name groups, each preceded by its length.
+    private func publishToGroups(_ records: ByteBuffer) {
+        records.withUnsafeReadableBytes { bytes in
+            _ = MessageRecord.forEach(in: bytes) { self.publishToGroups($0, isOwnFirst: false) }
+        }
     }
 
     /// Whether this peer was lost after it had been chosen for a group. Then other members get the message.
@@ -275,19 +290,6 @@ extension Delivery {
     func redispatch(_ records: ByteBuffer) {
         let mailbox = self.shared.mailboxes[self.shard.index]
         // Wait until the peer's routes are removed, or it would be chosen again.
-        self.shared.routes.apply(
-            [],
-            quiesced: {
-                mailbox.post(
-                    .command { shard in
-                        records.withUnsafeReadableBytes { bytes in
-                            _ = MessageRecord.forEach(in: bytes) {
-                                shard.delivery.publishToGroups($0, isOwnFirst: false)
-                            }
-                        }
-                    }
-                )
-            }
-        )
+        self.shared.routes.apply([], quiesced: { mailbox.post(.command { $0.delivery.publishToGroups(records) }) })
     }
 }

@@ -72,6 +72,8 @@ final class Delivery {
     @exclusivity(unchecked) var shareChooser: ShareChooser
     /// Groups that had connected members here when the last process of this broker ended.
     var groupsServedBefore: Set<FilterKey> = []
+    /// Set in a stand-in.
+    var copiedShares: CopiedShares?
 
     /// Nil if the application has none.
     let hook: DeliveryHook?
@@ -86,6 +88,7 @@ final class Delivery {
         self.shareChooser = ShareChooser(strategy: shard.shared.configuration.shareStrategy, start: shard.index)
         self.hook = DeliveryHook(shard.shared.configuration.hooks)
         self.hookTopics = shard.shared.configuration.hooks.publish?.topics ?? HookTopics([])
+        self.copiedShares = shard.shared.configuration.standsIn == nil ? nil : CopiedShares()
     }
 
     // MARK: The message at hand

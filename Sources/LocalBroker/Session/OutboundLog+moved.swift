@@ -58,6 +58,14 @@ extension OutboundLog {
         }
     }
 
+    /// No other member of a share group gets the stored messages up to this number when the session ends.
+    mutating func forgetShares(through number: UInt64) {
+        for index in self.entries.indices
+        where self.entries[index].message != 0 && self.entries[index].message <= number {
+            self.entries[index].share = 0
+        }
+    }
+
     /// Gives stored numbers to messages in flight that came from another node. They keep their packet identifiers.
     /// Later messages must not have numbers yet.
     mutating func numberMoved(

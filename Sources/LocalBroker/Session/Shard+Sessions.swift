@@ -271,6 +271,10 @@ extension Shard {
                 : .retarget(filter: filter.bytes, from: from, to: request.target)
         }
         let isStoredEnd = ends && session.state.storedNumber != 0
+        if case .earlier = request.newcomer, let copied = self.delivery.copiedShares {
+            // These have moved with the session.
+            session.state.log.forgetShares(through: copied.lastMessage(of: session.clientID))
+        }
         if ends {
             self.noteEnded(session, request.discards ? .cleanStart : .disconnected)
             self.forgetStored(session)

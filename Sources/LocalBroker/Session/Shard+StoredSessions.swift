@@ -86,6 +86,7 @@ extension Shard {
             session.state.log.lastPacketID &+= standsIn.packetIDsAhead
             let copied = loaded.state.unconfirmed.all
             session.state.former = standsIn.former.former(of: loaded.state.storedNumber, copied: copied)
+            self.delivery.copiedShares?.add(loaded.state, of: loaded.clientID)
         }
         if let endsAt = loaded.endsAt { session.endDue = self.due(at: endsAt) }
         if let (will, dueAt) = loaded.will {

@@ -18,6 +18,8 @@ struct GonePeer {
     var takenBefore: UInt64 = 0
     /// Its process is proven dead, or has left.
     var isDead = false
+    /// Its stand-in has been given all that `sender` has.
+    var isPassedOn = false
     /// Set for a stand-in: the member whose place it has taken.
     var owner: NodeID?
     var until: NIODeadline

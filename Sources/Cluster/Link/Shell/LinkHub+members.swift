@@ -248,7 +248,12 @@ extension LinkHub {
         self.outdatedStandIns[name] = nil
         if let owner = peer.owner { self.standIns[owner] = nil }
         if !self.isStopping { self.observer?.memberLost(name) }
-        self.drop(peer, of: name)
+        let process = NodeID(name: name, epoch: peer.epoch)
+        guard peer.isPassedOn, self.isStoodInFor(process) || self.hasSuccessor(process) else {
+            return self.drop(peer, of: name)
+        }
+        // Its stand-in has all of it: nothing is lost, and nobody else must get what is for share groups.
+        self.past.sender.add(peer.sender?.counters ?? LinkSender.Counters())
     }
 
     /// What is kept for a peer is not needed any more.

@@ -162,7 +162,13 @@ extension Broker {
         done: @escaping (FenceOutcome) -> Void
     ) {
         let userName = userName.map { UserName($0) }
-        self.linkShard.fence(ClientID(text: clientID), userName, discards: discards, by: node, done)
+        self.linkShard.fence(ClientID(text: clientID), userName, discards: discards, by: .node(node), done)
+    }
+
+    /// Ends a stand-in's copy of a session that had moved to another node before the owner died.
+    package func discardMoved(clientID: String, userName: String?) {
+        let userName = userName.map { UserName($0) }
+        self.linkShard.fence(ClientID(text: clientID), userName, discards: true, by: .earlier) { _ in }
     }
 
     /// Makes a session for one that arrives from another node, with the same subscriptions.

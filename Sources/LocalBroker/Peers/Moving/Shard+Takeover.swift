@@ -42,7 +42,7 @@ extension Shard {
         _ clientID: ClientID,
         _ userName: UserName?,
         discards: Bool,
-        by node: String,
+        by newcomer: Newcomer,
         _ done: @escaping (FenceOutcome) -> Void
     ) {
         self.beginTick()
@@ -63,7 +63,7 @@ extension Shard {
             target: session.subscriberID,
             discards: discards,
             userName: userName,
-            newcomer: .node(node)
+            newcomer: newcomer
         ) { state in
             mailbox.post(
                 .command { shard in
