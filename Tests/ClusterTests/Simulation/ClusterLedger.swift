@@ -125,6 +125,8 @@ struct ClusterLedger {
     var areDeathsCertain = true
     /// A backup died while it took over sessions, and there was another one. Messages may come twice, and none may be lost.
     var hasSecondDeath = false
+    /// The faults are those of a script, after which no message may be missing.
+    var isScripted = false
     /// No node is declared dead in this run.
     var areNodesSound = true
 

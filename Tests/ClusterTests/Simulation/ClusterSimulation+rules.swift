@@ -61,7 +61,9 @@ extension ClusterSimulation {
         guard self.weather != .links else { return false }
         let message = self.ledger.messages[number]
         let client = self.ledger.clients[subscription.client]
-        if self.ledger.hasSecondDeath, self.clients[subscription.client].isKept { return false }
+        if self.ledger.hasSecondDeath || self.ledger.isScripted, self.clients[subscription.client].isKept {
+            return false
+        }
         if self.ledger.isExcusedBySplit(subscription.client) || self.ledger.isUnsure { return true }
         // A node's death takes what it had in memory: messages for the session, and those just coming from the
         // publisher.

@@ -15,6 +15,18 @@ extension ClusterSimulation {
         self.startedAt = self.time.now
         self.ledger.hasCopies = self.hasReplicas
         self.ledger.areDeathsCertain = self.weather == .crashes || self.weather == .links
+        if let script = self.script { self.play(script) } else { self.playByChance() }
+        self.calmDown()
+        self.runUntilWhole()
+        self.settle()
+        self.probe()
+        self.judge()
+        self.leave()
+        self.end()
+        return self.broken
+    }
+
+    private func playByChance() {
         for client in self.clients {
             self.plan(in: 0...500) { [unowned self] in
                 self.connect(client, to: self.pick(self.living), closingFirst: true)
@@ -25,14 +37,6 @@ extension ClusterSimulation {
         self.planWork(until: self.time.now + UInt64(seconds * 1e9))
         self.planFaults(milliseconds: seconds * 1_000)
         self.runWhileSound(milliseconds: seconds * 1_000)
-        self.calmDown()
-        self.runUntilWhole()
-        self.settle()
-        self.probe()
-        self.judge()
-        self.leave()
-        self.end()
-        return self.broken
     }
 
     /// Frees everything, in an order in which nothing is missing too early.

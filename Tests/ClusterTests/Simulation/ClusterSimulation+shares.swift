@@ -47,6 +47,7 @@ extension ClusterSimulation {
             return "came to several at QoS 2, \(receipts.map { "c\($0.client)" })"
         }
         guard receipts.isEmpty, members.allSatisfy({ $0.qos != .atMostOnce }) else { return nil }
+        if self.ledger.isScripted { return "came to nobody" }
         // At QoS 2, a message that one member has begun to receive is for nobody else, even if its session ends. (MQTT
         // 5, section 4.8.2)
         guard self.ledger.messages[number].qos == .atLeastOnce || (isQuiet && isCalm) else { return nil }
@@ -60,6 +61,7 @@ extension ClusterSimulation {
     /// Whether only one member may get the message, whichever nodes die. That holds at QoS 2, unless the publisher had to start
     /// anew or has sent it again as its node was dead or taken for dead, or one of the clients had two sessions.
     private func isForOne(_ number: Int, _ members: [ClusterLedger.Subscription]) -> Bool {
+        guard !self.ledger.isScripted else { return true }
         let message = self.ledger.messages[number]
         guard !self.ledger.hasSecondDeath, message.qos == .exactlyOnce, members.allSatisfy({ $0.qos == .exactlyOnce })
         else { return false }

@@ -31,6 +31,8 @@ final class ClusterSimulation: @unchecked Sendable {
     let secondDeathAfter: Int?
     /// In place of the weather's faults one node is killed, just as the clients of all others change nodes.
     let movesAtDeath: Bool
+    /// What happens in place of all that is left to chance.
+    let script: Script?
     /// The backup had taken over all sessions by then.
     var wasSuccessionOver = false
     let time = VirtualTime()
@@ -67,8 +69,10 @@ final class ClusterSimulation: @unchecked Sendable {
         weather: Weather,
         secondDeathAfter: Int? = nil,
         movesAtDeath: Bool = false,
+        script: Script? = nil,
         isTelling: Bool = false
     ) throws {
+        self.script = script
         self.movesAtDeath = movesAtDeath
         self.secondDeathAfter = secondDeathAfter
         self.seed = seed
@@ -77,6 +81,15 @@ final class ClusterSimulation: @unchecked Sendable {
         self.generator = SplitMix64(seed: seed)
         self.network = VirtualNetwork(time: self.time, seed: self.generator.next())
         self.isCompressed = Int.random(in: 0..<8, using: &self.generator) == 0
+        guard script == nil else {
+            self.replicas = 1
+            self.ledger.isScripted = true
+            self.ledger.areNodesSound = false
+            self.nodes = (0..<3).map {
+                VirtualNode(index: $0, hasDisk: script == .oldCopy || seed % 2 == 0, simulation: self)
+            }
+            return
+        }
         let hasReplicas = Int.random(in: 0..<3, using: &self.generator) > 0 || movesAtDeath
         var count = [2, 2, 3, 3, 3, 4, 5, 7][Int.random(in: 0..<8, using: &self.generator)]
         if secondDeathAfter != nil || movesAtDeath { count = 3 + count % 2 }
@@ -255,6 +268,7 @@ final class ClusterSimulation: @unchecked Sendable {
         if !isPresent {
             // A kept session may be lost only with its node.
             if client.isKept, ledgerClient.generation > 0 {
+                if self.ledger.isScripted { self.breaks("\(client.name) does not find its session at \(from)") }
                 if !ledgerClient.isSplit, !self.ledger.isUnsure, self.ledger.isBack(client.index) {
                     self.breaks("\(client.name) is back at \(from) and has lost its session")
                 }
@@ -425,9 +439,9 @@ final class ClusterSimulation: @unchecked Sendable {
         self.time.plan(inMilliseconds: 0) { [unowned self] in self.crash(node) }
     }
 
-    /// Adds a client that subscribes to nothing and keeps no session.
-    func addClient(name: String? = nil) -> VirtualClient {
-        let client = VirtualClient(index: self.clients.count, name: name, isKept: false, simulation: self)
+    /// Adds a client that subscribes to nothing.
+    func addClient(name: String? = nil, isKept: Bool = false) -> VirtualClient {
+        let client = VirtualClient(index: self.clients.count, name: name, isKept: isKept, simulation: self)
         self.clients.append(client)
         self.wishes.append([])
         self.publishing.append([])

@@ -2,6 +2,7 @@ import TestSupport
 import Testing
 
 @testable import Cluster
+@testable import LocalBroker
 
 /// `DUNLIN_SIMULATION_RUNS` sets how many seeds each kind of weather runs with, `DUNLIN_SIMULATION_FIRST` the first one.
 /// `DUNLIN_SIMULATION_SEED` runs one alone, `DUNLIN_SIMULATION_WEATHER` leaves out the other weathers.
@@ -25,13 +26,15 @@ struct ClusterSimulationTests {
         _ seed: UInt64,
         _ weather: ClusterSimulation.Weather,
         secondDeathAfter packets: Int? = nil,
-        movesAtDeath: Bool = false
+        movesAtDeath: Bool = false,
+        script: ClusterSimulation.Script? = nil
     ) throws -> String {
         let simulation = try ClusterSimulation(
             seed: seed,
             weather: weather,
             secondDeathAfter: packets,
             movesAtDeath: movesAtDeath,
+            script: script,
             isTelling: true
         )
         let wrong = simulation.run() ?? "nothing: only with SWIFT_DETERMINISTIC_HASHING=1 a seed replays exactly"
@@ -98,6 +101,44 @@ struct ClusterSimulationTests {
         }
     }
 
+    @Test("nothing is lost where faults come at the worst moment", arguments: ClusterSimulation.Script.allCases)
+    func scripted(script: ClusterSimulation.Script) throws {
+        let share = script == .groupsInLongSilence ? 100 : 20
+        for seed in Self.seeds.prefix(max(1, Self.seeds.count / share)) {
+            guard let wrong = try ClusterSimulation(seed: seed, weather: script.weather, script: script).run() else {
+                continue
+            }
+            let story = try Self.story(seed, script.weather, script: script)
+            Issue.record("DUNLIN_SIMULATION_SEED=\(seed): \(wrong)\(story)")
+            break
+        }
+    }
+
+    @Test(
+        "a stand-in whose owner is proven dead while it opens first hears what other nodes have",
+        .enabled(if: TestEnvironment.text("SWIFT_DETERMINISTIC_HASHING") != nil, "the order of dictionaries is chance")
+    )
+    func lateProof() throws {
+        #expect(try ClusterSimulation(seed: 68, weather: .crashes, script: .movedMember).run() == nil)
+    }
+
+    @Test("a node that stops in the middle of its work does not take that for a clock that was set")
+    func longTick() throws {
+        let simulation = try ClusterSimulation(seed: 1, weather: .pauses, isTelling: true)
+        var story: [String] = []
+        simulation.time.plan(inMilliseconds: 700) { [unowned simulation] in
+            guard let process = simulation.nodes[0].process else { return }
+            process.shard.beginTick()
+            process.loop.pausedUntil = simulation.time.now + 2_200_000_000
+            simulation.time.plan(inMilliseconds: 2_100) {
+                process.shard.watchClocks()
+                story = simulation.story
+            }
+        }
+        _ = simulation.run()
+        #expect(!story.isEmpty && !story.contains { $0.contains("the clock of this machine was set") })
+    }
+
     static let rareCourses: [(UInt64, ClusterSimulation.Weather)] = [
         // A publisher moves with an open receipt, and its new node dies.
         (37, .crashes),
@@ -113,6 +154,8 @@ struct ClusterSimulationTests {
         (1689, .all),
         // A session moves to a node that has just started and has not met the publisher's node.
         (1417, .all), (1814, .all),
+        // A node that lives is taken for dead while messages for share groups are on their way there, or wait there.
+        (1034, .pauses), (1275, .pauses),
     ]
 
     @Test(

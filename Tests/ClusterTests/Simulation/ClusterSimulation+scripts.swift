@@ -1,0 +1,234 @@
+import Protocol
+
+@testable import Cluster
+
+/// Courses of events that chance brings about too rarely. Three nodes have one backup each; the seed decides whether they have
+/// disks, and how quick all is. All rules hold, and no death or cut excuses a lost message.
+extension ClusterSimulation {
+    enum Script: String, CaseIterable {
+        /// A batch is lost with the connection to the backup, and the node dies soon after.
+        case lostBatch
+        /// A node dies with messages that its backup has not got, of its own publisher and of another node's.
+        case deathBeforeCopy
+        /// A node dies with messages that its backup has, before their publisher has an answer.
+        case deathBeforeAnswer
+        /// A client changes sides in a cut, in the middle of QoS 2 messages.
+        case changeOfSides
+        /// A node goes on without a backup, dies, and is back after its old copy was opened.
+        case oldCopy
+        /// A node dies after it has changed backups, and the former one still has a copy.
+        case formerBackup
+        /// A node dies while a move between the two others waits for its marker.
+        case lostMarker
+        /// A node dies just after a member of a share group has left it, with messages that its copy still has.
+        case movedMember
+        /// Messages for share groups are on their way to a node that is killed.
+        case groupsAtDeath
+        /// The same, but the node is only cut off, and its copy is opened.
+        case groupsInCut
+        /// The same, but its host is gone for longer than others keep anything for it.
+        case groupsInLongSilence
+
+        /// By whose rules it is judged.
+        var weather: Weather {
+            switch self {
+            case .lostBatch, .deathBeforeCopy, .deathBeforeAnswer, .lostMarker, .movedMember, .groupsAtDeath: .crashes
+            case .changeOfSides, .groupsInCut: .partitions
+            case .oldCopy, .formerBackup, .groupsInLongSilence: .all
+            }
+        }
+    }
+
+    private struct Roles {
+        var owner: VirtualNode
+        var backup: VirtualNode
+        var third: VirtualNode
+    }
+
+    func play(_ script: Script) {
+        self.isBusy = false
+        let owner = self.nodes[0]
+        self.wait("each node has a backup") { self.nodes.allSatisfy { self.backup(of: $0) != nil } }
+        guard let backup = self.backup(of: owner),
+            let third = self.nodes.first(where: { $0 !== owner && $0 !== backup })
+        else { return }
+        let roles = Roles(owner: owner, backup: backup, third: third)
+        switch script {
+        case .lostBatch: self.loseBatch(roles)
+        case .deathBeforeCopy: self.dieWhilePublishing(roles, cutFrom: backup)
+        case .deathBeforeAnswer: self.dieWhilePublishing(roles, cutFrom: third)
+        case .changeOfSides: self.changeSides(roles)
+        case .oldCopy: self.openOldCopy(roles)
+        case .formerBackup: self.changeBackups(roles)
+        case .lostMarker: self.loseMarker(roles)
+        case .movedMember: self.moveMember(roles)
+        case .groupsAtDeath, .groupsInCut, .groupsInLongSilence: self.publishToGroups(roles, script)
+        }
+        self.runWhileSound(milliseconds: 3_000)
+        for client in self.clients {
+            client.awayUntil = 0
+            if client.node == nil { self.connect(client, to: third, closingFirst: true) }
+        }
+        self.runWhileSound(milliseconds: 1_000)
+    }
+
+    // MARK: The scripts
+
+    private func loseBatch(_ roles: Roles) {
+        self.join(roles.owner, subscribing: ["t/0"]).drop()
+        let publisher = self.join(roles.owner, isKept: false)
+        self.network.cut(roles.owner.site, roles.backup.site)
+        self.send(3, by: publisher)
+        self.run(milliseconds: 300)
+        for link in self.network.live where link.opener == roles.owner.site && link.called == roles.backup.site {
+            link.reset(opener: true, called: true)
+        }
+        self.network.healAll()
+        self.run(milliseconds: 500)
+        self.send(1, by: publisher)
+        self.wait("all is acknowledged") { !publisher.hasUnacknowledged }
+        self.end(roles.owner, isTold: true)
+    }
+
+    private func dieWhilePublishing(_ roles: Roles, cutFrom node: VirtualNode) {
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        subscriber.drop()
+        self.join(roles.third, subscribing: ["t/0"])
+        let publishers = [self.join(roles.owner), self.join(roles.third)]
+        self.network.cut(roles.owner.site, node.site)
+        for publisher in publishers { self.send(3, by: publisher) }
+        self.run(milliseconds: 500)
+        self.end(roles.owner, isTold: true)
+        self.network.healAll()
+        self.run(milliseconds: 500)
+        self.move(subscriber, to: roles.third)
+        self.move(publishers[0], to: roles.third)
+    }
+
+    private func changeSides(_ roles: Roles) {
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let near = self.join(roles.owner, isKept: false)
+        let far = self.join(roles.backup, isKept: false)
+        self.isolate(roles.owner)
+        self.send(5, by: far)
+        self.runWhileSound(milliseconds: 5_000)
+        self.send(5, by: near)
+        self.wait("a message has come", stepMilliseconds: 0.02) { !subscriber.unreleased.isEmpty }
+        self.move(subscriber, to: roles.backup)
+    }
+
+    private func openOldCopy(_ roles: Roles) {
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        subscriber.drop()
+        let publisher = self.join(roles.owner, isKept: false)
+        self.isolate(roles.owner)
+        self.runWhileSound(milliseconds: 5_000)
+        self.send(3, by: publisher)
+        self.wait("all is acknowledged") { !publisher.hasUnacknowledged }
+        self.end(roles.owner, isTold: true)
+        self.network.healAll()
+        self.move(subscriber, to: roles.backup)
+    }
+
+    private func changeBackups(_ roles: Roles) {
+        self.isolate(roles.backup)
+        self.wait("there is another backup") { self.backup(of: roles.owner) === roles.third }
+        self.join(roles.owner, subscribing: ["t/0"]).drop()
+        let publisher = self.join(roles.owner, isKept: false)
+        self.send(3, by: publisher)
+        self.network.healAll()
+        self.membership.lookAtAll()
+        self.wait("all is acknowledged, and all are linked") { !publisher.hasUnacknowledged && self.isWhole }
+        self.end(roles.owner, isTold: true)
+    }
+
+    private func loseMarker(_ roles: Roles) {
+        let subscriber = self.join(roles.backup, subscribing: ["t/0"])
+        for node in [roles.backup, roles.third] { self.network.cut(roles.owner.site, node.site) }
+        self.connect(subscriber, to: roles.third, closingFirst: true)
+        self.run(milliseconds: 400)
+        self.end(roles.owner, isTold: true)
+        self.network.healAll()
+        self.wait("the client has its session", milliseconds: 1_200) { subscriber.isOnline }
+    }
+
+    private func moveMember(_ roles: Roles) {
+        let member = self.join(roles.owner, subscribing: ["$share/g/s/#"])
+        member.drop()
+        self.send(4, on: "s/0", by: self.join(roles.third, isKept: false))
+        self.runWhileSound(milliseconds: 1_000)
+        self.join(roles.backup, subscribing: ["$share/g/s/#"])
+        self.network.cut(roles.owner.site, roles.backup.site)
+        self.move(member, to: roles.third)
+        self.end(roles.owner, isTold: true)
+        self.network.healAll()
+    }
+
+    private func publishToGroups(_ roles: Roles, _ script: Script) {
+        self.join(roles.owner, isKept: false, subscribing: ["$share/g/s/1"])
+        self.join(roles.owner, subscribing: ["$share/h/s/0"])
+        self.join(roles.third, isKept: false, subscribing: ["$share/g/s/1", "$share/h/s/0"])
+        let opener = self.join(roles.owner, subscribing: ["t/0"])
+        let publisher = self.join(roles.backup, isKept: false)
+        if script == .groupsInCut {
+            self.isolate(roles.owner)
+        } else {
+            self.end(roles.owner, isTold: script == .groupsAtDeath)
+        }
+        for topic in ["s/0", "s/1"] { self.send(10, on: topic, by: publisher) }
+        self.runWhileSound(milliseconds: 5_000)
+        self.move(opener, to: roles.backup)
+        if script == .groupsInLongSilence { self.run(milliseconds: 31 * 60_000) }
+    }
+
+    // MARK: Their steps
+
+    private func backup(of node: VirtualNode) -> VirtualNode? {
+        let name = node.process?.links.backups?.inStep.first?.name
+        return self.nodes.first { $0.name == name }
+    }
+
+    private func wait(
+        _ what: String,
+        milliseconds: Double = 15_000,
+        stepMilliseconds: Double = 5,
+        until condition: () -> Bool
+    ) {
+        let deadline = self.time.now + UInt64(milliseconds * 1e6)
+        while self.broken == nil, !condition() {
+            if self.time.now > deadline { self.breaks("not within \(Int(milliseconds)) ms: \(what)") }
+            self.run(milliseconds: stepMilliseconds)
+        }
+    }
+
+    /// Connects a new client, which connects again only when the script says so, or is over.
+    @discardableResult
+    private func join(_ node: VirtualNode, isKept: Bool = true, subscribing filters: [String] = []) -> VirtualClient {
+        let client = self.addClient(isKept: isKept)
+        self.wishes[client.index] = filters.map { ($0, .exactlyOnce) }
+        client.awayUntil = self.time.now + 3_600_000_000_000
+        self.move(client, to: node)
+        self.wait("it is subscribed") { self.ledger.subscriptions.allSatisfy { $0.acknowledgedAt != nil } }
+        self.run(milliseconds: 500)
+        return client
+    }
+
+    private func move(_ client: VirtualClient, to node: VirtualNode) {
+        self.connect(client, to: node, closingFirst: true)
+        self.wait("\(client.name) is connected") { client.isOnline }
+    }
+
+    private func send(_ count: Int, on topic: String = "t/0", by client: VirtualClient) {
+        for _ in 0..<count { self.publish(client, topic: topic, qos: .exactlyOnce, retain: false) }
+    }
+
+    private func isolate(_ node: VirtualNode) {
+        self.tell("\(node.name) is cut off")
+        self.hasSilentLinks = true
+        for other in self.nodes where other !== node {
+            self.network.cut(node.site, other.site)
+            self.network.cut(other.site, node.site)
+        }
+        self.membership.lookAtAll()
+    }
+}
