@@ -93,8 +93,9 @@ struct TestNode: Sendable {
 
     /// Ends at once without a goodbye, like a killed process.
     func kill() async {
-        self.proxy.stop()
+        // The ring ends first, or it could refute the death that the closed port proves.
         await self.ring.shutdown()
+        self.proxy.stop()
         await self.broker.stop()
     }
 
