@@ -284,7 +284,7 @@ extension LinkHub {
             // A suspect stays a member until it is declared dead. Its link notices soon enough if it does not answer.
             break
         case .failed(let member):
-            self.memberGone(name: member.name, epoch: member.bootEpoch ?? .max)
+            self.memberFailed(name: member.name, epoch: member.bootEpoch ?? .max)
         case .left(let member):
             self.memberGone(name: member.name, epoch: member.bootEpoch ?? .max, hasLeft: true)
         case .replaced(let old, let new):

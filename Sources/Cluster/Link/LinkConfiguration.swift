@@ -17,6 +17,8 @@ package struct LinkConfiguration: Sendable {
     package var heartbeatInterval = TimeAmount.seconds(1)
     /// After so long a silence a link is closed and opened anew. Whether the member is alive is for Gossip to say.
     package var silenceMax = TimeAmount.milliseconds(2_500)
+    /// How long a member that is declared dead while its link is lively has to refute that.
+    package var refutationMax = TimeAmount.milliseconds(500)
     /// How long a member that is alive but out of reach may hold back publishers of QoS 1 and 2 once its queue is full.
     /// After that the queue is dropped and counted.
     package var stallMax = TimeAmount.seconds(30)

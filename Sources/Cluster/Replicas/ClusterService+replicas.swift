@@ -87,6 +87,7 @@ extension ClusterService.Links {
         if replicas.count > 1 { succession.backups = { [weak shell] in shell?.inStep ?? [] } }
         hub.hasCopies = { [weak shell] in shell?.hasCopies($0) ?? false }
         hub.beginsAnew = { [weak shell] in shell?.beginsAnew($0) ?? false }
+        hub.onDeferredVerdict = { [weak shell] in shell?.updateMembers() }
         hub.succession = succession
         hub.lacksBackup = { [weak shell] in shell?.status?.backups.contains(where: \.isInStep) == false }
         hub.hasSeveralCopies = { [weak shell] in (shell?.backupCount(of: $0) ?? 0) > 1 }

@@ -51,6 +51,51 @@ extension LinkShellTests {
         try await b.stop()
     }
 
+    @Test("a member that is heard keeps its link if it refutes its death in time, and is gone if it does not")
+    func defersVerdict() async throws {
+        let (a, b, proxy) = try await self.pair {
+            $0.heartbeatInterval = .seconds(30)
+            $0.refutationMax = .milliseconds(50)
+        }
+        #expect(try await a.wait { seen, _ in seen.linkChanges == ["+b"] })
+        try await a.run { _, hub in
+            let address = try #require(hub.peers["b"]).outgoing.address
+            hub.memberFailed(name: "b", epoch: 1)
+            hub.memberAlive(name: "b", epoch: 1, address: address)
+        }
+        // Tasks run in the order of their times.
+        try await a.loop.scheduleTask(in: .milliseconds(60)) {}.futureResult.get()
+        try await a.run { _, hub in
+            #expect(hub.peers["b"]?.outgoing.connects == 1 && hub.peers["b"]?.outgoing.phase == .up)
+            hub.memberFailed(name: "b", epoch: 1)
+            #expect(hub.gone["b"] == nil)
+        }
+        #expect(try await a.waitForHub { $0.gone["b"] != nil })
+        proxy.stop()
+        try await a.stop()
+        try await b.stop()
+    }
+
+    @Test("a member that is declared dead is gone at once when its link breaks, or if it has none")
+    func enforcesVerdict() async throws {
+        let (a, b, proxy) = try await self.pair {
+            $0.heartbeatInterval = .seconds(30)
+            $0.refutationMax = .hours(1)
+        }
+        #expect(try await a.wait { seen, _ in seen.linkChanges == ["+b"] })
+        try await a.run { _, hub in hub.memberFailed(name: "b", epoch: 1) }
+        proxy.cut()
+        #expect(try await a.waitForHub { $0.gone["b"] != nil })
+        try await a.run { _, hub in
+            hub.memberAlive(name: "b", epoch: 1, address: b.address)
+            hub.memberFailed(name: "b", epoch: 1)
+            #expect(hub.peers["b"] == nil)
+        }
+        proxy.stop()
+        try await a.stop()
+        try await b.stop()
+    }
+
     @Test("a marker for a member that others have met earlier waits for it", arguments: [false, true])
     func unmet(isStored: Bool) async throws {
         let a = try await RunningNode.start("a")

@@ -13,6 +13,7 @@ extension LinkHub {
         guard !self.isStopping, name != self.configuration.name else { return }
         if let known = self.peers[name] {
             if known.epoch > epoch { return }
+            known.deferredVerdict.take()?.cancel()
             if known.epoch == epoch, known.outgoing.address == address { return }
             self.forget(known)
             if known.epoch < epoch {
@@ -70,6 +71,30 @@ extension LinkHub {
         if let kept { self.observer?.tableAdvanced(peer: name, to: kept.table.sequence) }
         self.succession?.onAlive(NodeID(name: name, epoch: epoch))
         if self.firstWords == nil { outgoing.connect() }
+    }
+
+    /// Gossip has declared a member dead.
+    ///
+    /// When a broken network heals, the suspicions of the side that was cut off run out, and its verdicts reach nodes that
+    /// have heard each other all along. They are refuted within milliseconds. Acting on them would end links, copies and
+    /// moves for nothing, so a member that is heard gets a moment for that.
+    package func memberFailed(name: String, epoch: UInt64) {
+        guard let peer = self.peers[name], peer.epoch == epoch, !peer.isDead, peer.outgoing.isLively else {
+            return self.memberGone(name: name, epoch: epoch)
+        }
+        guard peer.deferredVerdict == nil else { return }
+        peer.deferredVerdict = self.loop.assumeIsolated().scheduleTask(in: self.configuration.refutationMax) {
+            [weak self] in
+            guard let self else { return }
+            self.enforceVerdict(on: name)
+        }
+    }
+
+    /// A member that was declared dead has not refuted that in time, or its link has broken.
+    func enforceVerdict(on name: String) {
+        guard let peer = self.peers[name], peer.deferredVerdict != nil else { return }
+        self.memberGone(name: name, epoch: peer.epoch)
+        self.onDeferredVerdict()
     }
 
     /// A member has failed or left. Its links are closed and its routes removed at once, but for those of kept
@@ -164,6 +189,7 @@ extension LinkHub {
     /// - Returns: the sender, with all that the peer has not acknowledged.
     private func end(_ peer: LinkPeer) -> LinkSender {
         self.peers[peer.name] = nil
+        peer.deferredVerdict.take()?.cancel()
         self.endRelaying(with: peer.name)
         peer.incoming?.close(.superseded)
         self.releaseBarrier()

@@ -47,6 +47,8 @@ package final class LinkHub {
     var hasCopies: (String) -> Bool = { _ in false }
     /// Whether a member has more than one backup, so that its sessions must outlive a second death.
     var hasSeveralCopies: (String) -> Bool = { _ in false }
+    /// Called when a member is gone by a verdict that was deferred.
+    var onDeferredVerdict: () -> Void = {}
     /// Whether peers are told of messages that are here and not yet at the backup.
     var tellsHeld = false
     /// Nil when links are accepted and opened.

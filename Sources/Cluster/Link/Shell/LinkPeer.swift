@@ -16,6 +16,8 @@ package final class LinkPeer {
     var oldRoutes: [TableChange] = []
     /// Its process is proven dead.
     var isDead = false
+    /// Gossip has declared it dead. That counts when this task runs, or the link breaks.
+    var deferredVerdict: Scheduled<Void>?
     /// It has said which stand-ins it has, and which there were.
     var hasToldStandIns = false
     var statistics = LinkStatistics()

@@ -50,6 +50,8 @@ package final class OutgoingLink: LinkOpener {
     var directFailure: String?
     /// The name of the credentials with which the last direct link was accepted.
     private(set) var provenOpening: String?
+    /// The protocol version of the last connection; nil until there was one.
+    private(set) var version: UInt8?
     private var lastRefusal: LinkHelloAnswer.Verdict?
     /// The observer was told that the link is open.
     private var isAnnounced = false
@@ -142,7 +144,8 @@ package final class OutgoingLink: LinkOpener {
         )
         if instruction.isProofOfDeath { self.onProofOfDeath(isCertain: ending == .reborn) }
         if self.isStopping { return self.stopNow() }
-        // The proof may have had the member declared gone just now.
+        self.hub.enforceVerdict(on: self.name)
+        // The member may have been declared gone just now.
         guard self.phase != .stopped else { return }
         self.hub.loop.assumeIsolated().scheduleTask(in: instruction.retryAfter) { [weak self] in self?.connect() }
         if wasConnected, wasRelayed { self.callRelay() }
@@ -200,6 +203,13 @@ package final class OutgoingLink: LinkOpener {
 
     func onHeard() {
         self.lastHeard = self.hub.loop.now
+    }
+
+    /// Whether the link is open and the peer has answered the last heartbeat, or is about to.
+    var isLively: Bool {
+        let interval = self.hub.configuration.heartbeatInterval
+        return self.phase == .up
+            && self.hub.loop.now - self.lastHeard <= interval + .nanoseconds(interval.nanoseconds / 4)
     }
 
     func onFrame(_ frame: LinkFrame) throws(LinkError) {
@@ -265,6 +275,7 @@ package final class OutgoingLink: LinkOpener {
             version: answer.version
         )
         self.feed = feed
+        self.version = answer.version
         self.tableAcknowledged = answer.tableSequence
         var metadata: Logger.Metadata = [
             "peer": "\(self.name)", "compression": "\(answer.compression)", "protection": "\(protection)",
