@@ -45,12 +45,12 @@ extension TakeoverCore {
                     .send(.copy(claim: $0.claim.number, owner: newOwner), to: $0.from)
                 }
             } ?? []
-        let nodes = Set(stragglers)
+        let nodes = Set(stragglers).subtracting(departure.earlyRests)
         let isKept =
             !nodes.isEmpty && self.leftovers.count < Self.leftoversMax
             && self.leftoversOfClient[clientID, default: 0] < Self.leftoversOfClientMax
         actions.append(.leave(key, keepsRoutes: isKept))
-        guard isKept else { return actions + self.restsOfNothing(key, stragglers) + self.end(key, now: now) }
+        guard isKept else { return actions + self.restsOfNothing(key, nodes.sorted()) + self.end(key, now: now) }
         self.leftovers[key] = Leftover(
             clientID: clientID,
             nodes: nodes,
@@ -105,17 +105,21 @@ extension TakeoverCore {
     package mutating func onRestTaken(_ key: ClaimKey, node: NodeID, _ image: ByteBuffer) -> [Action] {
         guard self.leftovers[key]?.nodes.remove(node) != nil else { return [] }
         let isMarked = self.leftovers[key]?.marked.contains(node) == true
-        let parts = TakeoverMessage.parts(of: image)
-        var actions = parts.enumerated().map { index, part in
-            Action.send(
-                .rest(claim: key.number, straggler: node, isMarked: isMarked, isLast: index == parts.count - 1, part),
-                to: key.newOwner
-            )
-        }
+        var actions = Self.sendRest(key, of: node, image, isMarked: isMarked)
         if self.leftovers[key]?.nodes.isEmpty == true {
             actions.append(self.endLeftover(key))
         }
         return actions
+    }
+
+    static func sendRest(_ key: ClaimKey, of node: NodeID, _ image: ByteBuffer, isMarked: Bool) -> [Action] {
+        let parts = TakeoverMessage.parts(of: image)
+        return parts.enumerated().map { index, part in
+            .send(
+                .rest(claim: key.number, straggler: node, isMarked: isMarked, isLast: index == parts.count - 1, part),
+                to: key.newOwner
+            )
+        }
     }
 
     mutating func endLeftover(_ key: ClaimKey) -> Action {

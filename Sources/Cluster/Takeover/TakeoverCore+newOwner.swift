@@ -205,10 +205,13 @@ extension TakeoverCore {
     }
 
     /// The last part of an arriving session is here.
+    ///
+    /// - Parameter getsEarlyRests: the old owner speaks a link version that has them.
     package mutating func onWhole(
         _ number: UInt64,
         oldOwner: String,
         isReadable: Bool,
+        getsEarlyRests: Bool = false,
         now: NIODeadline
     ) -> [Action] {
         guard let arrival = self.claims[number]?.arrivals[oldOwner] else { return [] }
@@ -222,6 +225,8 @@ extension TakeoverCore {
             .subtracting(arrival.asked).subtracting(arrival.stragglers).subtracting(arrival.marked)
         self.claims[number]?.arrivals[oldOwner]?.marked.formUnion(unmet)
         self.claims[number]?.arrivals[oldOwner]?.restarted.formUnion(unmet)
+        self.claims[number]?.arrivals[oldOwner]?.getsEarlyRests = getsEarlyRests
+        self.awaitEarlyRests(number, oldOwner, now: now)
         return unmet.sorted().map { .markerForArriving(number, oldOwner: oldOwner, origin: $0.name) }
             + self.finishIfDone(number, now: now)
     }
@@ -260,6 +265,7 @@ extension TakeoverCore {
             guard let arrival = claim.arrivals[oldOwner], !arrival.isDone, arrival.deadline <= now else { continue }
             if arrival.isWhole {
                 self.claims[number]?.arrivals[oldOwner]?.awaitedMarkers = []
+                self.claims[number]?.arrivals[oldOwner]?.awaitedRests = []
             } else {
                 actions += self.fail(number, oldOwner, now: now)
             }

@@ -111,16 +111,24 @@ extension TakeoverCore {
     }
 
     /// The session is encoded, with all messages from before the markers.
-    package mutating func onCaptured(_ key: ClaimKey, _ image: ByteBuffer, now: NIODeadline) -> [Action] {
+    ///
+    /// - Parameter sendsEarlyRests: the new owner speaks a link version that has them.
+    package mutating func onCaptured(
+        _ key: ClaimKey,
+        _ image: ByteBuffer,
+        sendsEarlyRests: Bool = false,
+        now: NIODeadline
+    ) -> [Action] {
         guard let departure = self.departures[key], departure.phase == .capturing else { return [] }
         self.departures[key]?.phase = .sent
+        self.departures[key]?.sendsEarlyRests = sendsEarlyRests
         self.departures[key]?.deadline = now + self.settings.giveTimeout
         let parts = TakeoverMessage.parts(of: image)
         return parts.enumerated().map { index, part in
             let isLast = index == parts.count - 1
             let stragglers = isLast ? departure.stragglers.sorted() : []
             return .send(.state(claim: key.number, isLast: isLast, stragglers: stragglers, part), to: key.newOwner)
-        }
+        } + self.takeEarlyRests(key)
     }
 
     /// The new owner does not want the session, or is gone: it stays here.

@@ -107,6 +107,7 @@ extension TakeoverCore {
             }
             for oldOwner in self.claims[number].map({ $0.arrivals.keys.sorted() }) ?? [] {
                 self.claims[number]?.arrivals[oldOwner]?.awaitedMarkers?.remove(peer)
+                self.awaitEarlyRests(number, oldOwner, now: now)
             }
             actions += self.finishIfDone(number, now: now)
         }

@@ -146,15 +146,19 @@ extension TakeoverCore {
         let isThere = !arrival.isOldOwnerGone || self.isMember(oldOwner)
         guard isThere || self.known[oldOwner] != nil else { return [] }
         let missing = self.knownNodes.subtracting(arrival.marked).union(arrival.stragglers)
-            .filter { $0.name != oldOwner }
-        guard !missing.isEmpty else { return [] }
+            .subtracting(arrival.rests.intersection(arrival.marked)).filter { $0.name != oldOwner }
         let isLeftOut = claim.isNew && claim.arrivals.count == 1 && isThere
         var nodes: [NodeID: Straggling.Node] = [:]
         for node in missing {
             // A node that was restarted since has nothing for the earlier session. One that this node has not met yet may have.
             let isRestarted = self.known[node.name] != nil && !self.isKnown(node)
-            nodes[node] = Straggling.Node(isLeftOut: isLeftOut && !isRestarted && node.name != self.name)
+            let state = Straggling.Node(
+                isLeftOut: isLeftOut && !isRestarted && node.name != self.name,
+                isGiven: arrival.rests.contains(node)
+            )
+            if state.isLeftOut || !state.isGiven { nodes[node] = state }
         }
+        guard !nodes.isEmpty else { return [] }
         let key = MoveKey(number: number, oldOwner: oldOwner)
         self.stragglings[key] = Straggling(
             clientID: claim.message.clientID,
@@ -235,7 +239,8 @@ extension TakeoverCore {
         _ rest: Rest,
         now: NIODeadline
     ) -> [Action] {
-        guard let straggling = self.stragglings[key], let found = straggling.nodes[node] else { return [] }
+        guard let straggling = self.stragglings[key] else { return self.onEarlyRest(key, node, rest, now: now) }
+        guard let found = straggling.nodes[node] else { return [] }
         let add = Action.addRest(
             key.number,
             oldOwner: key.oldOwner,

@@ -88,6 +88,8 @@ package struct TakeoverCore: Sendable {
         case leave(ClaimKey, keepsRoutes: Bool)
         /// Hand out what a straggler has sent before its marker; `onRestTaken` follows.
         case takeRest(ClaimKey, node: NodeID)
+        /// The same before the new owner has the session, so the broker keeps a copy; `onEarlyRestTaken` follows.
+        case takeEarlyRest(ClaimKey, node: NodeID)
         case forget(ClaimKey)
         case takeBack(ClaimKey)
         // At any node.
@@ -174,6 +176,11 @@ package struct TakeoverCore: Sendable {
         var unsettled: Set<NodeID> = []
         /// Nodes whose markers the old owner has not got.
         var stragglers: Set<NodeID> = []
+        /// The old owner sends a straggler's rest as soon as it has it.
+        var getsEarlyRests = false
+        /// Stragglers whose markers have come here and whose rests have not, and those whose rests have.
+        var awaitedRests: Set<NodeID> = []
+        var rests: Set<NodeID> = []
         var tableSequence: UInt64 = 0
         var isWhole = false
         /// The old owner was declared dead meanwhile.
@@ -182,7 +189,7 @@ package struct TakeoverCore: Sendable {
         var isPartial = false
         var deadline: NIODeadline
 
-        var isDone: Bool { self.isWhole && self.awaitedMarkers?.isEmpty == true }
+        var isDone: Bool { self.isWhole && self.awaitedMarkers?.isEmpty == true && self.awaitedRests.isEmpty }
     }
 
     /// A session on its way to another node.
@@ -218,6 +225,9 @@ package struct TakeoverCore: Sendable {
         var deferred: Set<NodeID> = []
         /// Nodes whose messages from before their markers may be missing in the session as it is sent.
         var stragglers: Set<NodeID> = []
+        /// Whether the new owner takes rests before it has stored the session, and whose it is sent.
+        var sendsEarlyRests = false
+        var earlyRests: Set<NodeID> = []
         /// Nil until the new owner has asked for the markers.
         var markerDeadline: NIODeadline?
         var deadline: NIODeadline
@@ -381,7 +391,7 @@ package struct TakeoverCore: Sendable {
             actions.append(.markerForDeparting(key, origin: origin))
             if let node = self.id(of: origin) { self.departures[key]?.marked.insert(node) }
             self.departures[key]?.awaitedMarkers.remove(origin)
-            actions += self.captureIfMarked(key)
+            actions += self.captureIfMarked(key) + self.takeEarlyRests(key)
         } else if oldOwner == self.name, self.leftovers[key] != nil {
             actions += self.onLeftoverMarker(key, origin)
         }
@@ -390,6 +400,7 @@ package struct TakeoverCore: Sendable {
             actions.append(.markerForArriving(key.number, oldOwner: oldOwner, origin: origin))
             if let node = self.id(of: origin) { self.claims[key.number]?.arrivals[oldOwner]?.marked.insert(node) }
             self.claims[key.number]?.arrivals[oldOwner]?.awaitedMarkers?.remove(origin)
+            self.awaitEarlyRests(key.number, oldOwner, now: now)
             actions += self.finishIfDone(key.number, now: now)
         } else {
             actions += self.onStragglerMarker(MoveKey(number: key.number, oldOwner: oldOwner), origin, now: now)

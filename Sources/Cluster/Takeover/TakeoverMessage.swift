@@ -114,6 +114,8 @@ extension TakeoverMessage {
     package var isLasting: Bool {
         switch self {
         case .marker, .rest: true
+        // The receiver may not have taken the sender for dead. Then it does not ask again, and its client waits.
+        case .answer(_, let verdict, let epoch): verdict != .none || epoch == 0
         default: false
         }
     }

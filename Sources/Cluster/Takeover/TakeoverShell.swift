@@ -214,7 +214,8 @@ final class TakeoverShell: LinkObserver {
                 isForOldNode: self.hub.isOld(key.newOwner)
             ) { [weak self] image in
                 guard let self else { return }
-                self.carryOut(self.core.onCaptured(key, image, now: self.loop.now))
+                let sendsEarlyRests = self.hub.hasEarlyRests(key.newOwner)
+                self.carryOut(self.core.onCaptured(key, image, sendsEarlyRests: sendsEarlyRests, now: self.loop.now))
             }
         case .leave(let key, let keepsRoutes):
             self.departing[key]?.leave(keepsRoutes: keepsRoutes)
@@ -223,6 +224,11 @@ final class TakeoverShell: LinkObserver {
             self.departing[key]?.takeRest(shift: self.hub.expiryShift(to: key.newOwner)) { [weak self] image in
                 guard let self else { return }
                 self.carryOut(self.core.onRestTaken(key, node: node, image))
+            }
+        case .takeEarlyRest(let key, let node):
+            self.departing[key]?.takeRest(shift: self.hub.expiryShift(to: key.newOwner)) { [weak self] image in
+                guard let self else { return }
+                self.carryOut(self.core.onEarlyRestTaken(key, node: node, image))
             }
         case .forget(let key):
             self.departing.removeValue(forKey: key)?.forget()
@@ -240,6 +246,7 @@ final class TakeoverShell: LinkObserver {
         case .absorb(let number, let oldOwner, let part, let isLast):
             self.absorb(MoveKey(number: number, oldOwner: oldOwner), part, isLast: isLast)
         case .abandon(let number, let oldOwner):
+            self.rests[MoveKey(number: number, oldOwner: oldOwner)] = nil
             self.arriving.removeValue(forKey: MoveKey(number: number, oldOwner: oldOwner))?.abandon()
         case .leaveOut(let number, let oldOwner, let nodes):
             guard let claim = self.claims[number],
@@ -377,7 +384,13 @@ final class TakeoverShell: LinkObserver {
         let isReadable = session.add(part) && (!isLast || session.complete(shift: shift))
         guard isLast || !isReadable else { return }
         self.carryOut(
-            self.core.onWhole(move.number, oldOwner: move.oldOwner, isReadable: isReadable, now: self.loop.now)
+            self.core.onWhole(
+                move.number,
+                oldOwner: move.oldOwner,
+                isReadable: isReadable,
+                getsEarlyRests: self.hub.hasEarlyRests(move.oldOwner),
+                now: self.loop.now
+            )
         )
     }
 
@@ -388,7 +401,10 @@ final class TakeoverShell: LinkObserver {
             return
         }
         let shift = self.hub.expiryShift(from: move.oldOwner)
-        guard !self.broker.addRest(image, move: move.number, clientID: clientID, shift: shift) else { return }
+        let isAdded =
+            self.arriving[move]?.addRest(image, shift: shift)
+            ?? self.broker.addRest(image, move: move.number, clientID: clientID, shift: shift)
+        guard !isAdded else { return }
         self.logger.error(
             "messages of a session that has moved cannot be read",
             metadata: ["peer": "\(move.oldOwner)", "client": "\(clientID.logged)"]

@@ -58,6 +58,23 @@ extension OutboundLog {
         }
     }
 
+    /// Puts the waiting messages of another log behind the first `count` that wait here. Those that follow must not be stored
+    /// yet.
+    mutating func insertWaiting(of other: OutboundLog, after count: Int) {
+        let index = self.inFlight + self.dropped + count
+        guard index < self.entries.count else { return self.appendWaiting(of: other) }
+        var later = OutboundLog()
+        for entry in self.entries.dropFirst(index) {
+            self.withBytes(of: entry) { _ = later.add(moved: $0, entry) }
+            if entry.qos == .atMostOnce { self.atMostOnce -= 1 }
+        }
+        self.bytes.moveWriterIndex(to: self.bytes.readerIndex + Int(self.entry(index).offset - self.base))
+        self.heldBytes -= later.heldBytes
+        self.entries.removeLast(self.entries.count - index)
+        self.appendWaiting(of: other)
+        self.appendWaiting(of: later)
+    }
+
     /// No other member of a share group gets the stored messages up to this number when the session ends.
     mutating func forgetShares(through number: UInt64) {
         for index in self.entries.indices

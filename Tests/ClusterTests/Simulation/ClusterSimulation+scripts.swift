@@ -20,6 +20,10 @@ extension ClusterSimulation {
         case formerBackup
         /// A node dies while a move between the two others waits for its marker.
         case lostMarker
+        /// A marker reaches the new owner, and the old owner takes its sender for dead for a moment.
+        case earlyMarker
+        /// A node has answered a claim, and takes the one that asks for dead before the answer is there.
+        case lostAnswer
         /// A node dies just after a member of a share group has left it, with messages that its copy still has.
         case movedMember
         /// Messages for share groups are on their way to a node that is killed.
@@ -33,7 +37,7 @@ extension ClusterSimulation {
         var weather: Weather {
             switch self {
             case .lostBatch, .deathBeforeCopy, .deathBeforeAnswer, .lostMarker, .movedMember, .groupsAtDeath: .crashes
-            case .changeOfSides, .groupsInCut: .partitions
+            case .changeOfSides, .groupsInCut, .earlyMarker, .lostAnswer: .partitions
             case .oldCopy, .formerBackup, .groupsInLongSilence: .all
             }
         }
@@ -61,6 +65,8 @@ extension ClusterSimulation {
         case .oldCopy: self.openOldCopy(roles)
         case .formerBackup: self.changeBackups(roles)
         case .lostMarker: self.loseMarker(roles)
+        case .earlyMarker: self.markEarly(roles)
+        case .lostAnswer: self.loseAnswer(roles)
         case .movedMember: self.moveMember(roles)
         case .groupsAtDeath, .groupsInCut, .groupsInLongSilence: self.publishToGroups(roles, script)
         }
@@ -150,6 +156,43 @@ extension ClusterSimulation {
         self.end(roles.owner, isTold: true)
         self.network.healAll()
         self.wait("the client has its session", milliseconds: 1_200) { subscriber.isOnline }
+    }
+
+    private func markEarly(_ roles: Roles) {
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let publisher = self.join(roles.third, isKept: false)
+        self.network.cut(roles.third.site, roles.owner.site)
+        self.send(3, by: publisher)
+        self.run(milliseconds: 200)
+        self.connect(subscriber, to: roles.backup, closingFirst: true)
+        self.run(milliseconds: 400)
+        self.send(3, by: publisher)
+        self.run(milliseconds: 200)
+        self.membership.misjudge(roles.third, by: roles.owner)
+        self.run(milliseconds: 1)
+        self.network.healAll()
+        // The rules excuse the order for a client that moves while a living node is taken for dead.
+        self.wait("the client has all messages in order", milliseconds: 3_000) {
+            self.ledger.clients[subscriber.index].received.map(\.message) == Array(0..<6)
+        }
+    }
+
+    private func loseAnswer(_ roles: Roles) {
+        // The client's last node is waited for, though the session there has ended.
+        let client = self.join(roles.third, isKept: false)
+        client.resumes = true
+        client.drop()
+        self.run(milliseconds: 500)
+        self.network.cut(roles.third.site, roles.owner.site)
+        self.connect(client, to: roles.owner, closingFirst: true)
+        self.run(milliseconds: 400)
+        self.membership.misjudge(roles.owner, by: roles.third)
+        self.run(milliseconds: 1)
+        for link in self.network.live where link.opener == roles.third.site && link.called == roles.owner.site {
+            link.reset(opener: true, called: true)
+        }
+        self.network.healAll()
+        self.wait("the client is connected", milliseconds: 3_000) { client.isOnline }
     }
 
     private func moveMember(_ roles: Roles) {

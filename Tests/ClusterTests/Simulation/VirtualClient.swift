@@ -19,6 +19,8 @@ final class VirtualClient {
     let clientID: ClientID
     /// Its session outlives its connections.
     let isKept: Bool
+    /// It asks for its earlier session even if that is not kept.
+    var resumes = false
     /// It always returns to the node that has stored its session, however long that node is away.
     let isPatient: Bool
     /// It does not connect before.
@@ -121,7 +123,7 @@ final class VirtualClient {
 
     fileprivate func onActive(_ channel: VirtualChannel) {
         self.channel = channel
-        var connect = Connect(version: .v5, cleanStart: !self.isKept, clientIdentifier: self.name)
+        var connect = Connect(version: .v5, cleanStart: !self.isKept && !self.resumes, clientIdentifier: self.name)
         if self.isKept { connect.properties.sessionExpiryInterval = 3_600 }
         if let delay = self.willDelaySeconds {
             let number = self.simulation.makeWill(of: self, delaySeconds: delay)

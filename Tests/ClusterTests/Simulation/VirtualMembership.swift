@@ -72,6 +72,15 @@ final class VirtualMembership {
         self.time.plan(inMilliseconds: milliseconds) { self.lookAtAll() }
     }
 
+    /// One node takes another one for dead, and soon learns better.
+    func misjudge(_ target: VirtualNode, by observer: VirtualNode) {
+        guard let process = observer.process else { return }
+        self.time.plan(at: self.time.now, on: process.loop) { [unowned self] in
+            self.takeForGone(observer, target)
+            self.look(observer, target, fast: false)
+        }
+    }
+
     /// A link has proven that a process is dead. All nodes are told.
     func confirmDead(_ name: String, epoch: UInt64, by observer: VirtualNode) {
         guard let target = self.nodes.first(where: { $0.name == name }) else { return }
@@ -99,12 +108,17 @@ final class VirtualMembership {
             self.reunions.append(Farewell(observer: observer.index, target: target.index, time: self.time.now))
             process.links.backups?.note(tags: target.tags, of: target.name)
             process.hub.memberAlive(name: target.name, epoch: epoch, address: address)
-        } else if let known {
-            self.simulation.tell("\(observer.name) takes \(target.name) for gone")
-            self.farewells.append(Farewell(observer: observer.index, target: target.index, time: self.time.now))
-            self.views[observer.index]?[target.index] = nil
-            process.hub.memberGone(name: target.name, epoch: known)
+        } else {
+            self.takeForGone(observer, target)
         }
+    }
+
+    /// On the observer's loop.
+    private func takeForGone(_ observer: VirtualNode, _ target: VirtualNode) {
+        guard let known = self.views[observer.index]?.removeValue(forKey: target.index) else { return }
+        self.simulation.tell("\(observer.name) takes \(target.name) for gone")
+        self.farewells.append(Farewell(observer: observer.index, target: target.index, time: self.time.now))
+        observer.process?.hub.memberGone(name: target.name, epoch: known)
     }
 
     /// Whether gossip can get from one node to another, also through other nodes.

@@ -31,12 +31,17 @@ extension LinkHub {
 
     /// Whether a peer speaks link version 1.
     func isOld(_ name: String) -> Bool {
-        (self.peers[name]?.outgoing.feed?.version).map { $0 < LinkProtocol.copiesSince } ?? false
+        (self.peers[name]?.outgoing.version).map { $0 < LinkProtocol.copiesSince } ?? false
+    }
+
+    /// Whether a peer is known to send and take the rest of a moving session before that is stored.
+    func hasEarlyRests(_ name: String) -> Bool {
+        (self.peers[name]?.outgoing.version).map { $0 >= LinkProtocol.copiesSince } ?? false
     }
 
     /// Add it to an expiry of this node to get the time that the peer uses.
     func expiryShift(to name: String) -> Int64 {
-        guard let version = self.peers[name]?.outgoing.feed?.version, version < LinkProtocol.clocksSince else {
+        guard let version = self.peers[name]?.outgoing.version, version < LinkProtocol.clocksSince else {
             return 0
         }
         return self.host.clocks.wallShift

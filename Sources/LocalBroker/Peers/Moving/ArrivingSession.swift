@@ -9,6 +9,8 @@ package final class ArrivingSession {
     let session: Session
     private let crossing: Crossing
     private var image = ByteBuffer()
+    /// How many of the waiting messages have come from the old owner. They are before those that have come directly.
+    private var movedCount = 0
     /// All of it has come from the old owner.
     package private(set) var isWhole = false
 
@@ -53,8 +55,22 @@ package final class ArrivingSession {
         self.image = ByteBuffer()
         self.isWhole = true
         self.session.state = state
+        self.movedCount = state.log.waitingCount
         self.session.lacksEarlier(self.shard.shared)
         self.session.state.log.appendWaiting(of: early.log.withoutRepeated(state.former))
+        return true
+    }
+
+    /// Adds messages that stragglers have sent to the old owner before their markers. After `complete`.
+    ///
+    /// - Parameters:
+    ///   - image: as `DepartingSession.takeRest` makes it.
+    ///   - shift: as for `complete`.
+    /// - Returns: false if it cannot be read.
+    package func addRest(_ image: ByteBuffer, shift: Int64 = 0) -> Bool {
+        guard let rest = SessionImage.decodeMessages(image, shift: shift) else { return false }
+        self.session.state.log.insertWaiting(of: rest, after: self.movedCount)
+        self.movedCount += rest.waitingCount
         return true
     }
 

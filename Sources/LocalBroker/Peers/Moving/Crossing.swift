@@ -19,6 +19,8 @@ final class Crossing {
     var copies = OutboundLog()
     /// What stragglers send after the session was encoded. It is passed on to the new owner later.
     var rest = OutboundLog()
+    /// What was passed on before the new owner had the session.
+    var earlyRest = OutboundLog()
     /// If set, every message after this one is taken, even from nodes without a marker. Messages to leave out are
     /// filtered earlier.
     var takesUnmarkedAfter: UInt64?
@@ -26,6 +28,8 @@ final class Crossing {
     var isCaptured = false
     /// The new owner has the session.
     var isLeft = false
+    /// The session stays at the old owner after all.
+    var isTakenBack = false
     /// For each node, the last message in the fan-out queue when its marker came. Messages up to that one are older
     /// than the marker.
     private var markers: [PeerSlot: UInt64] = [:]

@@ -69,12 +69,14 @@ package final class DepartingSession {
         self.shard.leaveDeparted(self.session, self.crossing, keepsRoutes: keepsRoutes)
     }
 
-    /// Hands out what stragglers have sent since the session was encoded.
+    /// Hands out what stragglers have sent since the session was encoded. A copy stays until the session has left.
     ///
     /// - Parameter shift: as for `capture`.
     package func takeRest(shift: Int64 = 0, _ done: @escaping (ByteBuffer) -> Void) {
         self.shard.delivery.afterFanOuts {
+            guard !self.crossing.isTakenBack else { return }
             let rest = self.crossing.rest
+            if !self.crossing.isLeft { self.crossing.earlyRest.appendWaiting(of: rest) }
             self.crossing.rest = OutboundLog()
             done(SessionImage.encode(messages: rest, shift: shift))
         }

@@ -130,6 +130,7 @@ extension Shard {
     func leaveDeparted(_ session: Session, _ crossing: Crossing, keepsRoutes: Bool) {
         self.beginTick()
         crossing.isLeft = true
+        crossing.earlyRest = OutboundLog()
         self.forgetStored(session)
         self.shared.directory.release(session.clientID, owner: session.owner)
         if keepsRoutes { self.hide(session) }
@@ -165,10 +166,12 @@ extension Shard {
     /// The move has come to nothing: the session stays here, without a client.
     func takeBack(_ session: Session, _ crossing: Crossing) {
         self.beginTick()
+        crossing.isTakenBack = true
         session.crossing = nil
         session.phase = .present
         session.lacksEarlier(self.shared)
         // Of each node's messages `copies` has the newer ones, so `rest` comes first.
+        self.appendEarly(crossing.earlyRest, to: session)
         self.appendEarly(crossing.rest, to: session)
         self.appendEarly(crossing.copies, to: session)
         self.keepAway(session)

@@ -66,8 +66,11 @@ extension CrossingTests {
         }
     }
 
-    @Test("a session that stays after all has what nodes without a marker have sent meanwhile")
-    func staysWithRest() async throws {
+    @Test(
+        "a session that stays after all has what nodes without a marker have sent meanwhile",
+        arguments: [false, true]
+    )
+    func staysWithRest(wasPassedOn: Bool) async throws {
         try await TestBroker.run { broker in
             let straggler = try await broker.attachPeer("c")
             let client = try await broker.connect("s", keeps: true)
@@ -77,10 +80,38 @@ extension CrossingTests {
             _ = try await departure.capture()
             _ = try await straggler.publish("t", "first")
             try await departure.run { $0.onMarker(from: straggler.slot) }
+            if wasPassedOn { #expect(try await self.takeRest(of: departure) == ["first"]) }
             _ = try await straggler.publish("t", "second")
             try await departure.run { $0.takeBack() }
             let (again, _) = try await broker.connected(.test("s", keeps: true))
             for payload in ["first", "second"] { try await again.expectMessage("t", payload) }
+        }
+    }
+
+    @Test("a rest that comes while the session arrives goes before what has come behind the markers")
+    func earlyRest() async throws {
+        try await TestBroker.run { broker in
+            let straggler = try await broker.attachPeer("c")
+            let claims = Claims()
+            broker.broker.setSessionClaims(claims)
+            let client = try await broker.client()
+            try await client.send(.connect(.test("s", keeps: true)))
+            let claim = try await claims.next()
+            let session = try await self.receive(["t": 2], "s", at: broker)
+            try await session.eventLoop.submit { session.value.onMarker(from: straggler.slot) }.get()
+            _ = try await straggler.publish("t", "5")
+            try await session.eventLoop.submit {
+                #expect(session.value.add(self.image(["1"])) && session.value.complete())
+            }.get()
+            _ = try await straggler.publish("t", "6")
+            try await session.eventLoop.submit {
+                #expect(session.value.addRest(self.rest(["2", "3"])) && session.value.addRest(self.rest(["4"])))
+                #expect(!session.value.addRest(ByteBuffer(integer: UInt32(1))))
+                broker.broker.finish(claim, arrived: [session.value], refusal: nil) {}
+            }.get()
+            guard case .connAck = try await client.next() else { throw TestClient.Failure.closed }
+            for number in 1...6 { try await client.expectMessage("t", "\(number)") }
+            try await client.expectNothing()
         }
     }
 

@@ -1,0 +1,111 @@
+import LocalBroker
+import NIOCore
+import Testing
+
+@testable import Cluster
+
+/// The session of client `s` moves from `a` to `b`, and `a` has sent it without the marker of node `x`.
+@Suite("Rests that are sent before a session is stored")
+struct EarlyRestTests {
+    private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
+    private let x = NodeID(name: "x", epoch: 7)
+    private let bytes = ByteBuffer(bytes: [1, 2])
+
+    private func core(_ name: String, peer: String) -> TakeoverCore {
+        var core = TakeoverCore(name: name, epoch: 0)
+        for peer in [peer, "x"] {
+            _ = core.onKnown(peer, epoch: 7, now: self.now)
+            _ = core.onLinkUp(peer, now: self.now)
+        }
+        return core
+    }
+
+    /// `b` has all of the session, and all markers but that of `x`.
+    private func newOwner(getsEarlyRests: Bool = true) -> (core: TakeoverCore, key: ClaimKey) {
+        var core = self.core("b", peer: "a")
+        let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
+        let key = ClaimKey(newOwner: "b", number: number)
+        _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "x", now: self.now)
+        let offer = TakeoverMessage.subscriptions(claim: number, epoch: 3, isLast: true, stragglers: [], ByteBuffer())
+        _ = core.onMessage(offer, from: "a", now: self.now)
+        _ = core.onInstalled(number, oldOwner: "a", tableSequence: 4, now: self.now)
+        _ = core.onQuiesced(key, oldOwner: "a", now: self.now)
+        _ = core.onMessage(.marker(key, oldOwner: "a"), from: "a", now: self.now)
+        let state = TakeoverMessage.state(claim: number, isLast: true, stragglers: [self.x], ByteBuffer())
+        _ = core.onMessage(state, from: "a", now: self.now)
+        _ = core.onWhole(number, oldOwner: "a", isReadable: true, getsEarlyRests: getsEarlyRests, now: self.now)
+        return (core, key)
+    }
+
+    private func mark(_ core: inout TakeoverCore, _ key: ClaimKey) -> [TakeoverCore.Action] {
+        core.onMessage(.marker(key, oldOwner: "a"), from: "x", now: self.now)
+    }
+
+    private func rest(_ key: ClaimKey) -> TakeoverMessage {
+        .rest(claim: key.number, straggler: self.x, isMarked: true, isLast: true, self.bytes)
+    }
+
+    private func finish(_ key: ClaimKey) -> TakeoverCore.Action { .finish(key.number, oldOwners: ["a"], nil) }
+
+    @Test("the client is connected when both marker and rest are here, and nothing is left", arguments: [false, true])
+    func waits(isRestFirst: Bool) {
+        var (core, key) = self.newOwner()
+        var actions = isRestFirst ? [] : self.mark(&core, key)
+        actions += core.onMessage(self.rest(key), from: "a", now: self.now)
+        if isRestFirst { actions += self.mark(&core, key) }
+        #expect(actions.count == 3 && actions.last == self.finish(key))
+        #expect(actions.contains(.addRest(key.number, oldOwner: "a", clientID: "s", self.bytes, isLast: true)))
+        #expect(core.onStored(key.number, now: self.now) == [.send(.taken(claim: key.number, stragglers: []), to: "a")])
+        #expect(core.stragglingCount == 0)
+    }
+
+    @Test("it does not wait for an old owner of the last release, for dead nodes, or without end")
+    func givesUp() throws {
+        var (core, key) = self.newOwner(getsEarlyRests: false)
+        #expect(self.mark(&core, key).last == self.finish(key))
+        for peer in ["a", "x"] {
+            (core, key) = self.newOwner()
+            _ = self.mark(&core, key)
+            #expect(core.onPeerGone(peer, now: self.now).contains(self.finish(key)))
+        }
+        (core, key) = self.newOwner()
+        _ = self.mark(&core, key)
+        let deadline = try #require(core.nextDeadline)
+        #expect(deadline == self.now + core.settings.markerTimeout)
+        #expect(core.onTime(deadline) == [.leaveOut(key.number, oldOwner: "a", ["x"]), .hold("x"), self.finish(key)])
+    }
+
+    @Test("if the marker is late, the session takes the node's messages from there on and expects no other rest")
+    func lateMarker() throws {
+        var (core, key) = self.newOwner()
+        _ = core.onMessage(self.rest(key), from: "a", now: self.now)
+        #expect(core.onTime(try #require(core.nextDeadline)).last == self.finish(key))
+        #expect(self.mark(&core, key).contains(.takeFrom(key.number, node: "x")))
+        #expect(core.stragglingCount == 0)
+    }
+
+    @Test(
+        "the old owner sends the rest once: at the marker, or for the last release after that",
+        arguments: [true, false]
+    )
+    func sends(sendsEarlyRests: Bool) {
+        var core = self.core("a", peer: "b")
+        let key = ClaimKey(newOwner: "b", number: 5)
+        let claim = TakeoverMessage.Claim(number: 5, epoch: 9, discards: false, clientID: "s", userName: nil)
+        _ = core.onMessage(.claim(claim), from: "b", now: self.now)
+        _ = core.onFenced(key, .held(epoch: 3, subscriptions: ByteBuffer()), now: self.now)
+        _ = core.onMessage(.cut(claim: 5, oldOwner: "a", tableSequence: 0), from: "b", now: self.now)
+        _ = core.onQuiesced(key, oldOwner: "a", now: self.now)
+        _ = core.onMessage(.marker(key, oldOwner: "a"), from: "b", now: self.now)
+        #expect(core.onTime(self.now + core.settings.markerTimeout) == [.capture(key)])
+        _ = core.onCaptured(key, ByteBuffer(), sendsEarlyRests: sendsEarlyRests, now: self.now)
+        #expect(self.mark(&core, key).contains(.takeEarlyRest(key, node: self.x)) == sendsEarlyRests)
+        #expect(!self.mark(&core, key).contains(.takeEarlyRest(key, node: self.x)))
+        let taken = core.onMessage(.taken(claim: 5, stragglers: [self.x]), from: "b", now: self.now)
+        guard sendsEarlyRests else {
+            return #expect(taken == [.leave(key, keepsRoutes: true), .takeRest(key, node: self.x)])
+        }
+        #expect(taken == [.leave(key, keepsRoutes: false)])
+        #expect(core.onEarlyRestTaken(key, node: self.x, self.bytes) == [.send(self.rest(key), to: "b")])
+    }
+}
