@@ -21,8 +21,8 @@ struct DeferredDeliveries<Waiter> {
 
     /// How long a lone message waits for its acknowledgement.
     static var delayMin: TimeAmount { .microseconds(400) }
-    /// Among many it waits longer, by about the time that it takes to store them.
-    static var delayOfEach: TimeAmount { .microseconds(4) }
+    /// Among many it waits longer, by about the time that it takes to store and copy them.
+    static var delayOfEach: TimeAmount { .microseconds(10) }
     static var delayMax: TimeAmount { .milliseconds(20) }
     /// If clients were too slow, nothing is deferred for so many times as long as was waited in vain.
     static var pauseFactor: Int64 { 20 }
