@@ -68,6 +68,15 @@ extension OutboundLog {
         self.tail.bytes += Int(stored.size)
     }
 
+    /// The same for many, behind a tail that has begun.
+    mutating func extendTail(_ summary: TailSummary) {
+        guard let last = summary.messages.last else { return }
+        self.lastMessage = last
+        self.lastPacketID = summary.lastPacketID
+        self.tail.count += summary.messages.count
+        self.tail.bytes += summary.bytes
+    }
+
     /// Takes the oldest message out of the tail.
     mutating func removeFromTail(_ stored: Stored.Delivery) {
         guard self.tail.count > 1 else {

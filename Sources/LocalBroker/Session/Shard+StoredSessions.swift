@@ -196,6 +196,12 @@ struct LoadedSession: Sendable {
         if stored.isReceived { self.receivedThrough = stored.message }
     }
 
+    /// Adds further messages that stay in the storage.
+    mutating func addToTail(_ summary: TailSummary) {
+        self.state.log.extendTail(summary)
+        self.receivedThrough = max(self.receivedThrough, summary.receivedThrough)
+    }
+
     /// Adds a receipt. They must come in the order of their packet identifiers.
     mutating func add(_ stored: Stored.Receipt) {
         guard stored.packetID != Shard.confirmationID else {

@@ -152,6 +152,12 @@ extension BrokerStorage {
                 return
             }
             self.submit(.delete(.delivery(session: delivery.session, message: delivery.message)))
+        } isInTail: { session in
+            sessions[session].map { $0.session.state.log.tail.count > 0 } ?? false
+        } onTail: { session, tail in
+            messages += tail.messages
+            last = max(last, tail.messages.last ?? 0)
+            sessions[session]?.session.addToTail(tail)
         }
         // Messages before one that the client has received must have been sent too.
         for (number, loading) in sessions where loading.session.receivedThrough != 0 {

@@ -245,15 +245,20 @@ struct BrokerStorage: Sendable {
 
     /// Reads all deliveries in order, some at a time. `wants` decides which messages to read.
     ///
+    /// - Parameters:
+    ///   - isInTail: whether the session's further deliveries stay in the storage. They may go to `onTail` then, all at once.
     /// - Throws: `BrokerError` if they cannot be read.
     func forEachDelivery(
         wants: (Stored.Delivery) -> Bool,
-        _ body: (Stored.Delivery, _ record: [UInt8]?) -> Void
+        _ body: (Stored.Delivery, _ record: [UInt8]?) -> Void,
+        isInTail: (_ session: UInt64) -> Bool,
+        onTail: (_ session: UInt64, TailSummary) -> Void
     ) async throws {
         try await self.reading {
             var key: StorageKey?
+            var limit = Self.lookupCount
             repeat {
-                let page = try await self.storage.read(.deliveries, after: key, limit: Self.lookupCount)
+                let page = try await self.storage.read(.deliveries, after: key, limit: limit)
                 let deliveries = page.compactMap { value -> (delivery: Stored.Delivery, isWanted: Bool)? in
                     guard case .delivery(let delivery) = value else { return nil }
                     return (delivery, wants(delivery))
@@ -263,6 +268,15 @@ struct BrokerStorage: Sendable {
                 )[...]
                 for (delivery, isWanted) in deliveries { body(delivery, isWanted ? wanted.popFirst()?.record : nil) }
                 key = page.last?.key
+                limit = Self.lookupCount
+                guard let database = self.storage as? SQLiteStorage, let last = deliveries.last?.delivery,
+                    isInTail(last.session)
+                else { continue }
+                let tail = try await database.tail(of: last.session, after: last.message)
+                onTail(last.session, tail)
+                key = .delivery(session: last.session, message: tail.messages.last ?? last.message)
+                // The next queue is likely to be long too.
+                if tail.messages.count > Self.pageCount { limit = Self.pageCount }
             } while key != nil
         }
     }

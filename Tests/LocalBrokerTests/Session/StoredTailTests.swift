@@ -93,6 +93,38 @@ struct StoredTailTests {
         }
     }
 
+    @Test("queues that are too long to be read at a start are summed up, and a message stays until both have had it")
+    func summedUp() async throws {
+        try await TemporaryDirectory.with { directory in
+            let configuration = BrokerConfiguration.test {
+                $0.storage = .directory(directory)
+                $0.queueMemoryBytes = 64 * Self.memory
+            }
+            let count = BrokerStorage.loadedCountMax + 2_000
+            var logs: [String: OutboundLog] = [:]
+            try await TestBroker.run(configuration) { broker async throws in
+                let other = try await broker.connect("d", keeps: true)
+                try await other.subscribe("t", .atLeastOnce)
+                try await other.disconnect()
+                try await self.fill(broker, 0..<0, qos: .atLeastOnce)
+                for first in stride(from: 0, to: count, by: 500) { try await self.publish(broker, first..<first + 500) }
+                for id in ["c", "d"] { logs[id] = try await broker.log(of: id) }
+            }
+            try await TestBroker.run(configuration) { broker async throws in
+                for (id, log) in logs {
+                    let restored = try await broker.log(of: id)
+                    #expect(restored.waitingCount == count && restored.byteCount == log.byteCount)
+                    #expect(restored.lastMessage == log.lastMessage && restored.lastPacketID == log.lastPacketID)
+                }
+                try await self.publish(broker, count..<count + 1)
+                for id in ["c", "d"] {
+                    let client = try await broker.reconnect(id)
+                    #expect(try await client.take(count + 1) == self.texts(0..<count + 1))
+                }
+            }
+        }
+    }
+
     @Test("what a client had received beyond the memory is not sent to it again")
     func received() async throws {
         let storage = MemoryStorage()

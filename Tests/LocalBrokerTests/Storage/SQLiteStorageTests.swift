@@ -29,6 +29,25 @@ struct SQLiteStorageTests {
         }
     }
 
+    @Test("the summary of a tail has the session's deliveries after a message, and the last one that was received")
+    func tail() async throws {
+        try await TemporaryDirectory.with { directory in
+            let storage = try await SQLiteStorage.open(directory: directory)
+            let deliveries = (1...5).map { StorageSamples.delivery($0, of: 7, isReceived: $0 < 5) }
+            let all = deliveries + [StorageSamples.delivery(6, of: 8)]
+            try await storage.write(all.map { .put(.delivery($0)) }, isDurable: false)
+            let expected = TailSummary(
+                messages: [3, 4, 5],
+                bytes: deliveries[2...].reduce(0) { $0 + Int($1.size) },
+                lastPacketID: deliveries[4].packetID,
+                receivedThrough: 4
+            )
+            #expect(try await storage.tail(of: 7, after: 2) == expected)
+            #expect(try await storage.tail(of: 7, after: 5) == TailSummary())
+            try await storage.close()
+        }
+    }
+
     @Test("a directory that is not there is made")
     func newDirectory() async throws {
         try await TemporaryDirectory.with { directory in

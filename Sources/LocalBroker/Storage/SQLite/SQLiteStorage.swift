@@ -259,6 +259,14 @@ public final class SQLiteStorage: Storage {
         }
     }
 
+    func tail(of session: UInt64, after message: UInt64) async throws -> TailSummary {
+        do {
+            return try await self.queue.run { try SQLiteRows.tail(of: session, after: message, $0) }
+        } catch let error as DatabaseError {
+            throw self.failure(error)
+        }
+    }
+
     public func close() async throws {
         defer { self.lock.release() }
         let access = self.access
