@@ -11,6 +11,7 @@ COPY Sources Sources
 COPY Tests Tests
 RUN --mount=type=cache,target=/src/.build \
     swift build --configuration release --product node --static-swift-stdlib -debug-info-format none \
+        -Xlinker --no-export-dynamic \
     && install -D --strip .build/release/node /out/node
 
 FROM debian:bookworm-slim

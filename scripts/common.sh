@@ -85,3 +85,7 @@ python_environment() {
 
 # What building needs beyond Swift itself. pkg-config tells the package manager where libzstd and libyaml are.
 build_packages=(libzstd-dev libsqlite3-dev libyaml-dev pkg-config)
+
+# How the program is built for use. What debuggers need would take a quarter of the time, and a table of all symbols 4 MB.
+program_options=(--configuration release --product node --static-swift-stdlib -debug-info-format none
+    -Xlinker --no-export-dynamic)
