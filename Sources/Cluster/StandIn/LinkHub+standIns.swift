@@ -73,6 +73,9 @@ extension LinkHub {
             self.takeBack(from: node.name, for: standIn.notice.owner)
         } else if !standIn.isOver {
             self.memberGone(name: node.name, epoch: node.epoch, hasLeft: true)
+        } else {
+            // Its host is taken for gone. From now on no news of that one would end the wait for it.
+            self.loseStandIn(node.name)
         }
     }
 

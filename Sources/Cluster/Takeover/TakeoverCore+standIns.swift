@@ -165,6 +165,7 @@ extension TakeoverCore {
     /// them, and who may still have messages for them.
     mutating func awaitWord(of peer: String, now: NIODeadline) {
         for (key, departure) in self.departures where departure.awaitsStandIn && key.newOwner == peer {
+            guard !departure.isNewOwnerLost else { continue }
             self.departures[key]?.awaitsStandIn = false
             self.departures[key]?.deadline = now + self.settings.giveTimeout
         }

@@ -113,6 +113,7 @@ extension TakeoverCore {
         guard let node = self.id(of: peer) else { return [] }
         self.known[peer] = nil
         self.goneSince[peer] = nil
+        for key in self.departures.keys where key.newOwner == peer { self.departures[key]?.isNewOwnerLost = true }
         var actions: [Action] = []
         for key in self.leftovers.keys.sorted(by: ClaimKey.order) {
             guard key.newOwner != peer else {

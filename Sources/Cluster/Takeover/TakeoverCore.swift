@@ -208,6 +208,8 @@ package struct TakeoverCore: Sendable {
         var isCancelled = false
         /// The new owner is dead. Its stand-in may have the session.
         var awaitsStandIn = false
+        /// The process that claimed it is dead for certain.
+        var isNewOwnerLost = false
         /// The session has been sent, or is about to be.
         var hasLeft: Bool { self.phase == .capturing || self.phase == .sent }
         /// Other nodes' claims with a higher epoch. They have their turn when this one is over.
@@ -438,7 +440,8 @@ package struct TakeoverCore: Sendable {
                 actions += self.captureIfMarked(key)
             } else if departure.deadline <= now {
                 self.departures[key]?.deadline = now + self.settings.giveTimeout
-                let mayTakeBack = self.settings.takesBack || departure.phase != .sent
+                // A node that was restarted meanwhile is linked, but will never answer for its last process.
+                let mayTakeBack = self.settings.takesBack || departure.phase != .sent || departure.awaitsStandIn
                 if mayTakeBack || !self.linked.contains(key.newOwner) { actions += self.cancel(key, now: now) }
             }
         }

@@ -129,6 +129,29 @@ struct StandInLinkTests {
         try await nodes.stop()
     }
 
+    @Test(
+        "nothing more is expected of one that was out of reach when a better one came, also if the owner is back anew"
+    )
+    func replacedWhileGone() async throws {
+        let nodes = try await self.begin(isOwnerDead: true)
+        let notice = StandInNotice(
+            owner: NodeID(name: "b", epoch: 1),
+            node: NodeID(name: "b~2", epoch: 6),
+            port: UInt16(try #require(nodes.standIn.address.port)),
+            batch: 2,
+            isOwnerDead: true
+        )
+        try await nodes.a.run { _, hub in
+            hub.memberGone(name: "b~1", epoch: 5)
+            hub.standIns[notice.owner]?.isOver = true
+            hub.memberAlive(name: "b", epoch: 2, address: nodes.owner.address)
+        }
+        #expect(try await nodes.a.seen().lost.contains("b~1") == false)
+        try await nodes.a.run { _, hub in hub.onStandIn(notice, at: "a") }
+        #expect(try await nodes.a.seen().lost.contains("b~1"))
+        try await nodes.stop()
+    }
+
     @Test("it is no peer while the owner is one, and becomes one when the owner is gone")
     func waitsForTheOwner() async throws {
         let nodes = try await self.begin(isOwnerDead: false)

@@ -11,8 +11,10 @@ struct StragglerTests {
     private let x = NodeID(name: "x", epoch: 7)
     private let rest = ByteBuffer(bytes: [1, 2])
 
-    private func core(_ name: String, knowing peers: [String]) -> TakeoverCore {
-        var core = TakeoverCore(name: name, epoch: 0)
+    private func core(_ name: String, knowing peers: [String], takesBack: Bool = true) -> TakeoverCore {
+        var settings = TakeoverCore.Settings()
+        settings.takesBack = takesBack
+        var core = TakeoverCore(name: name, epoch: 0, settings: settings)
         for peer in peers {
             _ = core.onKnown(peer, epoch: 7, now: self.now)
             if peer != "x" { _ = core.onLinkUp(peer, now: self.now) }
@@ -293,6 +295,23 @@ struct StragglerTests {
         #expect(owned.contains(.leave(key, keepsRoutes: false)) == !isSameProcess)
         let taken = core.onMessage(.taken(claim: 5, stragglers: [self.x]), from: "b", now: self.now)
         #expect(taken.contains(.leave(key, keepsRoutes: true)) == isSameProcess)
+    }
+
+    @Test(
+        "a new owner that may be waiting for a backup is waited for, unless it was restarted",
+        arguments: [true, false]
+    )
+    func waitsForBackup(isSameProcess: Bool) throws {
+        var core = self.core("a", knowing: ["b"], takesBack: false)
+        let key = ClaimKey(newOwner: "b", number: 5)
+        _ = self.send(&core, key)
+        // The second time it is the same process as the first time, but still not the one that claimed.
+        for _ in 0..<2 {
+            _ = core.onPeerGone("b", hasCopies: true, now: self.now)
+            _ = core.onKnown("b", epoch: isSameProcess ? 7 : 8, now: self.now)
+            _ = core.onLinkUp("b", now: self.now)
+        }
+        #expect(core.onTime(try #require(core.nextDeadline)).contains(.takeBack(key)) == !isSameProcess)
     }
 
     @Test("a marker that comes while the session is being encoded is too late for it: what came before is passed on")
