@@ -19,8 +19,10 @@ def node(request, cluster, disk):
 
 
 def send(publisher, count):
-    """Each message in a read of its own, and without waiting for its acknowledgement."""
-    for number in range(1, count + 1):
+    """The first message is acknowledged. Then so many more, each in a read of its own, which are not yet."""
+    # The subscriber's disconnect is written at once, and takes the messages with it that are there by then.
+    publish(publisher, 1)
+    for number in range(2, count + 2):
         publisher.send(PUBLISH | 2, TOPIC + number.to_bytes(2, "big") + str(number).encode())
         publisher.send(PINGREQ, b"")
         assert publisher.packet() == (PINGRESP, b"")
@@ -40,11 +42,11 @@ def test_waiting_messages_share_a_write_and_are_acknowledged_after_it(node):
     keep_session(node)
     with RawSession(node, "publisher") as publisher:
         send(publisher, 10)
-        for number in range(1, 11):
+        for number in range(2, 12):
             assert publisher.packet() == (PUBACK, number.to_bytes(2, "big"))
         node.kill()
     node.start()
-    expect_messages(node, 10)
+    expect_messages(node, 11)
 
 
 def test_a_stop_writes_what_waits(node):
@@ -53,4 +55,4 @@ def test_a_stop_writes_what_waits(node):
         send(publisher, 3)
     node.terminate()
     node.start()
-    expect_messages(node, 3)
+    expect_messages(node, 4)
