@@ -28,8 +28,6 @@ final class Crossing {
     var isCaptured = false
     /// The new owner has the session.
     var isLeft = false
-    /// The session stays at the old owner after all.
-    var isTakenBack = false
     /// For each node, the last message in the fan-out queue when its marker came. Messages up to that one are older
     /// than the marker.
     private var markers: [PeerSlot: UInt64] = [:]
@@ -40,6 +38,10 @@ final class Crossing {
     init(_ side: Side) {
         self.side = side
     }
+
+    /// The messages that are kept beside the session, and their bytes. They have the limits of a queue.
+    var keptCount: Int { self.copies.waitingCount + self.rest.waitingCount + self.earlyRest.waitingCount }
+    var keptBytes: Int { self.copies.byteCount + self.rest.byteCount + self.earlyRest.byteCount }
 
     func onMarker(from origin: PeerSlot, lastFanOut: UInt64) {
         if self.markers[origin] == nil { self.markers[origin] = lastFanOut }

@@ -74,7 +74,8 @@ package final class DepartingSession {
     /// - Parameter shift: as for `capture`.
     package func takeRest(shift: Int64 = 0, _ done: @escaping (ByteBuffer) -> Void) {
         self.shard.delivery.afterFanOuts {
-            guard !self.crossing.isTakenBack else { return }
+            // The session may have been taken back meanwhile.
+            guard self.session.crossing === self.crossing else { return }
             let rest = self.crossing.rest
             if !self.crossing.isLeft { self.crossing.earlyRest.appendWaiting(of: rest) }
             self.crossing.rest = OutboundLog()

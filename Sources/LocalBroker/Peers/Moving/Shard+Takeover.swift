@@ -105,8 +105,8 @@ extension Shard {
         _ share: UInt16
     ) {
         guard crossing.side == .departing,
-            crossing.copies.waitingCount + crossing.rest.waitingCount < self.shared.configuration.maximumQueuedMessages,
-            crossing.copies.byteCount + crossing.rest.byteCount + message.payload.count < self.limits.queuedBytesMax
+            crossing.keptCount < self.shared.configuration.maximumQueuedMessages,
+            crossing.keptBytes + message.payload.count < self.limits.queuedBytesMax
         else { return }
         let isRest = crossing.isOfStraggler(
             self.delivery.nodeAtHand,
@@ -166,7 +166,6 @@ extension Shard {
     /// The move has come to nothing: the session stays here, without a client.
     func takeBack(_ session: Session, _ crossing: Crossing) {
         self.beginTick()
-        crossing.isTakenBack = true
         session.crossing = nil
         session.phase = .present
         session.lacksEarlier(self.shared)

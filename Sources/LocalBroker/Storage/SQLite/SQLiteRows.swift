@@ -37,7 +37,7 @@ enum SQLiteRows {
         return messages
     }
 
-    /// Sums up a session's deliveries after a message. That takes a fifth of the time of reading them.
+    /// Sums up a session's deliveries after a message. That is much quicker than reading them.
     static func tail(of session: UInt64, after message: UInt64, _ database: Database) throws -> TailSummary {
         var tail = TailSummary()
         try database.forEachRow(
