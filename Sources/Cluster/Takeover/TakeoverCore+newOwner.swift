@@ -281,6 +281,7 @@ extension TakeoverCore {
             claim.refusal = .interrupted
         }
         self.claims[number] = nil
+        let replaced = claim.removeReplacedArrivals()
         if !claim.awaited.isEmpty {
             self.late[number] = LateClaim(clientID: claim.message.clientID, awaited: claim.awaited)
         }
@@ -292,7 +293,8 @@ extension TakeoverCore {
         self.noteMoves(of: claim, now: now)
         if !oldOwners.isEmpty { self.storing[number] = oldOwners }
         if claim.refusal == nil { self.directory.forget(claim.message.clientID, upTo: claim.message.epoch) }
-        var actions = oldOwners.flatMap { self.noteStragglers(number, $0, claim, now: now) }
+        var actions = replaced.map { Action.abandon(number, oldOwner: $0) }
+        actions += oldOwners.flatMap { self.noteStragglers(number, $0, claim, now: now) }
         if claim.isOffered, !oldOwners.isEmpty {
             // Only the old owner was asked. Tell the others where the session is.
             let session = HeldSession(clientID: claim.message.clientID, epoch: claim.message.epoch)

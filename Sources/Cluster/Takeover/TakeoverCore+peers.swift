@@ -96,13 +96,15 @@ extension TakeoverCore {
                 // If it is alive after all, it must keep the session and tell us of it.
                 self.endings.note(.cancelled(claim: number), to: peer, until: now + self.settings.giveTimeout)
                 if hasCopies { self.awaitStandIn(of: peer, for: number, now: now) }
-                if arrival.awaitedMarkers == nil {
+                // A session that no client waits for comes later, as a whole, from the copy.
+                if arrival.awaitedMarkers == nil || hasCopies && self.claims[number]?.isForAnyNode == false {
                     actions += self.drop(number, peer)
                 } else {
-                    // The rest of the session died with its old owner. Nobody else has the messages that have come here
-                    // since, so the session goes on with them.
+                    // The rest of the session died with its old owner. Unless a copy is opened, nobody else has the
+                    // messages that have come here since, so the session goes on with them.
                     self.claims[number]?.arrivals[peer]?.isWhole = true
                     self.claims[number]?.arrivals[peer]?.isPartial = true
+                    self.claims[number]?.arrivals[peer]?.isCopied = hasCopies
                 }
             }
             for oldOwner in self.claims[number].map({ $0.arrivals.keys.sorted() }) ?? [] {

@@ -223,4 +223,15 @@ extension TakeoverCore.Arrival {
 extension TakeoverCore.Claim {
     /// The client may have a session anywhere. If it begins anew, that one must end.
     var isForAnyNode: Bool { self.isNew && !self.isOffered }
+
+    /// Gives up the parts of a session whose old owner died, if the session has come from its copy since: that has all their
+    /// messages.
+    ///
+    /// - Returns: the old owners of these parts.
+    mutating func removeReplacedArrivals() -> [String] {
+        guard self.arrivals.values.contains(where: { !$0.isPartial }) else { return [] }
+        let oldOwners = self.arrivals.filter(\.value.isCopied).keys.sorted()
+        for oldOwner in oldOwners { self.arrivals[oldOwner] = nil }
+        return oldOwners
+    }
 }

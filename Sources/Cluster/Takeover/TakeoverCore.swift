@@ -187,6 +187,8 @@ package struct TakeoverCore: Sendable {
         var isOldOwnerGone = false
         /// What waited in it died with the old owner.
         var isPartial = false
+        /// The old owner has stored the messages that have come here too, for its backup.
+        var isCopied = false
         var deadline: NIODeadline
 
         var isDone: Bool { self.isWhole && self.awaitedMarkers?.isEmpty == true && self.awaitedRests.isEmpty }

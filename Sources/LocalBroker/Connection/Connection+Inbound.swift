@@ -110,13 +110,17 @@ extension Connection {
 
     /// Routes and acknowledges a message whose topic is known.
     ///
-    /// - Returns: false if the message must wait for the authorizer or a hook.
+    /// - Returns: false if the message must wait for the authorizer, a hook or the backup.
     private func take(
         _ publish: PublishView,
         _ message: MessageView,
         _ session: Session
     ) throws(ProtocolError) -> Bool {
         let packet = PublishedPacket(publish)
+        if packet.qos == .exactlyOnce, self.shard.now < session.copyAwaitedUntil, !self.isEnding {
+            self.stall(.missingCopy)
+            return false
+        }
         guard
             message.topic.count <= self.shard.limits.uncheckedTopicBytes
                 || self.shard.isWithinLimits(topic: message.topic)

@@ -6,6 +6,8 @@ enum StallReason {
     case slowConsumer
     /// The link to a peer that must get the messages is full. Lasts until there is room, or the peer is gone.
     case congestedLink
+    /// The backup may not have its session yet.
+    case missingCopy
     /// The client sends more than is allowed.
     case rate
     /// Its messages have kept the loop busy for long enough, so others come first. Lasts while too many deliveries

@@ -200,6 +200,8 @@ final class Session {
     var crossing: Crossing?
     /// It came from another node and is not stored here yet.
     var isUnstored = false
+    /// Until then its client's QoS 2 messages wait, as the backup may not have the session yet.
+    var copyAwaitedUntil = NIODeadline.distantPast
     /// The client is connected here, and its other session is being fetched from another node.
     var isUniting = false
     /// It only stands for the application as a publisher, and is in no slot.

@@ -165,6 +165,7 @@ extension Shard {
         self.storeSession(session, disconnectedAt: 0)
         self.storeEarly(session)
         if let will = connection.will { self.storeWill(will, of: session) }
+        if isPresent { self.awaitCopy(of: session) }
         session.phase = .joining
         self.onArrivalStored(session)
         self.whenWillIsCopied(of: connection) {

@@ -121,6 +121,10 @@ extension Shard {
                         // The session may be staying after all.
                         guard session.crossing === crossing else { return }
                         for message in page {
+                            guard crossing?.storedBeside.contains(message.delivery.message) != true else {
+                                session.state.log.tail.after = message.delivery.message
+                                continue
+                            }
                             session.state.log.removeFromTail(message.delivery)
                             shard.append(message, to: session)
                         }

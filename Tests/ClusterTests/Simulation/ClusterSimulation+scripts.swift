@@ -1,6 +1,7 @@
 import Protocol
 
 @testable import Cluster
+@testable import LocalBroker
 
 /// Courses of events that chance brings about too rarely. Three nodes have one backup each; the seed decides whether they have
 /// disks, and how quick all is. All rules hold, and no death or cut excuses a lost message.
@@ -12,6 +13,10 @@ extension ClusterSimulation {
         case deathBeforeCopy
         /// A node dies with messages that its backup has, before their publisher has an answer.
         case deathBeforeAnswer
+        /// A node dies while a session leaves it, and has confirmed messages from behind their marker.
+        case deathOfOldOwner
+        /// A node dies before its backup has a session that has come to it, whose client has published meanwhile.
+        case deathOfNewOwner
         /// A client changes sides in a cut, in the middle of QoS 2 messages.
         case changeOfSides
         /// A node goes on without a backup, dies, and is back after its old copy was opened.
@@ -37,6 +42,7 @@ extension ClusterSimulation {
         var weather: Weather {
             switch self {
             case .lostBatch, .deathBeforeCopy, .deathBeforeAnswer, .lostMarker, .movedMember, .groupsAtDeath: .crashes
+            case .deathOfOldOwner, .deathOfNewOwner: .crashes
             case .changeOfSides, .groupsInCut, .earlyMarker, .lostAnswer: .partitions
             case .oldCopy, .formerBackup, .groupsInLongSilence: .all
             }
@@ -61,6 +67,8 @@ extension ClusterSimulation {
         case .lostBatch: self.loseBatch(roles)
         case .deathBeforeCopy: self.dieWhilePublishing(roles, cutFrom: backup)
         case .deathBeforeAnswer: self.dieWhilePublishing(roles, cutFrom: third)
+        case .deathOfOldOwner: self.dieAsOldOwner(roles)
+        case .deathOfNewOwner: self.dieAsNewOwner(roles)
         case .changeOfSides: self.changeSides(roles)
         case .oldCopy: self.openOldCopy(roles)
         case .formerBackup: self.changeBackups(roles)
@@ -109,6 +117,35 @@ extension ClusterSimulation {
         self.run(milliseconds: 500)
         self.move(subscriber, to: roles.third)
         self.move(publishers[0], to: roles.third)
+    }
+
+    private func dieAsOldOwner(_ roles: Roles) {
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let publisher = self.join(roles.backup, isKept: false)
+        self.network.cut(roles.third.site, roles.owner.site)
+        self.connect(subscriber, to: roles.backup, closingFirst: true)
+        self.run(milliseconds: 400)
+        self.send(3, by: publisher)
+        self.wait("all is acknowledged") { !publisher.hasUnacknowledged }
+        self.end(roles.owner, isTold: true)
+        self.send(3, by: publisher)
+        self.network.healAll()
+    }
+
+    private func dieAsNewOwner(_ roles: Roles) {
+        self.join(roles.third, isKept: false, subscribing: ["t/0"])
+        let publisher = self.join(roles.third)
+        self.connect(publisher, to: roles.owner, closingFirst: true)
+        self.wait("the session has come", stepMilliseconds: 0.005) {
+            roles.owner.process?.shard.sessions[publisher.clientID]?.connection != nil
+        }
+        self.network.cut(roles.owner.site, roles.backup.site)
+        self.wait("its client is connected") { publisher.isOnline }
+        self.send(3, by: publisher)
+        self.run(milliseconds: 1_500)
+        self.end(roles.owner, isTold: true)
+        self.network.healAll()
+        self.move(publisher, to: roles.third)
     }
 
     private func changeSides(_ roles: Roles) {

@@ -21,6 +21,8 @@ final class Crossing {
     var rest = OutboundLog()
     /// What was passed on before the new owner had the session.
     var earlyRest = OutboundLog()
+    /// The numbers of messages that are stored for the session although it does not take them. They are for its copy at a backup.
+    var storedBeside: Set<UInt64> = []
     /// If set, every message after this one is taken, even from nodes without a marker. Messages to leave out are
     /// filtered earlier.
     var takesUnmarkedAfter: UInt64?

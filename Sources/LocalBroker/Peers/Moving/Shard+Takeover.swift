@@ -122,6 +122,7 @@ extension Shard {
             subscriptionIdentifier: subscriptionIdentifier,
             share: share
         )
+        if let entry = crossing[keyPath: log].last { self.storeBeside(message, entry, session, crossing) }
     }
 
     /// The new owner has the session.
@@ -131,6 +132,7 @@ extension Shard {
         self.beginTick()
         crossing.isLeft = true
         crossing.earlyRest = OutboundLog()
+        self.forgetStoredBeside(session, crossing)
         self.forgetStored(session)
         self.shared.directory.release(session.clientID, owner: session.owner)
         if keepsRoutes { self.hide(session) }
@@ -169,6 +171,7 @@ extension Shard {
         session.crossing = nil
         session.phase = .present
         session.lacksEarlier(self.shared)
+        self.forgetStoredBeside(session, crossing)
         // Of each node's messages `copies` has the newer ones, so `rest` comes first.
         self.appendEarly(crossing.earlyRest, to: session)
         self.appendEarly(crossing.rest, to: session)
