@@ -68,9 +68,9 @@ extension LinkHub {
     }
 
     func finishFirstWordsIfHeard() {
-        guard let words = self.firstWords, !self.peers.isEmpty, words.heard.isSuperset(of: self.peers.keys) else {
-            return
-        }
+        guard let words = self.firstWords, !self.peers.isEmpty, words.heard.isSuperset(of: self.peers.keys),
+            self.knowsAllMembers
+        else { return }
         self.finishFirstWords()
     }
 

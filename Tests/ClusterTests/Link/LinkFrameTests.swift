@@ -266,7 +266,20 @@ struct LinkFrameTests {
         // Releases before this read a name here, and ignore the rest.
         let carrier = via == nil ? "01 61" : "01 64"
         let isOld = via == nil ? "01" : "00"
-        #expect(buffer.hexadecimal.hasSuffix("\(carrier) 00 00 00 00 00 00 00 08 00 00 00 00 00 00 01 2c \(isOld)"))
+        let successor = "00 00 00 00 00 00 00 08 00 00 00 00 00 00 01 2c \(isOld)"
+        #expect(buffer.hexadecimal.hasSuffix("\(carrier) \(successor) 00 00"))
+        var decoder = LinkFrameDecoder(frameBytesMax: LinkProtocol.helloBytesMax)
+        decoder.buffer = buffer
+        #expect(try decoder.next() == .hello(hello))
+    }
+
+    @Test("a hello says to how many other members its opener has links")
+    func linkedCount() throws {
+        var hello = GoldenFrames.hello
+        hello.linkedCount = 258
+        var buffer = ByteBuffer()
+        LinkFrame.hello(hello).encode(into: &buffer)
+        #expect(buffer.hexadecimal.hasSuffix("01 61 \(String(repeating: "00 ", count: 17))01 02"))
         var decoder = LinkFrameDecoder(frameBytesMax: LinkProtocol.helloBytesMax)
         decoder.buffer = buffer
         #expect(try decoder.next() == .hello(hello))

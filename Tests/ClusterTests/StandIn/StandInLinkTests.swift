@@ -226,6 +226,30 @@ struct StandInLinkTests {
         try await nodes.stop()
     }
 
+    @Test("it also waits for members that its peers have links to, and that it has not heard of yet")
+    func unknownMember() async throws {
+        let (a, c) = (try await RunningNode.start("a"), try await RunningNode.start("c"))
+        try await a.run { _, hub in hub.hasCopies = { _ in true } }
+        try await a.meet("c", at: c.address)
+        try await c.meet("a", at: a.address)
+        #expect(try await a.wait { seen, _ in seen.linkChanges == ["+c"] })
+        let back = try await RunningNode.start("b", epoch: 7)
+        let address = a.address
+        let words = back.loop.flatSubmit {
+            back.hub { hub in
+                hub.firstWords = FirstWords(bootEpoch: 1)
+                hub.memberAlive(name: "a", epoch: 1, address: address)
+                return hub.whenFirstWords(within: .seconds(30), orAloneFor: nil)
+            }
+        }
+        try await a.meet("b", epoch: 7, at: back.address)
+        #expect(try await back.waitForHub { $0.firstWords?.heard == ["a"] && $0.firstWords?.promise != nil })
+        try await back.meet("c", at: c.address)
+        try await c.meet("b", epoch: 7, at: back.address)
+        #expect(try await words.get() == nil)
+        for node in [a, back, c] { try await node.stop() }
+    }
+
     @Test("it refuses who has not heard of its stand-in, and for longer while that is open", arguments: [true, false])
     func refusesUntold(isStandInOpen: Bool) {
         let successor = LinkHello.Successor(epoch: 1, batch: 1)

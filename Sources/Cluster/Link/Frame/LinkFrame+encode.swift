@@ -150,15 +150,17 @@ extension LinkFrame {
         body.writeInteger(hello.stream)
         self.encode(name: hello.origin, into: &body)
         self.encode(name: hello.target, into: &body)
-        guard let successor = hello.successor else {
+        guard hello.successor != nil || hello.linkedCount > 0 else {
             if let via = hello.via { self.encode(name: via, into: &body) }
             return
         }
         // An opener that carries its own link has a direct one.
         self.encode(name: hello.via ?? hello.origin, into: &body)
+        let successor = hello.successor ?? LinkHello.Successor(epoch: 0, batch: 0)
         body.writeInteger(successor.epoch)
         body.writeInteger(successor.batch)
         body.writeInteger(successor.isOld ? 1 : 0 as UInt8)
+        body.writeInteger(hello.linkedCount)
     }
 
     private static func encode(_ answer: LinkHelloAnswer, into body: inout ByteBuffer) {

@@ -175,6 +175,7 @@ package struct LinkFrameDecoder: Sendable {
                 isOld: try reader.integer(as: UInt8.self) == 1
             )
         }
+        let linkedCount = successor != nil && reader.remaining >= 2 ? try reader.integer(as: UInt16.self) : 0
         // Ignore what a later version may add.
         _ = reader.rest()
         return LinkHello(
@@ -188,7 +189,8 @@ package struct LinkFrameDecoder: Sendable {
             targetEpoch: targetEpoch,
             stream: stream,
             via: via == origin ? nil : via,
-            successor: successor
+            successor: successor?.epoch == 0 ? nil : successor,
+            linkedCount: linkedCount
         )
     }
 

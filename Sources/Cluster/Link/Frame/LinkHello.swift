@@ -51,6 +51,8 @@ package struct LinkHello: Hashable, Sendable {
     package var via: String?
     /// What became of an earlier process of the target; nil if its sessions were not taken over.
     package var successor: Successor?
+    /// How many members the opener has links to, besides the target; 0 if it does not say.
+    package var linkedCount: UInt16
 
     /// Another node has opened its copy of what the target had stored.
     package struct Successor: Hashable, Sendable {
@@ -79,7 +81,8 @@ package struct LinkHello: Hashable, Sendable {
         targetEpoch: UInt64,
         stream: UInt64,
         via: String? = nil,
-        successor: Successor? = nil
+        successor: Successor? = nil,
+        linkedCount: UInt16 = 0
     ) {
         self.versionMin = versionMin
         self.versionMax = versionMax
@@ -92,6 +95,7 @@ package struct LinkHello: Hashable, Sendable {
         self.stream = stream
         self.via = via
         self.successor = successor
+        self.linkedCount = linkedCount
     }
 
     /// The highest version both sides speak, or `nil` if there is none.

@@ -21,9 +21,25 @@ extension LinkHub {
         return promise.futureResult
     }
 
+    func linkedCount(besides name: String) -> UInt16 {
+        let linked = self.peers.values.filter { $0.name != name && $0.outgoing.feed != nil }
+        return UInt16(clamping: linked.count { !self.isStandIn($0.name) })
+    }
+
+    /// Whether gossip has told this node of as many members as its peers have. It may tell of one after the other, and
+    /// one that is still unknown may have sessions of this node's clients, or messages for them.
+    var knowsAllMembers: Bool {
+        self.mostLinked.count == 0 || self.peers.keys.count { !self.isStandIn($0) } > self.mostLinked.count
+    }
+
+    func noteLinkedCount(of hello: LinkHello) {
+        guard hello.linkedCount > self.mostLinked.count || hello.origin == self.mostLinked.peer else { return }
+        self.mostLinked = (hello.origin, Int(hello.linkedCount))
+    }
+
     /// A peer has caught up further, or is gone.
     func onProgress() {
-        guard self.firstSync != nil, self.isInStep else { return }
+        guard self.firstSync != nil, self.isInStep, self.knowsAllMembers else { return }
         self.finishFirstSync(true)
     }
 

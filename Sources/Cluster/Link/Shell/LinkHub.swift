@@ -53,6 +53,8 @@ package final class LinkHub {
     var tellsHeld = false
     /// Nil when links are accepted and opened.
     var firstWords: FirstWords?
+    /// The peer that has links to the most other members, by its latest hello. It matters at the start only.
+    var mostLinked = (peer: "", count: 0)
     /// Set if another node has this one's stored sessions.
     var takenOver: TakenOver?
     /// Members whose messages wait until `release`.
@@ -269,6 +271,7 @@ package final class LinkHub {
             epoch: self.configuration.epoch,
             frameBytesMax: UInt32(clamping: self.configuration.frameBytesMax)
         )
+        self.noteLinkedCount(of: hello)
         if self.firstWords != nil, hello.target == self.configuration.name {
             self.firstWords?.onHello(hello)
             self.finishFirstWordsIfHeard()
