@@ -73,7 +73,7 @@ package final class DepartingSession {
     ///
     /// - Parameter shift: as for `capture`.
     package func takeRest(shift: Int64 = 0, _ done: @escaping (ByteBuffer) -> Void) {
-        self.shard.delivery.afterFanOuts {
+        self.afterAdded {
             // The session may have been taken back meanwhile.
             guard self.session.crossing === self.crossing else { return }
             let rest = self.crossing.rest
@@ -81,6 +81,12 @@ package final class DepartingSession {
             self.crossing.rest = OutboundLog()
             done(SessionImage.encode(messages: rest, shift: shift))
         }
+    }
+
+    /// The rest from the session's earlier owner may have come just now, and is added by way of the mailbox.
+    private func afterAdded(_ body: @escaping () -> Void) {
+        let bound = NIOLoopBound(body, eventLoop: self.shard.eventLoop)
+        self.shard.shared.mailboxes[self.shard.index].post(.command { $0.delivery.afterFanOuts(bound.value) })
     }
 
     /// Nothing more will come here for the session.

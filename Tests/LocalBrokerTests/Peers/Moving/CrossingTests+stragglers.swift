@@ -174,6 +174,23 @@ extension CrossingTests {
         }
     }
 
+    @Test("a rest that comes for a session that has left again is passed on, also if the next one is taken at once")
+    func restFollows() async throws {
+        try await TestBroker.run { broker in
+            _ = try await self.arrived(at: broker, Claims())
+            let departure = try #require(try await self.fence("s", at: broker))
+            _ = try await departure.capture()
+            let rest = self.rest(["earlier"])
+            let image = departure.session.eventLoop.makePromise(of: ByteBuffer.self)
+            try await departure.run { departure in
+                departure.leave(keepsRoutes: true)
+                #expect(broker.broker.addRest(rest, move: 7, clientID: "s"))
+                departure.takeRest { image.succeed($0) }
+            }
+            #expect(SessionImage.decodeMessages(try await image.futureResult.get())?.waitingCount == 1)
+        }
+    }
+
     @Test("a session that is begun anew takes from all, and gets nothing of the rest of the one before")
     func startsOver() async throws {
         try await TestBroker.run { broker in

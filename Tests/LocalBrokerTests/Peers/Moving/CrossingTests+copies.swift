@@ -1,0 +1,79 @@
+import NIOCore
+import Protocol
+import TestSupport
+import Testing
+
+@testable import LocalBroker
+
+/// Moves at a node that has a backup.
+extension CrossingTests {
+    private func run(
+        _ storage: MemoryStorage,
+        _ copies: TestCopies,
+        _ body: (TestBroker) async throws -> Void
+    )
+        async throws
+    {
+        let configuration = BrokerConfiguration.test {
+            $0.storage = .custom(storage)
+            $0.queueMemoryBytes = 1024
+        }
+        try await TestBroker.run(configuration) { broker async throws in
+            defer { copies.letGo() }
+            broker.broker.setStorageCopies(copies, epoch: 1)
+            try await body(broker)
+        }
+    }
+
+    @Test(
+        "what comes behind a marker is stored until the move is over, and does not leave with the session",
+        arguments: [false, true]
+    )
+    func storesBeside(stays: Bool) async throws {
+        let storage = MemoryStorage()
+        let storedCount = { try await storage.read(.deliveries, after: nil, limit: 1000).count }
+        try await self.run(storage, TestCopies()) { broker in
+            let peer = try await broker.attachPeer("b")
+            let client = try await broker.connect("s", keeps: true)
+            try await client.subscribe("t")
+            try await client.disconnect()
+            let publisher = try await broker.connect("p")
+            // So many that the last ones are in the storage only.
+            for number in 0..<100 { try await publisher.publish("t", "\(number)") }
+            let departure = try #require(try await self.fence("s", at: broker))
+            try await departure.run { $0.onMarker(from: nil) }
+            for number in 101..<120 { try await publisher.publish("t", "\(number)") }
+            _ = try await peer.publish("t", "100")
+            #expect(try await eventually { try await storedCount() == 120 })
+            #expect(self.payloads(try await departure.capture()) == (0...100).map(String.init))
+            if stays {
+                try await departure.run { $0.takeBack() }
+                let (again, _) = try await broker.connected(.test("s", keeps: true))
+                for number in 0..<120 { try await again.expectMessage("t", "\(number)") }
+                try await again.expectNothing()
+            } else {
+                try await departure.run { $0.leave(keepsRoutes: false) }
+            }
+            #expect(try await eventually { try await storedCount() == 0 })
+        }
+    }
+
+    @Test("a QoS 2 message of a client that resumes its session is published when the backup has that")
+    func awaitsCopy() async throws {
+        let copies = TestCopies()
+        try await self.run(MemoryStorage(), copies) { broker in
+            let subscriber = try await broker.connect("s")
+            try await subscriber.subscribe("t", .atMostOnce)
+            try await broker.connect("p", keeps: true).disconnect()
+            copies.hold()
+            let (publisher, answer) = try await broker.connected(.test("p", keeps: true))
+            #expect(answer.sessionPresent)
+            try await publisher.send(.message("t", "first"))
+            try await publisher.send(.message("t", "second", .exactlyOnce, id: 1))
+            try await subscriber.expectMessage("t", "first", .atMostOnce)
+            try await subscriber.expectNothing()
+            copies.letGo()
+            try await subscriber.expectMessage("t", "second", .atMostOnce)
+        }
+    }
+}
