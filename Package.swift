@@ -188,6 +188,12 @@ let package = Package(
             ],
             swiftSettings: testSettings
         ),
+        // Optimized, as these run for longer than the optimizer needs.
+        .testTarget(
+            name: "SimulatedClusterTests",
+            dependencies: ["TestSupport", "Cluster", "LocalBroker", "Protocol", nioCore, logging],
+            swiftSettings: settings
+        ),
         .testTarget(
             name: "DunlinTests",
             dependencies: [

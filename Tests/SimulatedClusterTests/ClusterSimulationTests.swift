@@ -156,6 +156,8 @@ struct ClusterSimulationTests {
         (1417, .all), (1814, .all),
         // A session leaves a node that has just started and has not met the publisher's node.
         (1173, .crashes),
+        // A straggler's rest comes to a node that the session has left again, behind the straggler's marker.
+        (175, .pauses), (386, .pauses),
         // A node that lives is taken for dead while messages for share groups are on their way there, or wait there.
         (1034, .pauses), (1275, .pauses),
     ]
