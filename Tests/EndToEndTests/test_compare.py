@@ -10,7 +10,7 @@ import pytest
 from dunlin import BINARY, ENVIRONMENT, ROOT
 
 MOSQUITTO = shutil.which("mosquitto", path="/usr/sbin:/usr/local/sbin:/usr/bin")
-# A bound in percent that no run reaches. On a busy machine fewer messages share a read, and one may cost twenty times as much.
+# A bound in percent that no run reaches. On a busy machine a message may cost twenty times as much as a moment before.
 ANY_COST = "100000"
 
 
