@@ -173,11 +173,12 @@ def test_the_socket_is_where_the_setting_says_or_nowhere(cluster, tmp_path):
 def test_without_any_setting_node_and_command_meet(cluster, tmp_path):
     # An empty variable counts as not set. Which of the usual folders it is depends on the user.
     session = {"DUNLIN_CONTROL_SOCKET": "", "XDG_RUNTIME_DIR": str(tmp_path)}
-    node = cluster.node(environment=session)
+    # Others may run on this host, such as those of tests of the benchmarks, which are named n1 too.
+    node = cluster.node(name=f"alone-{os.getpid()}", environment=session)
     assert not node.control.exists()
-    # Others may run on this host.
     done = command("members", "--json", "--node", node.name, environment=session)
-    assert json.loads(done.stdout)["node"] == node.name, done.stderr
+    assert done.returncode == 0, done.stderr
+    assert json.loads(done.stdout)["node"] == node.name
     path = node.wait_for_log(r"ask this node at (\S+)").group(1)
     assert path.endswith(f"/dunlin/{node.gossip}.sock")
     assert node.terminate() == 0
