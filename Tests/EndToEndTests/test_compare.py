@@ -10,8 +10,6 @@ import pytest
 from dunlin import BINARY, ENVIRONMENT, ROOT
 
 MOSQUITTO = shutil.which("mosquitto", path="/usr/sbin:/usr/local/sbin:/usr/bin")
-# A bound in percent that no run reaches. On a busy machine a message may cost twenty times as much as a moment before.
-ANY_COST = "100000"
 
 
 def compare(*arguments):
@@ -19,8 +17,9 @@ def compare(*arguments):
     return subprocess.run(command, capture_output=True, text=True, env=ENVIRONMENT)
 
 
+@pytest.mark.alone
 def test_another_build_runs_in_turn_with_ours_and_is_not_beaten_by_itself(mqload_binary):
-    done = compare("--cells", "fanin-q0-64", "--peer", f"released={BINARY}", "--pairs", "6", "--bound", ANY_COST)
+    done = compare("--cells", "fanin-q0-64", "--peer", f"released={BINARY}", "--pairs", "6", "--bound", "900")
     assert done.returncode == 0, done.stderr
     runs = [line.rsplit(" ", 1)[1] for line in done.stderr.splitlines() if line.startswith("pair ")]
     assert runs == ["Dunlin", "released", "released", "Dunlin"] * 3
@@ -29,16 +28,18 @@ def test_another_build_runs_in_turn_with_ours_and_is_not_beaten_by_itself(mqload
     assert row.startswith("| fanin, QoS 0, 64 B |") and row.endswith("| no |")
 
 
+@pytest.mark.alone
 def test_a_cell_that_is_dearer_is_told_by_the_exit_status(mqload_binary):
     # The bound is so low that any broker is above it.
-    done = compare("--cells", "fanin-q0-64", "--peer", f"released={BINARY}", "--pairs", "6", "--bound", "-99.9")
+    done = compare("--cells", "fanin-q0-64", "--peer", f"released={BINARY}", "--pairs", "6", "--bound", "-95")
     assert done.returncode == 3, done.stderr
     assert done.stdout.strip().endswith("| **yes** |")
 
 
+@pytest.mark.alone
 def test_other_brokers_are_found_out_or_told_by_their_command(mqload_binary):
     peers = [f"--peer=mosquitto={MOSQUITTO}", f"--peer=plain={shlex.quote(MOSQUITTO)} -p {{port}}"]
-    done = compare("--cells", "fanin-q0-64", *peers, "--pairs", "6", "--bound", ANY_COST)
+    done = compare("--cells", "fanin-q0-64", *peers, "--pairs", "6", "--bound", "900")
     assert done.returncode == 0, done.stderr
     assert [line.split(" | ")[2] for line in done.stdout.splitlines() if "median" in line] == ["mosquitto", "plain"]
 
