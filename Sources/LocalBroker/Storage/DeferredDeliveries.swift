@@ -26,6 +26,9 @@ struct DeferredDeliveries<Waiter> {
     static var delayMax: TimeAmount { .milliseconds(20) }
     /// If clients were too slow, nothing is deferred for so many times as long as was waited in vain.
     static var pauseFactor: Int64 { 20 }
+    /// After so many acknowledgements in time the timer is set later: it would wake the loop for nothing every few messages.
+    static var steadyCount: Int { 256 }
+    static var timerSlack: TimeAmount { .milliseconds(2) }
     static var bytesMax: Int { 4 << 20 }
     /// The receivers of one message are searched one by one.
     static var receiversMax: Int { 16 }
@@ -48,8 +51,10 @@ struct DeferredDeliveries<Waiter> {
 
     var isEmpty: Bool { self.items.isEmpty && self.ticks.isEmpty }
 
-    /// When to call `takeLate`.
-    var nextDue: NIODeadline? { self.ticks.first?.due }
+    /// When to call `takeLate` if no tick does so before.
+    var timerDue: NIODeadline? {
+        self.ticks.first.map { self.inTime < Self.steadyCount ? $0.due : $0.due + Self.timerSlack }
+    }
 
     /// - Parameter write: appends the message's record.
     /// - Returns: false if it must be stored at once.

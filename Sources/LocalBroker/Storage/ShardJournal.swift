@@ -152,7 +152,7 @@ extension Shard {
         // The messages have only just been written to their clients, however long the tick was.
         self.journal.deferred.endTick(self.journal.promise.take(), now: self.eventLoop.now)
         self.journal.takeLate(now: self.now)
-        guard !self.journal.isTimerArmed, let due = self.journal.deferred.nextDue else { return }
+        guard !self.journal.isTimerArmed, let due = self.journal.deferred.timerDue else { return }
         self.journal.isTimerArmed = true
         self.eventLoop.assumeIsolated().scheduleTask(deadline: due) {
             self.journal.isTimerArmed = false

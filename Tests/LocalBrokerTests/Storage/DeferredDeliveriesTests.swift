@@ -49,6 +49,28 @@ struct DeferredDeliveriesTests {
         #expect(deferred.add(3, for: 1, at: self.start + .milliseconds(50)) == true)
     }
 
+    @Test("the timer is set later while all is acknowledged in time, and on time again once something was late")
+    func steady() {
+        typealias Deferred = DeferredDeliveries<String>
+        var deferred = Deferred()
+        let due = self.start + Deferred.delayMin + Deferred.delayOfEach
+        let count = UInt64(Deferred.steadyCount)
+        for message in 1...count {
+            deferred.add(message, for: 1, at: self.start)
+            deferred.endTick("quick", now: self.start)
+            #expect(deferred.timerDue == due)
+            _ = deferred.finish(session: 1, message: message)
+            while deferred.takeSatisfied() != nil {}
+        }
+        deferred.add(count + 1, for: 1, at: self.start)
+        deferred.endTick("slow", now: self.start)
+        #expect(deferred.timerDue == due + Deferred.timerSlack)
+        #expect(deferred.late(at: due) == ([count + 1], ["slow"]))
+        deferred.add(count + 2, for: 1, at: self.start)
+        deferred.endTick("next", now: self.start)
+        #expect(deferred.timerDue == due)
+    }
+
     @Test("a message for many is stored at once")
     func many() {
         var deferred = DeferredDeliveries<String>()
