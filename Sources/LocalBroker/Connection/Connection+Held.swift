@@ -113,6 +113,10 @@ extension Connection {
                 held.answers[held.answers.startIndex].promise = self.shard.awaitStorage(for: self)
                 self.held = held
                 return
+            case let outcome where outcome != .failed && answer.explanation == nil:
+                for packetID in answer.packetID...answer.packetID + answer.following {
+                    self.acknowledge(answer.kind, packetID, answer.reason)
+                }
             case let outcome:
                 for packetID in answer.packetID...answer.packetID + answer.following where self.isOpen {
                     answer.packetID = packetID

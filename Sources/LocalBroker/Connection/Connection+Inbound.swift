@@ -294,7 +294,12 @@ extension Connection {
         self.shard.noteAcknowledged(session, ack.kind, ack.packetID, ack.reason)
         switch ack.kind {
         case .pubAck:
-            if session.state.log.onAck(ack.packetID) { self.pump() } else { try self.checkKind(of: ack, session) }
+            if let message = session.state.log.finishFirst(ack.packetID) {
+                if message != 0 { self.shard.storeFinished(message, of: session) }
+            } else if !session.state.log.onAck(ack.packetID) {
+                return try self.checkKind(of: ack, session)
+            }
+            self.pumpIfNeeded(session)
         case .pubRec:
             let isError = ack.reason.isError
             if session.state.log.onReceived(ack.packetID, isError: isError) {
@@ -312,7 +317,7 @@ extension Connection {
             }
         case .pubComp:
             if session.state.log.onComplete(ack.packetID) {
-                self.pump()
+                self.pumpIfNeeded(session)
             } else if self.releasedUnknown.remove(ack.packetID) {
                 _ = session.state.owedReleases.remove(ack.packetID)
             } else {

@@ -91,6 +91,51 @@ extension Connection {
         return self.hasRoom(for: size)
     }
 
+    /// Whether a message need not wait in the queue: none is before it, nothing must be stored first, and it will be neither
+    /// changed nor dropped.
+    @inline(__always)
+    func canSendAtOnce(_ message: MessageView, _ header: PublishHeader, of session: Session) -> Bool {
+        (header.qos == .atLeastOnce || header.qos == .exactlyOnce && session.state.storedNumber == 0)
+            && message.expiry == 0 && !self.changesTopics && self.isTaking && self.queueFilter == nil
+            && session.state.retained.isEmpty && session.state.log.canSendAtOnce(window: session.window)
+            && header.encodedLength(of: message) <= self.maximumPacketSize
+    }
+
+    /// - Parameter number: under which it is stored; 0 if it is not.
+    @inline(__always)
+    func sendAtOnce(
+        _ message: MessageView,
+        _ header: PublishHeader,
+        share: UInt16,
+        storedAs number: UInt64,
+        of session: Session
+    ) {
+        var header = header
+        // A session that ends with its connection never sends a message again.
+        let isNeededLater =
+            session.state.expirySeconds > 0 || number != 0 || share != 0 || self.shard.notes(.acknowledged)
+        header.packetID = session.state.log.appendSent(
+            message,
+            header,
+            share: share,
+            storedAs: number,
+            keepsRecord: isNeededLater
+        )
+        self.countSent(message.payload.count)
+        self.append { header.encode(message, into: &$0) }
+        self.messagesTaken &+= 1
+    }
+
+    /// Spares most acknowledgements the call.
+    @inline(__always)
+    func pumpIfNeeded(_ session: Session) {
+        if session.state.log.hasUnsent || session.state.log.hasChanges || !session.state.retained.isEmpty
+            || self.queueFilter != nil
+        {
+            self.pump()
+        }
+    }
+
     /// Moves queued messages into the connection, as far as the client's window and the socket allow.
     func pump() {
         guard let session = self.session, self.core.phase == .connected else { return }

@@ -80,6 +80,8 @@ extension Delivery {
         guard self.shard.hasRoom(for: size, in: session) || self.shard.makeRoom(for: size, in: session) else { return }
         if session.state.storedNumber != 0, self.shard.continuesInTail(session) {
             self.shard.enqueueInTail(message, for: session, qos, retain, subscriptionIdentifier, share)
+        } else if self.sendAtOnce(message, to: session, qos, retain, subscriptionIdentifier, share) {
+            return
         } else {
             session.state.log.append(
                 message,
@@ -109,6 +111,32 @@ extension Delivery {
             taken: connection.messagesTaken,
             lastTaken: connection.lastTaken
         )
+    }
+
+    /// Returns false if the message must wait in the queue.
+    @inline(__always)
+    private func sendAtOnce(
+        _ message: MessageView,
+        to session: Session,
+        _ qos: QoS,
+        _ retain: Bool,
+        _ subscriptionIdentifier: UInt32,
+        _ share: UInt16
+    ) -> Bool {
+        guard let connection = session.connection else { return false }
+        let header = PublishHeader(
+            version: connection.version,
+            qos: qos,
+            retain: retain,
+            subscriptionIdentifier: subscriptionIdentifier
+        )
+        guard connection.canSendAtOnce(message, header, of: session) else { return false }
+        let number = session.state.storedNumber == 0 ? 0 : self.storedNumber(for: session)
+        connection.sendAtOnce(message, header, share: share, storedAs: number, of: session)
+        if number != 0 { self.shard.storeLastDelivery(message, of: session) }
+        connection.messageCongestion.end()
+        self.slowPublishers(connection, backlog: session.state.log.byteCount)
+        return true
     }
 
     /// Asks for the publisher to be slowed down if too many bytes wait for the receiver.

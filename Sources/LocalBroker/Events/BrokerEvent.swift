@@ -27,7 +27,8 @@ public enum BrokerEvent: Sendable {
     case published(Message, by: String)
     /// A message was published as with `published`, and nobody subscribes to its topic, on any node.
     case unrouted(Message, by: String)
-    /// The client with this identifier has told that it has a message of QoS 1 or 2.
+    /// The client with this identifier has told that it has a message of QoS 1 or 2. It may be missing for a message that was
+    /// sent before anybody asked for these events.
     case acknowledged(Message, by: String)
     /// A client has not got messages that were for it.
     case dropped(DroppedMessages)

@@ -24,6 +24,8 @@ struct OutboundLog: Sendable {
         var qos: QoS
         var state: State = .waiting
         var retain: Bool
+        /// False if it was sent at once and can never be needed again. Then it takes no room in `bytes`.
+        var hasRecord = true
         /// The number of the shared subscription that it was taken for; 0 for an ordinary one.
         var share: UInt16
         var subscriptionIdentifier: UInt32
@@ -103,14 +105,8 @@ struct OutboundLog: Sendable {
         storedAs number: UInt64 = 0,
         keepsOrigin: Bool = false
     ) {
-        let start = self.bytes.writerIndex - self.bytes.readerIndex
-        if start > Self.largeBytes, self.bytes.storageCapacity < ProcessMemory.largeBlockBytes,
-            start > Self.largeInFlightBytes || self.waitingMemory > Self.largeBytes
-        {
-            self.bytes.reserveCapacity(ProcessMemory.largeBlockBytes)
-        }
-        MessageRecord.append(message, qos: qos, to: &self.bytes, keepsOrigin: keepsOrigin)
-        let length = self.bytes.writerIndex - self.bytes.readerIndex - start
+        let start = self.bytes.readableBytes
+        let length = self.appendRecord(of: message, qos: qos, keepsOrigin: keepsOrigin)
         self.heldBytes += length
         var entry = Entry(
             offset: self.base + UInt64(start),
@@ -125,6 +121,19 @@ struct OutboundLog: Sendable {
         self.entries.append(entry)
     }
 
+    /// Returns its length.
+    @inline(__always)
+    mutating func appendRecord(of message: MessageView, qos: QoS, keepsOrigin: Bool = false) -> Int {
+        let start = self.bytes.readableBytes
+        if start > Self.largeBytes, self.bytes.storageCapacity < ProcessMemory.largeBlockBytes,
+            start > Self.largeInFlightBytes || self.waitingMemory > Self.largeBytes
+        {
+            self.bytes.reserveCapacity(ProcessMemory.largeBlockBytes)
+        }
+        MessageRecord.append(message, qos: qos, to: &self.bytes, keepsOrigin: keepsOrigin)
+        return self.bytes.readableBytes - start
+    }
+
     /// A stored message gets its packet identifier at once, so that nothing must be stored when it is sent.
     mutating func setNumber(_ number: UInt64, of entry: inout Entry) {
         assert(number > self.lastMessage, "numbers rise")
@@ -134,7 +143,7 @@ struct OutboundLog: Sendable {
     }
 
     /// Consecutive identifiers differ for all messages in flight, and are found without a search.
-    private mutating func nextPacketID() -> UInt16 {
+    mutating func nextPacketID() -> UInt16 {
         self.lastPacketID = self.lastPacketID == .max ? 1 : self.lastPacketID + 1
         return self.lastPacketID
     }
@@ -148,9 +157,13 @@ struct OutboundLog: Sendable {
     /// Nothing is changed, but without `mutating` each call would copy the whole log.
     @inline(__always)
     mutating func canSend(window: Int) -> Bool {
-        self.heldWaitingCount > 0 && self.unfinishedInFlight < window && self.unsentAgain == 0
-            && self.inFlight < min(max(1024, 2 * window), 65_534)
+        self.heldWaitingCount > 0 && self.hasRoom(inWindow: window)
             && (self.lastMessage <= self.storedThrough && !self.hasGaps || self.mayNextBeSent())
+    }
+
+    @inline(__always)
+    mutating func hasRoom(inWindow window: Int) -> Bool {
+        self.unfinishedInFlight < window && self.unsentAgain == 0 && self.inFlight < min(max(1024, 2 * window), 65_534)
     }
 
     /// A QoS 2 message that is to be stored must be stored first. And if messages were dropped, the next identifier may
@@ -375,6 +388,7 @@ struct OutboundLog: Sendable {
     }
 
     func withBytes(of entry: Entry, _ body: (UnsafeRawBufferPointer) -> Void) {
+        guard entry.hasRecord else { return body(UnsafeRawBufferPointer(start: nil, count: 0)) }
         let start = Int(entry.offset - self.base)
         self.bytes.withUnsafeReadableBytes { all in
             body(UnsafeRawBufferPointer(rebasing: all[start..<(start + Int(entry.length))]))
@@ -411,7 +425,7 @@ struct OutboundLog: Sendable {
             if self.entries.capacity > 1024 { self.entries = CircularBuffer(initialCapacity: 1) }
             if self.bytes.storageCapacity > 16 * 1024 {
                 self.bytes = ByteBuffer()
-            } else {
+            } else if self.bytes.writerIndex > 0 {
                 self.bytes.clear()
             }
             return

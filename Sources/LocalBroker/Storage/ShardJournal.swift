@@ -327,17 +327,23 @@ extension Shard {
     }
 
     private func storeSomeChanges(of session: Session) {
-        let number = session.state.storedNumber
         for change in session.state.log.changes {
             switch change {
-            case .finished(let message):
-                // This may overtake deferred deliveries, as it is none of them.
-                guard !self.journal.deferred.finish(session: number, message: message) else { continue }
-                self.journal.entries.append(.delete(.delivery(session: number, message: message)))
+            case .finished(let message): self.storeFinished(message, of: session)
             case .received(let entry): self.store(.put(.delivery(Stored.Delivery(entry, session))))
             }
         }
         session.state.log.forgetChanges()
+    }
+
+    /// A stored message is delivered or dropped.
+    @inline(__always)
+    func storeFinished(_ message: UInt64, of session: Session) {
+        let number = session.state.storedNumber
+        // This may overtake deferred deliveries, as it is none of them.
+        if !self.journal.deferred.finish(session: number, message: message) {
+            self.journal.entries.append(.delete(.delivery(session: number, message: message)))
+        }
         self.beginTick()
     }
 
