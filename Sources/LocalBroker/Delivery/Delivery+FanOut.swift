@@ -3,6 +3,9 @@ import Protocol
 
 /// A message with so many receivers on this shard that they are served in turns. Otherwise all other clients would wait
 /// meanwhile, above all if memory must be found for receivers that do not read.
+///
+/// A publisher's next messages for the same receivers may join it. Then each receiver gets all of them at a time: most of a
+/// delivery is waiting for the receiver's state to come from memory.
 struct FanOut {
     /// Who published it: decides about order and whom to slow down.
     struct Origin: Equatable {
@@ -15,15 +18,20 @@ struct FanOut {
         static let application = UInt64.max
     }
 
+    /// So many messages go together at most, and so many bytes of them: a turn serves at least one receiver.
+    static let countMax = 32
+    static let bytesMax = 16 * 1024
+
     let origin: Origin
-    /// A `MessageRecord`.
-    let record: ByteBuffer
+    /// `MessageRecord`s, each preceded by its length.
+    var records: ByteBuffer
+    var count = 1
     let receivers: [Outbox.Receiver]
     /// Lists that the receivers' `furtherIdentifiers` point into.
     let identifiers: [(identifier: UInt32, next: UInt32)]
     /// Its part of `fanOutWork`.
-    let work: Int
-    /// The node that it comes from, and its number in the fan-out queue.
+    var work: Int
+    /// The node that it comes from, and the number of its first message in the fan-out queue.
     let node: PeerSlot
     let number: UInt64
     /// The next receiver.
@@ -78,21 +86,30 @@ extension Delivery {
     /// Queues the current message for the receivers in `receivers`. The turns begin at the end of the tick.
     func queue(_ message: MessageView, from origin: FanOut.Origin) {
         guard !self.receivers.isEmpty else { return }
-        var record = ByteBufferAllocator().buffer(capacity: MessageRecord.size(of: message, keepsOrigin: true))
-        MessageRecord.append(message, qos: message.qos, to: &record, keepsOrigin: true)
-        let work = self.receivers.count * (1 + record.readableBytes / 1024)
+        let size = MessageRecord.size(of: message, keepsOrigin: true)
+        let work = self.receivers.count * (1 + size / 1024)
         self.lastFanOut += 1
-        self.fanOuts.append(
-            FanOut(
-                origin: origin,
-                record: record,
-                receivers: self.receivers,
-                identifiers: self.joinedIdentifiers,
-                work: work,
-                node: self.nodeAtHand,
-                number: self.lastFanOut
+        if self.mayJoinLastFanOut(size: size, from: origin) {
+            self.fanOuts.modify(self.fanOuts.index(before: self.fanOuts.endIndex)) { last in
+                MessageRecord.appendWithLength(message, qos: message.qos, to: &last.records)
+                last.count += 1
+                last.work += work
+            }
+        } else {
+            var records = ByteBuffer()
+            MessageRecord.appendWithLength(message, qos: message.qos, to: &records)
+            self.fanOuts.append(
+                FanOut(
+                    origin: origin,
+                    records: records,
+                    receivers: self.receivers,
+                    identifiers: self.joinedIdentifiers,
+                    work: work,
+                    node: self.nodeAtHand,
+                    number: self.lastFanOut
+                )
             )
-        )
+        }
         self.beginJoining()
         self.fanOutWork += work
         self.shard.beginTick()
@@ -102,6 +119,18 @@ extension Delivery {
         } else if self.isFull {
             self.stallRequest = .turn
         }
+    }
+
+    private func mayJoinLastFanOut(size: Int, from origin: FanOut.Origin) -> Bool {
+        guard let last = self.fanOuts.last, last.next == 0, last.afterwards.isEmpty, last.origin == origin,
+            last.node == self.nodeAtHand, last.count < FanOut.countMax,
+            last.records.readableBytes + size <= FanOut.bytesMax, last.identifiers.isEmpty,
+            self.joinedIdentifiers.isEmpty, last.receivers == self.receivers
+        else { return false }
+        // What a hook is shown and what is stored are made once for all who get a message one after the other.
+        guard self.hook == nil else { return false }
+        return last.count > 1 || self.shared.storage == nil
+            || last.receivers.allSatisfy { self.slots[Int($0.slot)]?.state.storedNumber ?? 0 == 0 }
     }
 
     /// Whether publishers should wait.
@@ -124,20 +153,37 @@ extension Delivery {
     }
 
     private func goOn(with fanOut: inout FanOut, until end: NIODeadline) {
-        fanOut.record.withUnsafeReadableBytes { record in
-            guard let message = MessageRecord.read(record) else {
-                preconditionFailure("a fan-out holds only a record that this process wrote")
-            }
+        fanOut.records.withUnsafeReadableBytes { records in
+            var messages: [MessageView] = []
+            messages.reserveCapacity(fanOut.count)
+            let count = MessageRecord.forEach(in: records) { messages.append($0) }
+            precondition(count == fanOut.count, "a fan-out holds only records that this process wrote")
             self.beginMessage()
             self.nodeAtHand = fanOut.node
             self.fanOutAtHand = fanOut.number
             self.joinedIdentifiers = fanOut.identifiers
             repeat {
-                self.deliverJoined(message, to: fanOut.receivers[fanOut.next], isShared: true)
+                let receiver = fanOut.receivers[fanOut.next]
+                if count == 1 {
+                    self.deliverJoined(messages[0], to: receiver, isShared: true)
+                } else {
+                    self.deliver(messages, numberedFrom: fanOut.number, to: receiver)
+                }
                 fanOut.next += 1
             } while fanOut.next < fanOut.receivers.count && (fanOut.next % 4 != 0 || self.shard.eventLoop.now < end)
         }
         self.fanOutAtHand = 0
+    }
+
+    private func deliver(_ messages: [MessageView], numberedFrom first: UInt64, to receiver: Outbox.Receiver) {
+        guard let session = self.slots[Int(receiver.slot)] else { return }
+        self.fanOutAtHand = first
+        for message in messages {
+            // The session may be a stored one by now.
+            self.storedMessage = 0
+            self.deliver(message, to: session, receiver: receiver, isShared: false)
+            self.fanOutAtHand += 1
+        }
     }
 
     /// Slows down the publisher of a message.

@@ -15,7 +15,7 @@ struct Outbox {
         case allPeers = 2
     }
 
-    struct Receiver {
+    struct Receiver: Equatable {
         var slot: UInt32
         var kind: Kind
         var qos: QoS

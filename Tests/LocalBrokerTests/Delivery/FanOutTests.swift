@@ -113,6 +113,57 @@ struct FanOutTests {
         }
     }
 
+    @Test("a publisher's messages for the same receivers go together, so that each receiver gets all of them at a time")
+    func together() async throws {
+        try await Self.run { shard, publisher, _ in
+            for _ in 0..<3 { Self.publish(shard, "many", publisher) }
+            #expect(shard.delivery.fanOuts.map(\.count) == [3] && shard.delivery.fanOutWork == 3 * 129)
+            shard.delivery.deliverFanOuts(until: .uptimeNanoseconds(0))
+            let backlogs = shard.connections.values.map(\.backlog).filter { $0 > 0 }
+            // A packet has two bytes of header, the topic with its length, no properties and the payload.
+            #expect(backlogs == Array(repeating: 3 * 10, count: 4))
+        }
+    }
+
+    @Test("none joins what has begun, is waited for, is another publisher's or is long enough")
+    func apart() async throws {
+        try await Self.run { shard, publisher, other in
+            Self.publish(shard, "many", publisher)
+            shard.delivery.deliverFanOuts(until: .uptimeNanoseconds(0))
+            Self.publish(shard, "many", publisher)
+            shard.delivery.afterFanOuts {}
+            Self.publish(shard, "many", publisher)
+            for _ in 0...FanOut.countMax { Self.publish(shard, "many", other) }
+            Self.publish(shard, "many", other, size: FanOut.bytesMax)
+            #expect(shard.delivery.fanOuts.map(\.count) == [1, 1, 1, FanOut.countMax, 1, 1])
+        }
+    }
+
+    @Test("messages go together only if none is stored, as each is stored once for all", arguments: [false, true])
+    func stored(keeps: Bool) async throws {
+        let configuration = BrokerConfiguration.test {
+            $0.shards = 1
+            $0.storage = .custom(MemoryStorage())
+        }
+        try await TestBroker.run(configuration) { broker in
+            var clients: [TestClient] = []
+            for index in 0...Delivery.receiversAtOnceMin {
+                let client = try await broker.connect("s\(index)", keeps: keeps && index == 100)
+                try await client.subscribe("many")
+                clients.append(client)
+            }
+            _ = try await broker.connect("p")
+            let counts = try await broker.connection(of: "p") { publisher in
+                for size in 1...3 { Self.publish(publisher.shard, "many", publisher, size: size) }
+                return publisher.delivery.fanOuts.map(\.count)
+            }
+            #expect(counts == (keeps ? [1, 1, 1] : [3]))
+            for client in clients {
+                for payload in ["x", "xx", "xxx"] { try await client.expectMessage("many", payload) }
+            }
+        }
+    }
+
     @Test("a publisher waits while too much is queued")
     func stall() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in
