@@ -147,7 +147,8 @@ final class Connection: ChannelInboundHandler {
         self.context = context
         // The clock was read in the last tick, which may be a second ago.
         self.shard.beginTick()
-        self.remoteAddress = context.remoteAddress
+        // The channel has it already; the context would ask the system again.
+        self.remoteAddress = context.channel.remoteAddress
         self.descriptor = self.socket(context)
         self.id = self.shard.add(self)
         self.enter()
