@@ -48,6 +48,8 @@ extension Connection {
         switch type {
         case .subscribe:
             return self.onSubscribe(try SubscribeView(frame: frame, in: span, version: self.version), span, bytes)
+        case .unsubscribe:
+            self.onUnsubscribe(try UnsubscribeView(frame: frame, in: span, version: self.version), span, bytes)
         case .pingReq:
             _ = try PacketDecoder.decode(frame, in: span, version: self.version)
             self.append { ShortPackets.writePingResp(into: &$0) }
@@ -68,7 +70,6 @@ extension Connection {
             }
             self.expectHooks()
             try self.onConnect(connect)
-        case .unsubscribe(let unsubscribe): self.onUnsubscribe(unsubscribe)
         case .disconnect(let disconnect): try self.onDisconnect(disconnect)
         case .auth(let auth): try self.onAuth(auth)
         default: preconditionFailure("the core let through a packet that nobody handles: \(packet)")

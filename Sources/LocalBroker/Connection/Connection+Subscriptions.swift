@@ -20,9 +20,9 @@ extension Connection {
             return true
         }
         let count = subscribe.count
-        var change = self.shard.beginSubscribing(session, count: count, identifier: packet.identifier)
+        let change = self.shard.beginSubscribing(session, count: count, identifier: packet.identifier)
         while let request = self.next(of: &remaining, span, bytes) {
-            self.shard.subscribe(session, to: request, &change)
+            self.shard.subscribe(session, to: request, change)
         }
         self.clientAccess?.releaseHeld()
         self.finish(change, of: session, packet)
@@ -36,8 +36,7 @@ extension Connection {
         _ bytes: UnsafeRawBufferPointer
     ) -> SubscriptionRequest? {
         guard let view = remaining.next(in: span) else { return nil }
-        let filter = self.mounted([UInt8](UnsafeRawBufferPointer(rebasing: bytes[view.filter])))
-        var request = SubscriptionRequest(view, filter: filter)
+        var request = SubscriptionRequest(view, filter: self.filter(at: view.filter, in: bytes))
         // [MQTT-3.2.2-10]
         if self.checksMessages { request.maximumQoS = min(request.maximumQoS, self.listener.configuration.maximumQoS) }
         request.answer = self.refusal(of: request)
@@ -61,45 +60,68 @@ extension Connection {
     }
 
     private func finish(_ change: SubscriptionChange, of session: Session, _ packet: SubscribePacket) {
-        self.shard.apply(change.operations, of: session, for: self, waitsForPeers: true) {
-            self.answer {
-                ShortPackets.writeSubAck(
-                    packetID: packet.id,
-                    reasons: change.reasons,
-                    version: self.version,
-                    into: &$0
-                )
-            }
-            if let session = self.session { self.shard.expectRetained(change, of: session) }
-            self.pump()
+        guard !self.shard.applyAtOnce(change.operations, of: session) else {
+            self.answer(packet, change)
+            return self.shard.recycle(change)
         }
+        self.shard.apply(change.operations, of: session, for: self, waitsForPeers: true) { self.answer(packet, change) }
     }
 
-    func onUnsubscribe(_ unsubscribe: Unsubscribe) {
-        guard let session = self.session else { return }
-        let requests = unsubscribe.filters.map { UnsubscriptionRequest(filter: self.mounted(Array($0.utf8))) }
-        if !self.askHook(about: requests, packetID: unsubscribe.packetID, session) {
-            self.unsubscribe(session, from: requests, packetID: unsubscribe.packetID)
+    private func answer(_ packet: SubscribePacket, _ change: SubscriptionChange) {
+        self.answer {
+            ShortPackets.writeSubAck(packetID: packet.id, reasons: change.reasons, version: self.version, into: &$0)
         }
+        guard let session = self.session else { return }
+        self.shard.expectRetained(change, of: session)
+        self.pumpIfNeeded(session)
+    }
+
+    func onUnsubscribe(_ unsubscribe: UnsubscribeView, _ span: RawSpan, _ bytes: UnsafeRawBufferPointer) {
+        guard let session = self.session else { return }
+        var remaining = unsubscribe.filters
+        guard self.clientAccess.flatMap({ self.hooks(of: $0) }) == nil else {
+            var requests: [UnsubscriptionRequest] = []
+            while let filter = remaining.next(in: span) {
+                requests.append(UnsubscriptionRequest(filter: self.filter(at: filter, in: bytes)))
+            }
+            if self.askHook(about: requests, packetID: unsubscribe.packetID, session) { return }
+            return self.unsubscribe(session, from: requests, packetID: unsubscribe.packetID)
+        }
+        let change = self.shard.takeChange()
+        while let filter = remaining.next(in: span) {
+            self.shard.unsubscribe(session, from: self.filter(at: filter, in: bytes), change)
+        }
+        self.shard.endUnsubscribing(session)
+        self.finishUnsubscribing(change, of: session, packetID: unsubscribe.packetID)
     }
 
     /// Ends subscriptions of the client, and answers its packet.
     func unsubscribe(_ session: Session, from requests: [UnsubscriptionRequest], packetID: UInt16) {
-        let change = self.shard.unsubscribe(session, from: requests)
-        self.shard.apply(change.operations, of: session, for: self) {
-            if let session = self.session { self.shard.forgetRetained(requests, of: session) }
-            // Deliver earlier messages first. [MQTT-3.10.4-2]
-            self.delivery.afterFanOuts {
-                self.answer {
-                    ShortPackets.writeUnsubAck(
-                        packetID: packetID,
-                        reasons: change.reasons,
-                        version: self.version,
-                        into: &$0
-                    )
-                }
-            }
+        self.finishUnsubscribing(self.shard.unsubscribe(session, from: requests), of: session, packetID: packetID)
+    }
+
+    private func finishUnsubscribing(_ change: SubscriptionChange, of session: Session, packetID: UInt16) {
+        guard !self.delivery.fanOuts.isEmpty || !self.shard.applyAtOnce(change.operations, of: session) else {
+            self.shard.forgetRetained(change, of: session)
+            self.answerUnsubscribe(packetID, change)
+            return self.shard.recycle(change)
         }
+        self.shard.apply(change.operations, of: session, for: self) {
+            if let session = self.session { self.shard.forgetRetained(change, of: session) }
+            // Deliver earlier messages first. [MQTT-3.10.4-2]
+            self.delivery.afterFanOuts { self.answerUnsubscribe(packetID, change) }
+        }
+    }
+
+    private func answerUnsubscribe(_ packetID: UInt16, _ change: SubscriptionChange) {
+        self.answer {
+            ShortPackets.writeUnsubAck(packetID: packetID, reasons: change.reasons, version: self.version, into: &$0)
+        }
+    }
+
+    @inline(__always)
+    private func filter(at range: Range<Int>, in bytes: UnsafeRawBufferPointer) -> [UInt8] {
+        self.mounted([UInt8](UnsafeRawBufferPointer(rebasing: bytes[range])))
     }
 }
 

@@ -17,8 +17,8 @@ extension Shard {
         to requests: [SubscriptionRequest],
         identifier: UInt32 = 0
     ) -> SubscriptionChange {
-        var change = self.beginSubscribing(session, count: requests.count, identifier: identifier)
-        for request in requests { self.subscribe(session, to: request, &change) }
+        let change = self.beginSubscribing(session, count: requests.count, identifier: identifier)
+        for request in requests { self.subscribe(session, to: request, change) }
         if session.connection == nil { session.readable = .unknown }
         if let rules = session.connection?.clientAccess?.rules,
             requests.contains(where: { $0.answer == nil && rules.coverage(of: $0.filter) != .whole })
@@ -30,25 +30,26 @@ extension Shard {
 
     /// The same for requests that come one after the other: to be followed by `subscribe` for each.
     func beginSubscribing(_ session: Session, count: Int, identifier: UInt32) -> SubscriptionChange {
-        var change = SubscriptionChange()
+        let change = self.takeChange()
         change.isOwed = session.state.storedNumber != 0 && !self.shared.retained.isEmpty
-        change.reasons.reserveCapacity(count)
-        change.operations.reserveCapacity(count)
-        change.retained.reserveCapacity(count)
         change.route = Route(
             subscriber: session.subscriberID,
             options: Self.options(ofEachRouteOf: session),
             subscriptionIdentifier: identifier
         )
+        guard count > 1 else { return change }
+        change.reasons.reserveCapacity(count)
+        change.operations.reserveCapacity(count)
+        change.retained.reserveCapacity(count)
         let room = session.state.subscriptions.count + min(count, Self.reservedMax)
         session.state.subscriptions.reserveCapacity(room)
         return change
     }
 
     @inline(__always)
-    func subscribe(_ session: Session, to request: SubscriptionRequest, _ change: inout SubscriptionChange) {
+    func subscribe(_ session: Session, to request: SubscriptionRequest, _ change: SubscriptionChange) {
         let answer = request.answer ?? self.refusal(of: request.filter, for: session)
-        change.reasons.append(answer ?? self.add(request, to: session, &change))
+        change.reasons.append(answer ?? self.add(request, to: session, change))
     }
 
     /// What a session's subscriptions have in common, whatever each asks for.
@@ -65,7 +66,7 @@ extension Shard {
     private func add(
         _ request: SubscriptionRequest,
         to session: Session,
-        _ change: inout SubscriptionChange
+        _ change: SubscriptionChange
     ) -> ReasonCode {
         let filter = request.filter
         let isShared = request.isShared
@@ -128,27 +129,46 @@ extension Shard {
 
     /// Ends subscriptions of a session. `apply` must follow, and then `forgetRetained`.
     func unsubscribe(_ session: Session, from requests: [UnsubscriptionRequest]) -> SubscriptionChange {
-        var change = SubscriptionChange()
+        let change = self.takeChange()
         for request in requests {
             if let answer = request.answer {
                 change.reasons.append(answer)
-                continue
+            } else {
+                self.unsubscribe(session, from: request.filter, change)
             }
-            let filter = request.filter
-            let isKnown = session.state.subscriptions.removeValue(forKey: FilterKey(filter)) != nil
-            if isKnown {
-                session.state.filterBytes -= filter.count
-                change.operations.append(.unsubscribe(filter: filter, session.subscriberID))
-                self.forgetSubscription(filter, of: session)
-                self.noteUnsubscribed(session, filter)
-            }
-            if let share = session.state.shares.number(of: filter), !session.state.log.holds(share: share) {
-                session.state.shares.release(filter)
-            }
-            change.reasons.append(isKnown ? .success : .noSubscriptionExisted)
         }
-        if session.readable.filter?.exempt.isEmpty == false { session.connection?.judgeMessages() }
+        self.endUnsubscribing(session)
         return change
+    }
+
+    func endUnsubscribing(_ session: Session) {
+        if session.readable.filter?.exempt.isEmpty == false { session.connection?.judgeMessages() }
+    }
+
+    /// The same for filters that come one after the other: to be followed by `endUnsubscribing`.
+    func unsubscribe(_ session: Session, from filter: [UInt8], _ change: SubscriptionChange) {
+        let isKnown = session.state.subscriptions.removeValue(forKey: FilterKey(filter)) != nil
+        if isKnown {
+            session.state.filterBytes -= filter.count
+            change.operations.append(.unsubscribe(filter: filter, session.subscriberID))
+            self.forgetSubscription(filter, of: session)
+            self.noteUnsubscribed(session, filter)
+        }
+        if let share = session.state.shares.number(of: filter), !session.state.log.holds(share: share) {
+            session.state.shares.release(filter)
+        }
+        change.reasons.append(isKnown ? .success : .noSubscriptionExisted)
+    }
+
+    /// An empty one. Most packets name one filter, and finding memory for the lists would be a third of their time.
+    @inline(__always)
+    func takeChange() -> SubscriptionChange { self.spareChange.take() ?? SubscriptionChange() }
+
+    /// Takes back a change that is done with.
+    func recycle(_ change: SubscriptionChange) {
+        guard change.reasons.count <= Self.reservedMax else { return }
+        change.clear()
+        self.spareChange = change
     }
 
     // MARK: Afterwards
@@ -173,10 +193,31 @@ extension Shard {
     }
 
     /// Retained messages for ended subscriptions are not wanted any more either. [MQTT-3.10.4-2]
-    func forgetRetained(_ requests: [UnsubscriptionRequest], of session: Session) {
+    func forgetRetained(_ change: SubscriptionChange, of session: Session) {
         guard !session.state.retained.isEmpty else { return }
-        let unwanted = Set(requests.lazy.filter { $0.answer == nil }.map(\.filter))
+        var unwanted: Set<[UInt8]> = []
+        for case .unsubscribe(let filter, _) in change.operations { unwanted.insert(filter) }
         session.state.retained.removeAll { unwanted.contains($0.filter) }
+    }
+
+    /// Applies route changes of a session if nothing must be waited for. If it returns false, `apply` must follow.
+    @inline(__always)
+    func applyAtOnce(_ operations: [RouteOperation], of session: Session) -> Bool {
+        session.state.storedNumber == 0 && self.changeRoutesAtOnce(operations, of: session)
+    }
+
+    private func changeRoutesAtOnce(_ operations: [RouteOperation], of session: Session) -> Bool {
+        guard !operations.isEmpty else { return true }
+        // Not while earlier changes wait, so that answers keep their order.
+        guard self.awaitedRouteChanges == 0, self.shared.peerCount.load(ordering: .relaxed) == 0,
+            self.shared.routes.applyAtOnce(operations)
+        else { return false }
+        if Self.hasSubscribed(operations) { session.lacksEarlier(self.shared) }
+        return true
+    }
+
+    private static func hasSubscribed(_ operations: [RouteOperation]) -> Bool {
+        operations.contains { if case .subscribe = $0 { true } else { false } }
     }
 
     /// Applies route changes of a session. Continues on this loop when they are stored and all shards see them, and if asked
@@ -192,15 +233,8 @@ extension Shard {
     ) {
         // Also if nothing changes, since the packet before may have made that change.
         let promise = session.state.storedNumber == 0 ? nil : self.awaitStorage(for: connection)
-        guard !operations.isEmpty else { return self.goOn(after: promise, for: connection, body) }
-        let hasSubscribed = operations.contains { if case .subscribe = $0 { true } else { false } }
-        // Not while earlier changes wait, so that answers keep their order.
-        if self.awaitedRouteChanges == 0, self.shared.peerCount.load(ordering: .relaxed) == 0,
-            self.shared.routes.applyAtOnce(operations)
-        {
-            if hasSubscribed { session.lacksEarlier(self.shared) }
-            return self.goOn(after: promise, for: connection, body)
-        }
+        if self.changeRoutesAtOnce(operations, of: session) { return self.goOn(after: promise, for: connection, body) }
+        let hasSubscribed = Self.hasSubscribed(operations)
         self.awaitedRouteChanges += 1
         let waiting = (session: session, connection: connection, promise: promise, body: body)
         let bound = NIOLoopBound(waiting, eventLoop: self.eventLoop)

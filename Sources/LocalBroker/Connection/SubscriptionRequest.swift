@@ -60,16 +60,30 @@ struct UnsubscriptionRequest: Sendable {
 }
 
 /// How a session's subscriptions have changed, and what is left to do for that.
-struct SubscriptionChange {
+final class SubscriptionChange {
     /// What all new routes have in common.
-    var route = Route(subscriber: SubscriberID(rawValue: 0), options: SubscriptionOptions(rawValue: 0))
+    @exclusivity(unchecked) var route = Route(
+        subscriber: SubscriberID(rawValue: 0),
+        options: SubscriptionOptions(rawValue: 0)
+    )
     /// For SUBACK or UNSUBACK.
-    var reasons: [ReasonCode] = []
-    var operations: [RouteOperation] = []
+    @exclusivity(unchecked) var reasons: [ReasonCode] = []
+    @exclusivity(unchecked) var operations: [RouteOperation] = []
     /// Those of the operations that ask for retained messages, which are sent when all publishers see the routes.
-    var retained: [Int] = []
+    @exclusivity(unchecked) var retained: [Int] = []
     /// Whether any of these is for a topic of this node's own, which are kept elsewhere.
     var wantsStatus = false
     /// What is retained must be sent even after a restart.
     var isOwed = false
+
+    func clear() {
+        self.reasons.removeAll(keepingCapacity: true)
+        self.operations.removeAll(keepingCapacity: true)
+        self.retained.removeAll(keepingCapacity: true)
+        self.wantsStatus = false
+        self.isOwed = false
+    }
 }
+
+@available(*, unavailable)
+extension SubscriptionChange: Sendable {}

@@ -34,7 +34,7 @@ extension Broker {
         return await self.changeSession(of: id, count: requests.count) { shard, session, done in
             let change = shard.unsubscribe(session, from: requests)
             shard.apply(change.operations, of: session, for: nil) {
-                shard.forgetRetained(requests, of: session)
+                shard.forgetRetained(change, of: session)
                 done(change.reasons)
             }
         }

@@ -27,6 +27,7 @@ final class Shard {
     var freeSlots: [UInt32] = []
     /// Changes of subscriptions that are not answered until the routing table has them.
     var awaitedRouteChanges = 0
+    @exclusivity(unchecked) var spareChange: SubscriptionChange?
     @exclusivity(unchecked) var statistics = ShardStatistics()
     @exclusivity(unchecked) var limits: ShardLimits
     /// Connections that hold too much while memory is short, still to be dealt with.

@@ -53,17 +53,7 @@ package enum ShortPackets {
         version: ProtocolVersion,
         into buffer: inout ByteBuffer
     ) {
-        buffer.writeInteger(PacketType.subAck.firstByte)
-        VariableByteInteger.write(2 + (version == .v5 ? 1 : 0) + reasons.count, into: &buffer)
-        buffer.writeInteger(packetID)
-        if version == .v5 { buffer.writeInteger(0 as UInt8) }
-        // In one step, as a write for each code takes a good part of the time of a subscription.
-        buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: reasons.count) { codes in
-            for (index, reason) in reasons.enumerated() {
-                codes[index] = version != .v5 && reason.isError ? 0x80 : reason.rawValue
-            }
-            return reasons.count
-        }
+        Self.write(.subAck, packetID: packetID, reasons: reasons, version: version, into: &buffer)
     }
 
     /// An UNSUBACK without properties; MQTT 3 has no codes in it.
@@ -73,12 +63,37 @@ package enum ShortPackets {
         version: ProtocolVersion,
         into buffer: inout ByteBuffer
     ) {
-        buffer.writeInteger(PacketType.unsubAck.firstByte)
-        VariableByteInteger.write(version == .v5 ? 3 + reasons.count : 2, into: &buffer)
-        buffer.writeInteger(packetID)
-        guard version == .v5 else { return }
-        buffer.writeInteger(0 as UInt8)
-        for reason in reasons { buffer.writeInteger(reason.rawValue) }
+        Self.write(
+            .unsubAck,
+            packetID: packetID,
+            reasons: version == .v5 ? reasons : [],
+            version: version,
+            into: &buffer
+        )
+    }
+
+    /// In one step, as a write for each part takes a good share of the time of a subscription.
+    private static func write(
+        _ type: PacketType,
+        packetID: UInt16,
+        reasons: [ReasonCode],
+        version: ProtocolVersion,
+        into buffer: inout ByteBuffer
+    ) {
+        let remaining = (version == .v5 ? 3 : 2) + reasons.count
+        buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: 5 + remaining) { target in
+            guard let base = target.baseAddress else { return 0 }
+            target[0] = type.firstByte
+            let start = 1 + VariableByteInteger.store(remaining, at: base + 1)
+            target.storeBytes(of: packetID.bigEndian, toByteOffset: start, as: UInt16.self)
+            // The length of the properties.
+            if version == .v5 { target[start + 2] = 0 }
+            let first = start + remaining - reasons.count
+            for (index, reason) in reasons.enumerated() {
+                target[first + index] = version != .v5 && reason.isError ? 0x80 : reason.rawValue
+            }
+            return start + remaining
+        }
     }
 
     /// A DISCONNECT without properties; in MQTT 3 it has no body and only a client sends it.

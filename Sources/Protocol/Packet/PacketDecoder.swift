@@ -1,4 +1,4 @@
-/// Reads whole packets into values. For packets on the hot path there are `PublishView` and `AckView`.
+/// Reads whole packets into values. Packets on the hot path have views instead, such as `PublishView`.
 package enum PacketDecoder {
     /// The packet a frame holds.
     /// - Parameters:

@@ -12,18 +12,14 @@ public struct Unsubscribe: Hashable, Sendable {
     }
 
     init(_ cursor: inout Cursor, in bytes: RawSpan, _ version: ProtocolVersion) throws(ProtocolError) {
-        self.init(packetID: try cursor.readPacketID(bytes), filters: [])
-        if version == .v5 {
-            self.properties = try Properties(&cursor, in: bytes, allowed: .unsubscribe)
-        }
-        if cursor.isAtEnd {
-            throw .violation("MQTT-3.10.3-2", at: cursor.offset, "UNSUBSCRIBE without a topic filter")
-        }
-        while !cursor.isAtEnd {
-            let filter = try cursor.readBinary(bytes)
-            try TopicFilter.validate(bytes, filter, shared: version == .v5)
-            self.filters.append(bytes.string(filter))
-        }
+        let view = try UnsubscribeView(&cursor, in: bytes, version)
+        self.init(
+            packetID: view.packetID,
+            filters: [],
+            properties: try Properties(validated: view.properties, in: bytes)
+        )
+        var remaining = view.filters
+        while let filter = remaining.next(in: bytes) { self.filters.append(bytes.string(filter)) }
     }
 
     func encodeBody(into writer: inout PacketWriter, _ version: ProtocolVersion) throws(ProtocolError) {
