@@ -93,7 +93,7 @@ extension DeferredDeliveries<String> {
             identifier: 0,
             size: 1
         )
-        return self.add(delivery, now: now) { $0.writeInteger(UInt8(message)) }
+        return self.add(delivery, now: now) { $0.writeInteger(UInt8(truncatingIfNeeded: message)) }
     }
 
     fileprivate mutating func late(at now: NIODeadline) -> (messages: [UInt64], waiters: [String]) {
@@ -102,7 +102,8 @@ extension DeferredDeliveries<String> {
         self.takeLate(now: now, &entries, &waiters)
         return (
             entries.compactMap {
-                if case .enqueue(let delivery, let record) = $0, record == [UInt8(delivery.message)] {
+                if case .enqueue(let delivery, let record) = $0, record == [UInt8(truncatingIfNeeded: delivery.message)]
+                {
                     delivery.message
                 } else {
                     nil
