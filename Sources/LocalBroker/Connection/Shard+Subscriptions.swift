@@ -160,7 +160,7 @@ extension Shard {
         change.reasons.append(isKnown ? .success : .noSubscriptionExisted)
     }
 
-    /// An empty one. Most packets name one filter, and finding memory for the lists would be a third of their time.
+    /// An empty one. Most packets name one filter, and finding memory for the lists would be much of their time.
     @inline(__always)
     func takeChange() -> SubscriptionChange { self.spareChange.take() ?? SubscriptionChange() }
 

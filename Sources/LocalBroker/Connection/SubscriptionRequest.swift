@@ -60,6 +60,8 @@ struct UnsubscriptionRequest: Sendable {
 }
 
 /// How a session's subscriptions have changed, and what is left to do for that.
+///
+/// Owned by its shard's event loop. Exempt from the exclusivity check as the fields of `Shard` are: each access is one append or read.
 final class SubscriptionChange {
     /// What all new routes have in common.
     @exclusivity(unchecked) var route = Route(

@@ -23,7 +23,7 @@ struct FanOut {
     static let bytesMax = 16 * 1024
 
     let origin: Origin
-    /// `MessageRecord`s, each preceded by its length.
+    /// `MessageRecord`s, each preceded by its length in four bytes: the largest would not fit a variable byte integer.
     var records: ByteBuffer
     var count = 1
     let receivers: [Outbox.Receiver]
@@ -38,6 +38,26 @@ struct FanOut {
     var next = 0
     /// To be called when all receivers have it.
     var afterwards: [() -> Void] = []
+
+    static func append(_ message: MessageView, size: Int, to records: inout ByteBuffer) {
+        records.writeInteger(UInt32(size), endianness: .host)
+        MessageRecord.append(message, qos: message.qos, to: &records, keepsOrigin: true)
+    }
+
+    /// The messages point into `records`.
+    static func messages(in records: UnsafeRawBufferPointer) -> [MessageView] {
+        var messages: [MessageView] = []
+        var end = 0
+        while end < records.count {
+            let start = end + MemoryLayout<UInt32>.size
+            end = start + Int(records.loadUnaligned(fromByteOffset: end, as: UInt32.self))
+            guard let message = MessageRecord.read(UnsafeRawBufferPointer(rebasing: records[start..<end])) else {
+                preconditionFailure("a fan-out holds only records that this process wrote")
+            }
+            messages.append(message)
+        }
+        return messages
+    }
 }
 
 /// Messages with many receivers.
@@ -91,13 +111,13 @@ extension Delivery {
         self.lastFanOut += 1
         if self.mayJoinLastFanOut(size: size, from: origin) {
             self.fanOuts.modify(self.fanOuts.index(before: self.fanOuts.endIndex)) { last in
-                MessageRecord.appendWithLength(message, qos: message.qos, to: &last.records)
+                FanOut.append(message, size: size, to: &last.records)
                 last.count += 1
                 last.work += work
             }
         } else {
-            var records = ByteBuffer()
-            MessageRecord.appendWithLength(message, qos: message.qos, to: &records)
+            var records = ByteBufferAllocator().buffer(capacity: MemoryLayout<UInt32>.size + size)
+            FanOut.append(message, size: size, to: &records)
             self.fanOuts.append(
                 FanOut(
                     origin: origin,
@@ -154,17 +174,14 @@ extension Delivery {
 
     private func goOn(with fanOut: inout FanOut, until end: NIODeadline) {
         fanOut.records.withUnsafeReadableBytes { records in
-            var messages: [MessageView] = []
-            messages.reserveCapacity(fanOut.count)
-            let count = MessageRecord.forEach(in: records) { messages.append($0) }
-            precondition(count == fanOut.count, "a fan-out holds only records that this process wrote")
+            let messages = FanOut.messages(in: records)
             self.beginMessage()
             self.nodeAtHand = fanOut.node
             self.fanOutAtHand = fanOut.number
             self.joinedIdentifiers = fanOut.identifiers
             repeat {
                 let receiver = fanOut.receivers[fanOut.next]
-                if count == 1 {
+                if messages.count == 1 {
                     self.deliverJoined(messages[0], to: receiver, isShared: true)
                 } else {
                     self.deliver(messages, numberedFrom: fanOut.number, to: receiver)

@@ -16,6 +16,7 @@ struct DeferredDeliveries<Waiter> {
         /// How many deliveries had come by its end.
         let end: Int
         let due: NIODeadline
+        let timerDue: NIODeadline
         let waiter: Waiter?
     }
 
@@ -52,9 +53,7 @@ struct DeferredDeliveries<Waiter> {
     var isEmpty: Bool { self.items.isEmpty && self.ticks.isEmpty }
 
     /// When to call `takeLate` if no tick does so before.
-    var timerDue: NIODeadline? {
-        self.ticks.first.map { self.inTime < Self.steadyCount ? $0.due : $0.due + Self.timerSlack }
-    }
+    var timerDue: NIODeadline? { self.ticks.first?.timerDue }
 
     /// - Parameter write: appends the message's record.
     /// - Returns: false if it must be stored at once.
@@ -100,7 +99,8 @@ struct DeferredDeliveries<Waiter> {
         let end = self.removed + self.items.count
         guard waiter != nil || end > self.ticks.last?.end ?? self.removed + self.head else { return }
         self.delay = min(Self.delayMin + Self.delayOfEach * (self.items.count - self.head), Self.delayMax)
-        self.ticks.append(Tick(end: end, due: now + self.delay, waiter: waiter))
+        let timerDelay = self.inTime < Self.steadyCount ? self.delay : min(self.delay + Self.timerSlack, Self.delayMax)
+        self.ticks.append(Tick(end: end, due: now + self.delay, timerDue: now + timerDelay, waiter: waiter))
     }
 
     /// The next one whose deliveries are all over.

@@ -164,6 +164,19 @@ struct FanOutTests {
         }
     }
 
+    @Test("a message whose record is longer than any packet waits for its turn like others")
+    func largest() {
+        let payload = UnsafeMutableRawBufferPointer.allocate(byteCount: 1 << 28, alignment: 1)
+        defer { payload.deallocate() }
+        var records = ByteBuffer()
+        withMessage { message in
+            var message = message
+            message.payload = UnsafeRawBufferPointer(payload)
+            FanOut.append(message, size: MessageRecord.size(of: message), to: &records)
+        }
+        #expect(records.withUnsafeReadableBytes { FanOut.messages(in: $0).map(\.payload.count) } == [1 << 28])
+    }
+
     @Test("a publisher waits while too much is queued")
     func stall() async throws {
         try await TestBroker.run(.test { $0.shards = 1 }) { broker in

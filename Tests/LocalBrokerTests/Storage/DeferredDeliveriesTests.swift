@@ -71,6 +71,15 @@ struct DeferredDeliveriesTests {
         #expect(deferred.timerDue == due)
     }
 
+    @Test("a timer that is set later still keeps the longest delay")
+    func longest() {
+        var deferred = DeferredDeliveries<String>()
+        for message: UInt64 in 1...3000 { deferred.add(message, for: 1, at: self.start) }
+        for message: UInt64 in 1...300 { _ = deferred.finish(session: 1, message: message) }
+        deferred.endTick("many", now: self.start)
+        #expect(deferred.timerDue == self.start + DeferredDeliveries<String>.delayMax)
+    }
+
     @Test("a message for many is stored at once")
     func many() {
         var deferred = DeferredDeliveries<String>()
