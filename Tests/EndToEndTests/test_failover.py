@@ -116,3 +116,28 @@ def test_wills_of_a_killed_nodes_clients_are_published_once(nodes):
         assert watcher.payloads(1) == ["end"]
     for client in clients:
         client.close()
+
+
+@pytest.mark.parametrize("fault", ["kill", "pause"])
+def test_the_will_of_a_client_without_a_session_comes_before_it_says_that_it_is_back(cluster, tmp_path, fault):
+    first = cluster.node("n0", flags=["--data", str(tmp_path / "n0")])
+    topic = unique("status")
+
+    def device(node, name):
+        return Client(node, name, will={"topic": f"{topic}/{name}", "payload": "offline", "qos": 1, "retain": True})
+
+    # One is connected before there are copies.
+    old = [device(first, "early")]
+    second = cluster.node("n1", join=[first], flags=["--data", str(tmp_path / "n1")])
+    until(lambda: in_step(first), f"{first.name} has a backup")
+    with Client(second) as watcher:
+        watcher.subscribe(f"{topic}/#", 1)
+        old.append(device(first, "late"))
+        getattr(first, fault)()
+        with device(second, "early") as early, device(second, "late") as late:
+            for client in (early, late):
+                client.publish(f"{topic}/{client.client_id}", "online", 1, retain=True)
+            assert watcher.payloads(4) == ["offline", "offline", "online", "online"]
+    first.kill()
+    for client in old:
+        client.close()

@@ -119,15 +119,31 @@ extension ClusterSimulation {
         }
     }
 
-    /// Kills a node. The sessions at the others are on their way when its stand-in appears.
+    /// Kills a node, and its clients go elsewhere. The sessions at the others are on their way when its stand-in appears.
     private func killAndMove() {
         let dying = self.pick(self.living)
-        self.end(dying, isTold: true)
+        let isTold = self.chance(70)
+        if !isTold { self.hasSilentLinks = true }
+        self.end(dying, isTold: isTold)
         for client in self.clients {
-            guard let home = client.node, home !== dying else { continue }
+            guard let home = client.node else { continue }
             self.plan(in: 0...60) { [unowned self] in
+                if home === dying { client.drop() }
                 self.connect(client, to: self.pick(self.living.filter { $0 !== home }), closingFirst: true)
+                guard home !== dying, !isTold || self.chance(50) else { return }
+                self.moveOn(client, until: self.time.now + (isTold ? 500_000_000 : 4_000_000_000))
             }
+        }
+    }
+
+    /// The client changes nodes again soon after each time that it is connected.
+    private func moveOn(_ client: VirtualClient, until end: UInt64) {
+        self.plan(in: 0...100) { [unowned self] in
+            guard self.time.now < end, self.isBusy else { return }
+            if client.isOnline {
+                self.connect(client, to: self.pick(self.living.filter { $0 !== client.node }), closingFirst: true)
+            }
+            self.moveOn(client, until: end)
         }
     }
 

@@ -30,6 +30,30 @@ extension ClusterSimulation {
         return number
     }
 
+    /// A client whose node has died says at once that it is back, on the topic of its will.
+    func revokeWill(of client: VirtualClient) {
+        let visit = self.ledger.clients[client.index].visits.dropLast().last(where: \.isConnected)
+        guard let visit, self.ledger.deaths[visit.epoch] != nil, self.isBusy else { return }
+        self.publish(client, topic: "\(Self.willTopic)\(client.index)", qos: .exactlyOnce, retain: false)
+    }
+
+    /// Nobody gets the will of a dead node's client behind what the client has published since.
+    private func judgeOrder(of will: ClusterLedger.Will, _ words: String) {
+        let messages = self.ledger.messages
+        let later = messages.indices.filter { number in
+            number > will.message && messages[number].publisher == will.client
+                && messages[number].epoch != messages[will.message].epoch
+                && !self.ledger.wills.contains { $0.message == number }
+        }
+        for client in self.clients.indices {
+            let received = self.ledger.clients[client].received.map(\.message)
+            guard let place = received.firstIndex(of: will.message),
+                let earlier = received[..<place].first(where: later.contains)
+            else { continue }
+            return self.breaks("\(words), comes to c\(client) behind \(self.ledger.words(earlier))")
+        }
+    }
+
     func judgeWills() {
         for will in self.ledger.wills {
             guard let onlineAt = will.onlineAt, let endedAt = will.endedAt else { continue }
@@ -44,9 +68,8 @@ extension ClusterSimulation {
                 return self.breaks("\(words) with a goodbye, comes to c\(receivers)")
             }
             let hasDied = self.ledger.deaths[self.ledger.messages[will.message].epoch] != nil
-            guard self.weather == .links || self.movesAtDeath && hasDied && self.clients[will.client].isKept else {
-                continue
-            }
+            guard self.weather == .links || self.movesAtDeath && hasDied else { continue }
+            if hasDied { self.judgeOrder(of: will, words) }
             switch self.fate(of: will, endedAt) {
             case .either: break
             case .never:

@@ -136,7 +136,7 @@ final class ClusterSimulation: @unchecked Sendable {
             self.publishing.append(plan)
         }
         for client in self.clients where self.chance(50) { client.willDelaySeconds = self.pick([0, 0, 1, 2]) }
-        for client in self.clients where self.movesAtDeath && client.isKept { client.willDelaySeconds = 0 }
+        for client in self.clients where self.movesAtDeath { client.willDelaySeconds = 0 }
         self.ledger.clients = self.clients.map { _ in ClusterLedger.Client() }
         self.ledger.areNodesSound = self.weather == .links
     }
@@ -265,6 +265,7 @@ final class ClusterSimulation: @unchecked Sendable {
         let ledgerClient = self.ledger.clients[client.index]
         let from = client.node?.name ?? "?"
         self.tell("\(client.name) is connected to \(from), session present: \(isPresent)")
+        if self.movesAtDeath { self.plan(in: 0...0) { [unowned self] in self.revokeWill(of: client) } }
         if !isPresent {
             // A kept session may be lost only with its node.
             if client.isKept, ledgerClient.generation > 0 {

@@ -88,7 +88,7 @@ struct ClusterSimulationTests {
         }
     }
 
-    @Test("sessions that move while a node dies get the wills of its clients")
+    @Test("sessions that move while a node dies get the wills of its clients, before their next messages")
     func movesAtDeath() throws {
         for seed in Self.seeds {
             guard let wrong = try ClusterSimulation(seed: seed, weather: .crashes, movesAtDeath: true).run() else {

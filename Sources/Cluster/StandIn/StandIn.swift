@@ -31,6 +31,9 @@ final class StandIn: Sendable {
 
     /// How long it waits for other nodes' subscriptions before it publishes wills and gives sessions out.
     private static let syncTimeMax = TimeAmount.seconds(1)
+    /// The same if it has wills. A member links with it only once that has declared the owner dead too, and its subscribers
+    /// would miss them. With the barrier this stays below the time that claims wait for a stand-in.
+    private static let syncTimeMaxForWills = TimeAmount.seconds(3)
     /// Another round of giving sessions away follows until none is left.
     private static let roundTimeMax = TimeAmount.minutes(1)
     private static let pause = TimeAmount.milliseconds(50)
@@ -38,6 +41,7 @@ final class StandIn: Sendable {
     let notice: StandInNotice
     private let broker: Broker
     private let cluster: ClusterService
+    private let clients: ClientIndex
     /// Where its storage is; nil for memory.
     private let directory: String?
     /// The tasks that use its event loop; nil once it stops. The loop ends with its broker, and must not be given anything after that.
@@ -49,6 +53,7 @@ final class StandIn: Sendable {
     init(_ copy: StoredCopy, broker: Broker, cluster: ClusterService, isOwnerDead: Bool) {
         self.broker = broker
         self.cluster = cluster
+        self.clients = copy.clients
         self.directory = copy.directory
         self.notice = StandInNotice(
             owner: copy.head.process,
@@ -74,9 +79,9 @@ final class StandIn: Sendable {
         return name + suffix
     }
 
-    /// Begins to take part. Until `serve`, other nodes' claims wait.
+    /// Begins to take part. Until `serve`, other nodes' claims for its clients wait.
     func begin(with view: View) {
-        self.cluster.holdClaims()
+        self.cluster.standIn(for: self.clients)
         self.follow(view)
     }
 
@@ -97,14 +102,11 @@ final class StandIn: Sendable {
 
     /// Publishes the wills that are due, and then gives sessions to the nodes that claim them.
     func serve() async {
-        _ = await self.cluster.firstSync(within: Self.syncTimeMax)
+        let hasWills = await self.cluster.run { [broker] in broker.hasWills } == true
+        _ = await self.cluster.firstSync(within: hasWills ? Self.syncTimeMaxForWills : Self.syncTimeMax)
         // Without links the wills would reach nobody.
         guard !Task.isCancelled else { return }
-        if self.notice.isOwnerDead {
-            await self.broker.acceptClients()
-            // A client goes on as soon as it has its session. What it publishes then comes by other links than its will.
-            await self.cluster.whenDelivered()
-        }
+        if self.notice.isOwnerDead { await self.broker.acceptClients() }
         await self.cluster.releaseClaims()
     }
 
@@ -156,34 +158,28 @@ extension ClusterService {
 
     /// Runs something on the links' loop. Returns nil if that is gone: what is submitted to it then never ends.
     @discardableResult
-    private func run<Value: Sendable>(
+    fileprivate func run<Value: Sendable>(
         in time: TimeAmount = .zero,
         _ body: @escaping @Sendable () -> Value
     ) async -> Value? {
         try? await self.loop.scheduleTask(in: time, body).futureResult.get()
     }
 
-    /// Whether no session is on its way to this node or from it.
+    /// Whether no session is on its way to this node or from it, and no will.
     fileprivate var isIdle: Bool {
-        get async { await self.run { self.state.value.takeover?.isIdle ?? true } ?? true }
+        get async {
+            await self.run {
+                guard let takeover = self.state.value.takeover else { return true }
+                return takeover.isIdle && takeover.willBarrier?.isPassed() != false
+            } ?? true
+        }
     }
 
     /// Returns false if the links' loop is gone.
     fileprivate func pause(for time: TimeAmount) async -> Bool { await self.run(in: time) {} != nil }
 
-    /// Waits until the peers have taken in what this node has published so far, for half a second at most.
-    fileprivate func whenDelivered() async {
-        for _ in 0..<250 {
-            let isDelivered = await self.run(in: .milliseconds(2)) {
-                self.state.value.hub.peers.values.allSatisfy { $0.outgoing.isDelivered() }
-            }
-            guard isDelivered == false, !Task.isCancelled else { return }
-        }
-    }
-
-    /// Has other nodes' claims wait until `releaseClaims`.
-    fileprivate func holdClaims() {
-        self.loop.execute { self.state.value.takeover?.holdClaims() }
+    fileprivate func standIn(for clients: ClientIndex) {
+        self.loop.execute { self.state.value.takeover?.standIn(for: clients) }
     }
 
     fileprivate func releaseClaims() async {

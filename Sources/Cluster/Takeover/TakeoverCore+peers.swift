@@ -63,6 +63,7 @@ extension TakeoverCore {
         self.told.remove(peer)
         self.offers?.onPeerGone(peer)
         self.untried[peer] = nil
+        self.barriers[peer] = nil
         if hasCopies, self.known[peer] != nil, self.goneSince[peer] == nil { self.goneSince[peer] = now }
         self.expectStandIn(of: peer, now: now)
         var actions: [Action] = []

@@ -286,6 +286,8 @@ package struct TakeoverCore: Sendable {
     var standIns: [NodeID: String] = [:]
     /// When members that have copies were declared dead, as long as they may be alive and have had no stand-in.
     var goneSince: [String: NIODeadline] = [:]
+    /// By the stand-ins that have asked.
+    var barriers: [String: Barrier] = [:]
     var moves = RecentMoves()
     /// Sessions that this node gives away; nil unless it is about to end.
     var offers: Offers?
@@ -367,7 +369,10 @@ package struct TakeoverCore: Sendable {
             // One that is on its way to another node will be united with the sender's.
             let leaving = Set(self.departures.values.map(\.claim.clientID))
             return sessions.filter { !leaving.contains($0.clientID) }.map { .discard($0) }
-        case .standIn, .standInOver, .copiedElsewhere, .successors, .backups, .noCopy:
+        case .barrier(let number):
+            self.onBarrier(number, from: peer)
+            return []
+        case .standIn, .standInOver, .copiedElsewhere, .successors, .backups, .noCopy, .barrierPassed:
             // `TakeoverShell` has passed it on.
             return []
         }

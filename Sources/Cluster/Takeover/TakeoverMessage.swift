@@ -107,6 +107,12 @@ package enum TakeoverMessage: Hashable, Sendable {
     case backups([NodeID])
     /// The sender has no copy of this node that it could open, so the next backup need not wait for it.
     case noCopy(owner: NodeID)
+    /// From a stand-in whose wills all its peers have taken in: asks when they are in the sessions that move to the receiver.
+    case barrier(UInt64)
+    /// The answer.
+    ///
+    /// - Parameter wasStraggler: a session had to wait for its old owner to pass on the stand-in's messages.
+    case barrierPassed(UInt64, wasStraggler: Bool)
 }
 
 extension TakeoverMessage {
@@ -144,6 +150,8 @@ extension TakeoverMessage {
         case successors = 18
         case backups = 19
         case noCopy = 20
+        case barrier = 21
+        case barrierPassed = 22
     }
 
     // MARK: Writing
@@ -226,6 +234,11 @@ extension TakeoverMessage {
         case .noCopy(let owner):
             body.write(Kind.noCopy.rawValue, 0)
             body.writeNode(owner)
+        case .barrier(let number):
+            body.write(Kind.barrier.rawValue, number)
+        case .barrierPassed(let number, let wasStraggler):
+            body.write(Kind.barrierPassed.rawValue, number)
+            body.writeInteger(wasStraggler ? 1 : 0 as UInt8)
         case .successors(let successors):
             body.write(Kind.successors.rawValue, UInt64(successors.count))
             for (name, successor) in successors.sorted(by: { $0.key < $1.key }) {
@@ -379,6 +392,10 @@ extension TakeoverMessage {
             return .backups(try reader.nodes())
         case .noCopy:
             return .noCopy(owner: try reader.node())
+        case .barrier:
+            return .barrier(claim)
+        case .barrierPassed:
+            return .barrierPassed(claim, wasStraggler: try reader.flag())
         case .successors:
             guard claim <= UInt64(reader.remaining / 11) else {
                 throw LinkError(.malformed, "more successors than there are bytes for")

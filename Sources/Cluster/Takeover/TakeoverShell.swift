@@ -43,6 +43,9 @@ final class TakeoverShell: LinkObserver {
     private var isTimerArmed = false
     /// Claims that came before this broker may give sessions out; nil when it may.
     private var heldClaims: [(claim: TakeoverMessage, peer: String)]?
+    /// Both are nil unless this is a stand-in.
+    private var copiedClients: ClientIndex?
+    private(set) var willBarrier: WillBarrier?
 
     init(
         name: String,
@@ -107,7 +110,7 @@ final class TakeoverShell: LinkObserver {
         self.logger.trace("about sessions, from a peer", metadata: ["peer": "\(peer)", "message": "\(message)"])
         switch message {
         case .claim(let claim):
-            if self.heldClaims?.append((message, peer)) != nil { return }
+            if self.isInCopy(claim.clientID), self.heldClaims?.append((message, peer)) != nil { return }
             self.tellOfCopies(claim, peer)
         // The copy is out of date.
         case .copy(_, let owner) where self.hub.hasSuccessor(owner): return
@@ -119,6 +122,8 @@ final class TakeoverShell: LinkObserver {
         case .backups(let nodes): self.hub.succession?.onBackups(nodes, of: peer)
         case .noCopy(let owner): self.hub.succession?.onNoCopy(of: owner, at: peer)
         case .successors(let successors): self.hub.onSuccessors(successors, from: peer)
+        case .barrierPassed(let number, let wasStraggler):
+            self.willBarrier?.onPassed(number, wasStraggler: wasStraggler, at: peer)
         default: break
         }
         self.carryOut(self.core.onMessage(message, from: peer, now: self.loop.now))
@@ -136,9 +141,11 @@ final class TakeoverShell: LinkObserver {
         self.carryOut(self.core.onSessionsMoved(from: owner, now: self.loop.now))
     }
 
-    /// Has other nodes' claims wait until `releaseClaims`.
-    func holdClaims() {
-        self.heldClaims = self.heldClaims ?? []
+    /// Has other nodes' claims for these clients wait until `releaseClaims`, and then until their wills have arrived.
+    func standIn(for clients: ClientIndex) {
+        self.heldClaims = []
+        self.copiedClients = clients
+        self.willBarrier = WillBarrier(hub: self.hub) { [broker] in broker.willCount }
     }
 
     func releaseClaims() {
@@ -191,6 +198,7 @@ final class TakeoverShell: LinkObserver {
 
     func carryOut(_ actions: [TakeoverCore.Action]) {
         for action in actions { self.carryOut(action) }
+        for action in self.core.passBarriers() { self.carryOut(action) }
         self.setTimer()
     }
 
@@ -319,8 +327,21 @@ final class TakeoverShell: LinkObserver {
                     earlier: session.earlierMove
                 )
             }
-            self.carryOut(self.core.onFenced(key, fenced, now: self.loop.now))
+            self.afterWill(of: claim.clientID) { [weak self] in
+                guard let self else { return }
+                self.carryOut(self.core.onFenced(key, fenced, now: self.loop.now))
+            }
         }
+    }
+
+    /// Other clients must not wait: the barrier may be waiting for their moves.
+    private func afterWill(of clientID: String, _ body: @escaping () -> Void) {
+        guard self.isInCopy(clientID), let barrier = self.willBarrier else { return body() }
+        barrier.whenPassed(body)
+    }
+
+    private func isInCopy(_ clientID: String) -> Bool {
+        self.copiedClients?.contains(ClientIndex.hash(clientID)) == true
     }
 
     private func retry(_ claim: TakeoverMessage.Claim, _ peer: String) {

@@ -186,6 +186,8 @@ final class Session {
     var heldWillDue = NIODeadline.distantFuture
     /// The number under which the client's will is stored; 0 if none is.
     var willNumber: UInt64 = 0
+    /// The session is not kept, and yet the storage names its client under that number.
+    var isClientOfWillStored = false
     /// Counts lost connections, so that a timer set for an earlier loss can be ignored.
     var disconnects: UInt64 = 0
     /// When the delayed will is due, and when the session ends if its client stays away.

@@ -245,7 +245,7 @@ extension Shard {
         if let connection = session.connection {
             session.connection = nil
             connection.onTakenOver(session, continues: !ends, by: request.newcomer)
-        } else if request.discards || session.heldWillDue <= self.now {
+        } else if ends || session.heldWillDue <= self.now {
             self.publishWill(ofEnding: session)
         }
         if !ends, session.endDue < .distantFuture || session.delayedWill != nil {

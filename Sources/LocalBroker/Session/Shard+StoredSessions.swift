@@ -125,6 +125,8 @@ struct LoadedSession: Sendable {
     var disconnectedAt: UInt64
     /// The client was connected when that process ended.
     let wasConnected: Bool
+    /// How much later than its expiry says it ends.
+    var graceSeconds: UInt32 = 0
     /// The will whose delay runs, and when it is due.
     var will: (StoredWill, dueAt: UInt64)?
     /// Memory that its messages take so far.
@@ -218,7 +220,8 @@ struct LoadedSession: Sendable {
     /// When the session ends, by the broker's clock; nil for never.
     var endsAt: UInt64? {
         guard self.state.expirySeconds != .max else { return nil }
-        let (end, isOver) = self.disconnectedAt.addingReportingOverflow(UInt64(self.state.expirySeconds) * 1000)
+        let seconds = UInt64(self.state.expirySeconds) + UInt64(self.graceSeconds)
+        let (end, isOver) = self.disconnectedAt.addingReportingOverflow(seconds * 1000)
         return isOver ? nil : end
     }
 }

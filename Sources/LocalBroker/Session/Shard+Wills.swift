@@ -32,6 +32,7 @@ extension Shard {
     }
 
     func publish(_ will: StoredWill, of session: Session?) {
+        self.willCount += 1
         let expiry = will.expirySeconds.map { self.nowMilliseconds + UInt64($0) * 1000 } ?? 0
         will.withMessage(expiry: expiry) { message in
             _ = self.delivery.publish(message, from: nil, publisher: session, scope: .everyone)
@@ -61,12 +62,38 @@ extension Shard {
             )
         )
         self.recycle(record)
+        self.storeClient(ofWill: session)
+    }
+
+    /// Says in the storage whose will it is, if the session is not kept: as a session that ends with its connection. By that
+    /// a node with a copy knows the client when it comes, and publishes the will before it lets the client go on.
+    private func storeClient(ofWill session: Session) {
+        guard session.willNumber != 0, session.willNumber != session.state.storedNumber,
+            session.state.expirySeconds == 0, self.shared.storage?.hasCopies == true
+        else { return }
+        session.isClientOfWillStored = true
+        let stored = Stored.Session(
+            number: session.willNumber,
+            clientID: session.clientID.text,
+            userName: session.state.userName?.text,
+            expirySeconds: 0,
+            disconnectedAt: 0
+        )
+        self.store(.put(.session(stored)))
+    }
+
+    /// Copies begin while clients are connected.
+    func storeClientsOfWills() {
+        self.beginTick()
+        for session in self.sessions.values { self.storeClient(ofWill: session) }
     }
 
     /// Removes the stored will: it has been published, or never will be.
     func forgetWill(of session: Session) {
         guard session.willNumber != 0 else { return }
         self.store(.delete(.will(session: session.willNumber)))
+        if session.isClientOfWillStored { self.store(.delete(.session(session.willNumber))) }
+        session.isClientOfWillStored = false
         session.willNumber = 0
     }
 

@@ -44,6 +44,8 @@ final class Shard {
     @exclusivity(unchecked) var journal = ShardJournal()
     /// Wills to publish as soon as the broker serves clients.
     var leftWills: [Stored.Will] = []
+    /// How many wills have been published here.
+    var willCount: UInt64 = 0
     var peerPromises = PeerPromises()
     /// What has happened in this tick, for those who read events.
     var newEvents: [BrokerEvent] = []

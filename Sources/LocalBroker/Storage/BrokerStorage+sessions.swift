@@ -30,7 +30,12 @@ extension BrokerStorage {
         let nowMilliseconds = self.clock.startMilliseconds
         var wallLead = Int64(clamping: shared.wallClock()) - Int64(clamping: nowMilliseconds)
         if shared.configuration.standsIn != nil { wallLead -= StandInSettings.clockError }
-        var sessions = try await self.readSessions(nowMilliseconds: nowMilliseconds, wallLead: wallLead)
+        let heldSeconds = shared.configuration.standsIn?.willsHeldSeconds ?? 0
+        var sessions = try await self.readSessions(
+            nowMilliseconds: nowMilliseconds,
+            wallLead: wallLead,
+            heldSeconds: heldSeconds
+        )
         let goneCount = areGone ? sessions.count : 0
         if areGone {
             for number in sessions.keys { self.submit(.deleteSession(number)) }
@@ -55,7 +60,7 @@ extension BrokerStorage {
         var (wills, lastWill) = try await self.readWills(
             into: sessions,
             nowMilliseconds: nowMilliseconds,
-            heldSeconds: shared.configuration.standsIn?.willsHeldSeconds ?? 0
+            heldSeconds: heldSeconds
         )
         if areGone {
             // So has it their wills.
@@ -178,13 +183,21 @@ extension BrokerStorage {
     ///
     /// - Parameter wallLead: how far the wall clock is ahead of the broker's. Sessions of one client are ordered by the
     ///   wall clock.
-    private func readSessions(nowMilliseconds: UInt64, wallLead: Int64) async throws -> [UInt64: Loading] {
+    /// - Parameter heldSeconds: how long clients that were connected may still be so, at their own node.
+    private func readSessions(
+        nowMilliseconds: UInt64,
+        wallLead: Int64,
+        heldSeconds: UInt32
+    ) async throws -> [UInt64: Loading] {
         var sessions: [UInt64: Loading] = [:]
         try await self.forEach(.sessions) { value in
             guard case .session(var stored) = value else { return }
-            let session = LoadedSession(stored, nowMilliseconds: nowMilliseconds, wallLead: wallLead)
+            var session = LoadedSession(stored, nowMilliseconds: nowMilliseconds, wallLead: wallLead)
+            // A session that ended earlier would publish its will.
+            if session.wasConnected { session.graceSeconds = heldSeconds }
             guard session.endsAt.map({ $0 > nowMilliseconds }) ?? true else {
-                self.submit(.deleteSession(stored.number))
+                // The will of a session that is not kept stays stored until it is published.
+                self.submit(stored.expirySeconds == 0 ? .delete(value.key) : .deleteSession(stored.number))
                 return
             }
             sessions[stored.number] = Loading(session)

@@ -97,7 +97,9 @@ extension Broker {
     package func setStorageCopies(_ copies: any StorageCopies, epoch: UInt64) -> UInt64 {
         guard let storage = self.storage?.host else { return 0 }
         self.shared.nodeEpoch.store(epoch, ordering: .relaxed)
-        return storage.writer.setCopies(copies, after: storage.lastBatch, bootEpoch: self.identity.bootEpoch)
+        let last = storage.writer.setCopies(copies, after: storage.lastBatch, bootEpoch: self.identity.bootEpoch)
+        for mailbox in self.shared.mailboxes { mailbox.post(.command { $0.storeClientsOfWills() }) }
+        return last
     }
 
     /// Succeeds when all that the shards have so far is stored, and copied if there are copies; or when an attempt to

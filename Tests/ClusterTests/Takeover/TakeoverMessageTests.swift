@@ -65,6 +65,8 @@ struct TakeoverMessageTests {
         ),
         (.standInOver(Self.straggler, isDone: true), "0f 00 00 00 00 00 00 00 00 05 01 78 01"),
         (.copiedElsewhere(batch: 300), "11 ac 02"),
+        (.barrier(300), "15 ac 02"),
+        (.barrierPassed(3, wasStraggler: true), "16 03 01"),
         (.successors([:]), "12 00"),
         (
             .successors(["x": LinkHello.Successor(epoch: 5, batch: 300, isOld: true)]),

@@ -34,6 +34,39 @@ struct StandInTests {
         }
     }
 
+    @Test(
+        "a session whose client may still be connected to the node does not end before wills are due",
+        arguments: [0, 300] as [UInt32],
+        [0, 60] as [UInt32]
+    )
+    func ends(heldSeconds: UInt32, expirySeconds: UInt32) async throws {
+        try await TestBroker.run(.test()) { test async throws in
+            let session = Stored.Session(
+                number: 1,
+                clientID: "c",
+                userName: nil,
+                expirySeconds: expirySeconds,
+                disconnectedAt: 0
+            )
+            let storage = MemoryStorage()
+            try await storage.write([.put(.session(session))], isDurable: false)
+            let standIn = try await test.broker.makeStandIn(
+                name: "n~1",
+                storage: storage,
+                nowMilliseconds: 1_000_000,
+                willsHeldSeconds: heldSeconds,
+                epoch: 1,
+                freed: FreedIdentifiers(after: 0)
+            )
+            let endsAt = try await standIn.linkLoop.submit {
+                standIn.linkShard.sessions.values.first.flatMap { standIn.linkShard.absence(of: $0).endsAt }
+            }.get()
+            await standIn.stop()
+            let seconds = UInt64(heldSeconds + expirySeconds)
+            #expect(endsAt.map { ($0 - 1_000_000 + 30_000) / 60_000 } == (seconds == 0 ? nil : seconds / 60))
+        }
+    }
+
     @Test("wills wait longer if the node may be alive: it publishes them itself", arguments: [0, 300])
     func wills(heldSeconds: UInt32) async throws {
         try await TestBroker.run(.test()) { test async throws in

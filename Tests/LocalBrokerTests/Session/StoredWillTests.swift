@@ -59,6 +59,39 @@ struct StoredWillTests {
         }
     }
 
+    @Test("with copies the storage says whose it is, also if the session is not kept", arguments: [false, true])
+    func client(isConnectedFirst: Bool) async throws {
+        let storage = MemoryStorage()
+        var left = storage
+        try await TestBroker.run(self.configuration(storage)) { broker async throws in
+            if !isConnectedFirst { broker.broker.setStorageCopies(TestCopies(), epoch: 1) }
+            let subscriber = try await broker.connect("s", keeps: true)
+            try await subscriber.subscribe("w")
+            try await subscriber.disconnect()
+            let client = try await broker.connect("c", will: self.will())
+            if isConnectedFirst {
+                #expect(try await eventually { try await storage.all(.wills).count == 1 })
+                #expect(try await self.clients(storage) == ["s"])
+                broker.broker.setStorageCopies(TestCopies(), epoch: 1)
+            }
+            #expect(try await eventually { try await self.clients(storage) == ["c", "s"] })
+            left = try await self.copy(storage)
+            try await client.disconnect()
+            #expect(try await eventually { try await self.clients(storage) == ["s"] })
+        }
+        try await TestBroker.run(self.configuration(left)) { [left] broker async throws in
+            try await broker.reconnect("s").expectMessage("w", "gone")
+            #expect(try await eventually { try await self.clients(left) == ["s"] })
+        }
+    }
+
+    private func clients(_ storage: MemoryStorage) async throws -> [String] {
+        try await storage.all(.sessions).compactMap {
+            if case .session(let session) = $0 { session.clientID } else { nil }
+        }
+        .sorted()
+    }
+
     @Test("its delay goes on, and it is published then")
     func delay() async throws {
         let storage = try await self.killed(keeps: true, delay: 1000)

@@ -1,0 +1,79 @@
+import LocalBroker
+import NIOCore
+import Testing
+
+@testable import Cluster
+
+/// The stand-in `x` asks `b`, to which the session of client `s` moves.
+@Suite("Wills in sessions that move")
+struct BarrierTests {
+    private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
+    private let x = NodeID(name: "x", epoch: 7)
+    private var core = TakeoverCore(name: "b", epoch: 0)
+
+    init() {
+        for peer in ["a", "x"] { _ = self.core.onKnown(peer, epoch: 7, now: self.now) }
+        _ = self.core.onLinkUp("a", now: self.now)
+    }
+
+    private mutating func receive(_ message: TakeoverMessage, from peer: String) -> [TakeoverCore.Action] {
+        _ = self.core.onMessage(message, from: peer, now: self.now)
+        return self.core.passBarriers()
+    }
+
+    private mutating func beginMove(of clientID: String = "s", from oldOwner: String = "a") -> UInt64 {
+        let number = self.core.onConnect(clientID: clientID, userName: nil, discards: false, epoch: 9, now: self.now)
+            .number
+        _ = self.receive(
+            .subscriptions(claim: number, epoch: 3, isLast: true, stragglers: [], ByteBuffer()),
+            from: oldOwner
+        )
+        _ = self.core.onInstalled(number, oldOwner: oldOwner, tableSequence: 4, now: self.now)
+        return number
+    }
+
+    private mutating func endMove(_ number: UInt64, stragglers: [NodeID]) -> [TakeoverCore.Action] {
+        let key = ClaimKey(newOwner: "b", number: number)
+        _ = self.core.onQuiesced(key, oldOwner: "a", now: self.now)
+        for peer in stragglers.isEmpty ? ["a", "x"] : ["a"] {
+            _ = self.receive(.marker(key, oldOwner: "a"), from: peer)
+        }
+        _ = self.receive(.state(claim: number, isLast: true, stragglers: stragglers, ByteBuffer()), from: "a")
+        _ = self.core.onWhole(number, oldOwner: "a", isReadable: true, now: self.now)
+        return self.core.passBarriers()
+    }
+
+    @Test("the answer waits for moves that are under way, and not for later ones")
+    mutating func move() {
+        let number = self.beginMove()
+        #expect(self.receive(.barrier(1), from: "x").isEmpty)
+        _ = self.beginMove(of: "t")
+        #expect(self.endMove(number, stragglers: []) == [.send(.barrierPassed(1, wasStraggler: false), to: "x")])
+        #expect(self.core.passBarriers().isEmpty)
+    }
+
+    @Test("it waits for what the old owner passes on of the stand-in, and says so")
+    mutating func rest() {
+        let number = self.beginMove()
+        #expect(self.receive(.barrier(1), from: "x").isEmpty)
+        #expect(self.endMove(number, stragglers: [self.x]).isEmpty)
+        let rest = TakeoverMessage.rest(claim: number, straggler: self.x, isMarked: false, isLast: true, ByteBuffer())
+        #expect(self.receive(rest, from: "a") == [.send(.barrierPassed(1, wasStraggler: true), to: "x")])
+    }
+
+    @Test("it does not wait for the stand-in's own sessions, which wait for it")
+    mutating func ownSessions() {
+        _ = self.core.onLinkUp("x", now: self.now)
+        _ = self.beginMove(from: "x")
+        _ = self.core.onConnect(clientID: "t", userName: nil, discards: false, epoch: 9, now: self.now)
+        #expect(self.receive(.barrier(1), from: "x") == [.send(.barrierPassed(1, wasStraggler: false), to: "x")])
+    }
+
+    @Test("a stand-in that is gone gets no answer")
+    mutating func gone() {
+        let number = self.beginMove()
+        #expect(self.receive(.barrier(1), from: "x").isEmpty)
+        _ = self.core.onPeerGone("x", now: self.now) + self.core.onLost("x", now: self.now)
+        #expect(self.endMove(number, stragglers: []).isEmpty)
+    }
+}
