@@ -19,6 +19,9 @@ extension ClusterSimulation {
         case deathOfNewOwner
         /// A client changes sides in a cut, in the middle of QoS 2 messages.
         case changeOfSides
+        /// A node is cut off for a few seconds before its backup has a session that has come to it. Another session with the same
+        /// filter leaves its copy.
+        case moveBeforeCut
         /// A node goes on without a backup, dies, and is back after its old copy was opened.
         case oldCopy
         /// A node dies after it has changed backups, and the former one still has a copy.
@@ -43,7 +46,7 @@ extension ClusterSimulation {
             switch self {
             case .lostBatch, .deathBeforeCopy, .deathBeforeAnswer, .lostMarker, .movedMember, .groupsAtDeath: .crashes
             case .deathOfOldOwner, .deathOfNewOwner: .crashes
-            case .changeOfSides, .groupsInCut, .earlyMarker, .lostAnswer: .partitions
+            case .changeOfSides, .moveBeforeCut, .groupsInCut, .earlyMarker, .lostAnswer: .partitions
             case .oldCopy, .formerBackup, .groupsInLongSilence: .all
             }
         }
@@ -70,6 +73,7 @@ extension ClusterSimulation {
         case .deathOfOldOwner: self.dieAsOldOwner(roles)
         case .deathOfNewOwner: self.dieAsNewOwner(roles)
         case .changeOfSides: self.changeSides(roles)
+        case .moveBeforeCut: self.moveBeforeCut(roles)
         case .oldCopy: self.openOldCopy(roles)
         case .formerBackup: self.changeBackups(roles)
         case .lostMarker: self.loseMarker(roles)
@@ -158,6 +162,23 @@ extension ClusterSimulation {
         self.send(5, by: near)
         self.wait("a message has come", stepMilliseconds: 0.02) { !subscriber.unreleased.isEmpty }
         self.move(subscriber, to: roles.backup)
+    }
+
+    private func moveBeforeCut(_ roles: Roles) {
+        let other = self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.join(roles.third, subscribing: ["t/0"])
+        let publisher = self.join(roles.backup, isKept: false)
+        self.connect(subscriber, to: roles.owner, closingFirst: true)
+        self.wait("the session has come", stepMilliseconds: 0.005) {
+            roles.owner.process?.shard.sessions[subscriber.clientID]?.connection != nil
+        }
+        self.isolate(roles.owner)
+        self.move(other, to: roles.backup)
+        self.run(milliseconds: 100)
+        self.send(3, by: publisher)
+        self.wait("all is acknowledged") { !publisher.hasUnacknowledged }
+        self.network.healAll()
+        self.membership.lookAtAll()
     }
 
     private func openOldCopy(_ roles: Roles) {

@@ -82,6 +82,7 @@ extension TakeoverCore {
     /// Asks a stand-in that is linked now for all sessions that clients wait for.
     private mutating func askStandIn(_ name: String, now: NIODeadline) -> [Action] {
         guard let owner = self.standIns.first(where: { $0.value == name })?.key else { return [] }
+        for key in self.departures.keys where key.newOwner == owner.name { self.departures[key]?.hasMetStandIn = true }
         // A session that is on its way back there may have arrived before its new owner died.
         let leaving = Set(self.departures.filter { $0.key.newOwner == owner.name }.map(\.value.claim.clientID))
         let moved = self.moves.sessions(from: owner).filter { !leaving.contains($0.clientID) }
@@ -163,12 +164,20 @@ extension TakeoverCore {
 
     /// A node was taken for dead for a moment while sessions were on their way there. It will say itself what has become of
     /// them, and who may still have messages for them.
-    mutating func awaitWord(of peer: String, now: NIODeadline) {
-        for (key, departure) in self.departures where departure.awaitsStandIn && key.newOwner == peer {
-            guard !departure.isNewOwnerLost else { continue }
+    ///
+    /// Not so if it has had a stand-in that lacked the session. Messages were kept for the node by the stand-in's routes then,
+    /// so some may be here alone. The session is taken back, and the two are united.
+    mutating func awaitWord(of peer: String, now: NIODeadline) -> [Action] {
+        var actions: [Action] = []
+        for key in self.departures.keys.sorted(by: ClaimKey.order) where key.newOwner == peer {
+            guard let departure = self.departures[key], departure.awaitsStandIn, !departure.isNewOwnerLost else {
+                continue
+            }
             self.departures[key]?.awaitsStandIn = false
             self.departures[key]?.deadline = now + self.settings.giveTimeout
+            if departure.hasMetStandIn { actions += self.cancel(key, now: now) }
         }
+        return actions
     }
 
     /// A node that was restarted, or a stand-in, says which sessions it has. Among them may be some that were on their way

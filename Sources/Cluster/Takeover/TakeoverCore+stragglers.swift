@@ -69,7 +69,7 @@ extension TakeoverCore {
         self.known[peer] = epoch
         self.alive.insert(peer)
         self.goneSince[peer] = nil
-        if isNew { actions += self.takeFromOthers(than: node, now: now) } else { self.awaitWord(of: peer, now: now) }
+        actions += isNew ? self.takeFromOthers(than: node, now: now) : self.awaitWord(of: peer, now: now)
         // The broker has given the node a new slot, so tell it again which sessions have the node's marker. Where a
         // session has left, a restarted node needs none: before it publishes anything it learns of both owners'
         // subscriptions, and the new owner takes its messages.

@@ -210,6 +210,8 @@ package struct TakeoverCore: Sendable {
         var isCancelled = false
         /// The new owner is dead. Its stand-in may have the session.
         var awaitsStandIn = false
+        /// This node has been linked with that stand-in.
+        var hasMetStandIn = false
         /// The process that claimed it is dead for certain.
         var isNewOwnerLost = false
         /// The session has been sent, or is about to be.
