@@ -6,6 +6,17 @@ import Testing
 
 @Suite("A broker that stands in for a dead node")
 struct StandInTests {
+    private func standIn(at host: Broker, _ storage: MemoryStorage, heldSeconds: UInt32) async throws -> Broker {
+        try await host.makeStandIn(
+            name: "n~1",
+            storage: storage,
+            nowMilliseconds: 1_000_000,
+            willsHeldSeconds: heldSeconds,
+            epoch: 1,
+            freed: FreedIdentifiers(after: 0)
+        )
+    }
+
     @Test("its sessions are older than one that the client has elsewhere, though clocks are not exact")
     func epochs() async throws {
         try await TestBroker.run(.test()) { test async throws in
@@ -19,14 +30,7 @@ struct StandInTests {
             let storage = MemoryStorage()
             try await storage.write([.put(.session(session))], isDurable: false)
             let elsewhere = test.broker.shared.makeEpoch()
-            let standIn = try await test.broker.makeStandIn(
-                name: "n~1",
-                storage: storage,
-                nowMilliseconds: 1_000_000,
-                willsHeldSeconds: 0,
-                epoch: 1,
-                freed: FreedIdentifiers(after: 0)
-            )
+            let standIn = try await self.standIn(at: test.broker, storage, heldSeconds: 0)
             let held = try await standIn.heldSessions().get()
             await standIn.stop()
             #expect(held.map(\.clientID) == ["c"])
@@ -50,14 +54,7 @@ struct StandInTests {
             )
             let storage = MemoryStorage()
             try await storage.write([.put(.session(session))], isDurable: false)
-            let standIn = try await test.broker.makeStandIn(
-                name: "n~1",
-                storage: storage,
-                nowMilliseconds: 1_000_000,
-                willsHeldSeconds: heldSeconds,
-                epoch: 1,
-                freed: FreedIdentifiers(after: 0)
-            )
+            let standIn = try await self.standIn(at: test.broker, storage, heldSeconds: heldSeconds)
             let endsAt = try await standIn.linkLoop.submit {
                 standIn.linkShard.sessions.values.first.flatMap { standIn.linkShard.absence(of: $0).endsAt }
             }.get()
@@ -88,14 +85,7 @@ struct StandInTests {
             )
             let storage = MemoryStorage()
             try await storage.write([.put(.session(session)), .put(.will(will))], isDurable: false)
-            let standIn = try await test.broker.makeStandIn(
-                name: "n~1",
-                storage: storage,
-                nowMilliseconds: 1_000_000,
-                willsHeldSeconds: heldSeconds,
-                epoch: 1,
-                freed: FreedIdentifiers(after: 0)
-            )
+            let standIn = try await self.standIn(at: test.broker, storage, heldSeconds: heldSeconds)
             await standIn.stop()
             var held = will
             held.dueAt += UInt64(heldSeconds) * 1000
