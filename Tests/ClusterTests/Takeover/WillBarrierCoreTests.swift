@@ -1,0 +1,68 @@
+import NIOCore
+import Testing
+
+@testable import Cluster
+
+@Suite("A stand-in that waits for its wills to arrive")
+struct WillBarrierCoreTests {
+    private var now = NIODeadline.uptimeNanoseconds(1_000_000_000)
+    private var core = WillBarrierCore()
+
+    @discardableResult
+    private mutating func advance(
+        wills: UInt64 = 2,
+        peers: Set<String> = ["a", "b"],
+        areDelivered: Bool = true
+    ) -> WillBarrierCore.Question? {
+        self.core.advance(wills: wills, peers: peers, areDelivered: areDelivered, now: self.now)
+    }
+
+    private mutating func answer(_ number: UInt64, from peers: String..., wasStraggler: Bool = false) {
+        for peer in peers { #expect(self.core.onAnswer(number, wasStraggler: wasStraggler, from: peer) == true) }
+    }
+
+    @Test("it asks once the peers have the wills, and waits for each answer")
+    mutating func asks() {
+        #expect(self.advance(areDelivered: false) == nil)
+        #expect(self.advance() == .init(number: 1, peers: ["a", "b"]))
+        self.answer(1, from: "a")
+        #expect(self.advance() == nil && self.core.passed == 0)
+        self.answer(1, from: "b")
+        #expect(self.advance() == nil && self.core.passed == 2)
+    }
+
+    @Test("it asks all again if a session got wills from its old owner")
+    mutating func straggler() {
+        self.advance()
+        self.answer(1, from: "a", wasStraggler: true)
+        self.answer(1, from: "b")
+        #expect(self.advance() == .init(number: 2, peers: ["a", "b"]) && self.core.passed == 0)
+        #expect(self.core.onAnswer(1, wasStraggler: false, from: "a") == false)
+        self.answer(2, from: "a", "b")
+        #expect(self.advance() == nil && self.core.passed == 2)
+    }
+
+    @Test("wills that are published meanwhile need a round of their own")
+    mutating func laterWills() {
+        self.advance()
+        self.answer(1, from: "a", "b")
+        #expect(self.advance(wills: 3) == nil && self.core.passed == 2)
+        #expect(self.advance(wills: 3)?.number == 2)
+    }
+
+    @Test("a peer that has lost its link is not waited for")
+    mutating func lostPeer() {
+        self.advance()
+        self.answer(1, from: "a")
+        #expect(self.advance(peers: ["a"]) == nil && self.core.passed == 2)
+    }
+
+    @Test("one that hangs is waited for a bounded time", arguments: [false, true])
+    mutating func hangs(areDelivered: Bool) {
+        self.advance(areDelivered: areDelivered)
+        self.now = self.now + WillBarrierCore.roundTimeMax - .milliseconds(1)
+        #expect(self.advance(areDelivered: areDelivered) == nil && self.core.passed == 0)
+        self.now = self.now + .milliseconds(1)
+        #expect(self.advance(areDelivered: areDelivered) == nil && self.core.passed == 2)
+    }
+}
