@@ -42,6 +42,7 @@ enum control {
     OTHER_SYNCS,
     DIRECTORY_SYNCS,
     FAULTS,
+    SYNCS_BEGUN,
 };
 
 enum { SECTOR = 512, FILES = 256, DESCRIPTORS = 1 << 16 };
@@ -213,7 +214,9 @@ static void sync_names(const char *path) {
 }
 
 static int synchronise(struct file *file, int descriptor) {
-    if (control[SYNC_DELAY]) usleep(control[SYNC_DELAY] * 1000);
+    int delay = control[SYNC_DELAY];
+    __sync_add_and_fetch(&control[SYNCS_BEGUN], 1);
+    if (delay) usleep(delay * 1000);
     enum control counter = file->object < 0 ? DIRECTORY_SYNCS : file->is_log ? LOG_SYNCS : OTHER_SYNCS;
     __sync_add_and_fetch(&control[counter], 1);
     if (fails(FAIL_SYNC)) {

@@ -3,13 +3,14 @@
 `loaded.py` says exactly what is checked.
 """
 
+import itertools
 import time
 
 import pytest
 
 from crowd import Crowd
-from dunlin import RawSession, until
-from power import LOG_SYNCS, SYNC_DELAY, Disk
+from dunlin import Client, RawSession, until
+from power import LOG_SYNCS, SYNC_DELAY, SYNCS_BEGUN, Disk
 from test_failover_outages import OUTAGES
 from test_failover_rounds import cluster_with_copies, told, wait_for_copies
 from test_node_status import status
@@ -112,3 +113,26 @@ def test_a_backup_whose_disk_stalls_does_not_hold_up_its_neighbour(cluster, tmp_
     assert status(first)["replicas"]["unsafe"] == 0
     first.kill()
     expect_messages(second, 1000)
+
+
+def test_a_session_that_a_stalled_disk_has_not_taken_is_found_while_its_copy_is_opened(cluster, tmp_path):
+    disk = Disk(tmp_path / "card")
+    first = cluster.node("n0", flags=["--data", str(tmp_path / "data"), "--sync", "os"])
+    flags = ["--data", disk.data, "--sync", "os"]
+    second = cluster.node("n1", join=[first], flags=flags, environment=disk.environment)
+    wait_for_copies([first, second])
+    with Client(first, "earlier", clean=False, expiry=3600) as earlier:
+        earlier.subscribe("kept", 1)
+    disk.set(SYNC_DELAY, 1500)
+    syncs = disk.control[SYNCS_BEGUN]
+    with RawSession(first, "publisher") as publisher:
+        for number in itertools.count(1):
+            publish(publisher, number)
+            if disk.control[SYNCS_BEGUN] > syncs:
+                break
+        disk.set(SYNC_DELAY, 0)
+        keep_session(first)
+        publish(publisher, 1)
+    first.kill()
+    until(lambda: "member failed" in second.log(), "the death is declared")
+    expect_messages(second, 1)

@@ -35,7 +35,18 @@ struct CopyBacklogTests {
         _ = backlog.add(self.batch(2), isOfWholeCopy: true, now: self.late)
         #expect(backlog.takeLate(now: self.late) == self.batch(2))
         #expect(backlog.onWritten(first) == true)
-        #expect(backlog.hasSession(of: "c2") && !backlog.hasSession(of: "c1") && backlog.lastConfirmed == 2)
+        #expect(backlog.hasSession(of: ClientIndex.hash("c2")) && !backlog.hasSession(of: ClientIndex.hash("c1")))
+        #expect(backlog.lastConfirmed == 2)
+    }
+
+    @Test("it knows a session from when it comes until it is written for the last time")
+    func sessions() {
+        var backlog = CopyBacklog()
+        let numbers = [1, 1].map { backlog.add(self.batch($0), isOfWholeCopy: true, now: self.start) }
+        backlog.onWritten(numbers[0])
+        #expect(Array(backlog.clients) == [ClientIndex.hash("c1")])
+        backlog.onWritten(numbers[1])
+        #expect(Array(backlog.clients).isEmpty)
     }
 
     @Test("beyond a bound it confirms only as much as the disk takes")

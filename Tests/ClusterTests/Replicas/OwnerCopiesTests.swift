@@ -35,6 +35,18 @@ struct OwnerCopiesTests {
         } ?? []
     }
 
+    @Test("a copy counts as whole before its owner is told so")
+    func wholeBeforeAnswer() async {
+        let store = ReplicaStore(OwnerCopies(of: "a", in: nil), logger: Self.logger)
+        let owner = await withCheckedContinuation { continuation in
+            store.apply(Self.batch(1, generation: 1, isFirst: true, isLast: true), epoch: 7, shift: 0) { _ in
+                continuation.resume(returning: store.wholeOwner)
+            }
+        }
+        #expect(owner == NodeID(name: "a", epoch: 7))
+        await store.stop()
+    }
+
     @Test("an older whole copy stays until the new one is whole", arguments: [false, true])
     func older(isOnDisk: Bool) async throws {
         try await TemporaryDirectory.with { directory async throws in

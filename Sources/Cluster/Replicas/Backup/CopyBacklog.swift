@@ -12,6 +12,8 @@ struct CopyBacklog: Sendable {
         let bytes: Int
         let since: NIODeadline
         let isOfWholeCopy: Bool
+        /// Who has a session in it, as `ClientIndex` names them.
+        let clients: [UInt64]
     }
 
     /// A disk that takes longer than this has stalled.
@@ -24,6 +26,8 @@ struct CopyBacklog: Sendable {
     private var confirmed = Fifo<Entry>()
     private var confirmedBytes = 0
     private var unconfirmed = Fifo<Entry>()
+    /// How often each client is in the entries.
+    private var counts: [UInt64: Int] = [:]
     private var lastNumber: UInt64 = 0
 
     /// When the oldest batch came; nil if there is none.
@@ -42,10 +46,25 @@ struct CopyBacklog: Sendable {
     /// - Returns: its number for `onWritten`.
     mutating func add(_ batch: ReplicaReceiver.Batch, isOfWholeCopy: Bool, now: NIODeadline) -> UInt64 {
         var bytes = (batch.changes.count + 1) * Self.changeBytes
-        for case .put(.message(let message)) in batch.changes { bytes += message.record.count }
+        var clients: [UInt64] = []
+        for change in batch.changes {
+            switch change {
+            case .put(.message(let message)): bytes += message.record.count
+            case .put(.session(let session)) where isOfWholeCopy: clients.append(ClientIndex.hash(session.clientID))
+            default: break
+            }
+        }
+        for client in clients { self.counts[client, default: 0] += 1 }
         self.lastNumber += 1
         self.unconfirmed.append(
-            Entry(number: self.lastNumber, batch: batch, bytes: bytes, since: now, isOfWholeCopy: isOfWholeCopy)
+            Entry(
+                number: self.lastNumber,
+                batch: batch,
+                bytes: bytes,
+                since: now,
+                isOfWholeCopy: isOfWholeCopy,
+                clients: clients
+            )
         )
         return self.lastNumber
     }
@@ -70,18 +89,26 @@ struct CopyBacklog: Sendable {
         while let entry = self.confirmed.first, entry.number <= number {
             _ = self.confirmed.popFirst()
             self.confirmedBytes -= entry.bytes
+            self.forgetClients(of: entry)
             wasConfirmed = entry.number == number
         }
-        while let entry = self.unconfirmed.first, entry.number <= number { _ = self.unconfirmed.popFirst() }
+        while let entry = self.unconfirmed.first, entry.number <= number {
+            _ = self.unconfirmed.popFirst()
+            self.forgetClients(of: entry)
+        }
         return wasConfirmed
     }
 
-    /// Whether a client has a session in what is confirmed and not written.
-    func hasSession(of clientID: String) -> Bool {
-        self.confirmed.last { entry in
-            entry.batch.changes.contains {
-                if case .put(.session(let session)) = $0 { session.clientID == clientID } else { false }
-            }
-        } != nil
+    /// Whether a client has a session in what is not written.
+    func hasSession(of client: UInt64) -> Bool { self.counts[client] != nil }
+
+    /// All such clients.
+    var clients: some Sequence<UInt64> { self.counts.keys }
+
+    private mutating func forgetClients(of entry: Entry) {
+        for client in entry.clients {
+            let count = (self.counts[client] ?? 1) - 1
+            self.counts[client] = count > 0 ? count : nil
+        }
     }
 }

@@ -212,7 +212,7 @@ final class ReplicaKeeper {
         guard !self.owners.isEmpty else { return [] }
         let client = ClientIndex.hash(clientID)
         return self.owners.values.filter {
-            !$0.isOutdated && ($0.store.wholeClients?.contains(client) == true || $0.backlog.hasSession(of: clientID))
+            !$0.isOutdated && ($0.store.wholeClients?.contains(client) == true || $0.backlog.hasSession(of: client))
         }
         .compactMap(\.store.wholeOwner)
     }
@@ -228,6 +228,8 @@ final class ReplicaKeeper {
         guard let kept = self.owners.removeValue(forKey: owner) else { return done(nil) }
         kept.link?.close(.superseded)
         self.takingOut.insert(owner)
+        // They will be in the copy when the disk is done, and must wait for it until then.
+        for client in kept.backlog.clients { kept.store.wholeClients?.add(client) }
         let bound = NIOLoopBound((self, done), eventLoop: self.loop)
         kept.store.takeOut { copy in
             bound.eventLoop.execute {

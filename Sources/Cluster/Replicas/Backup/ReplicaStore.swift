@@ -113,9 +113,13 @@ final class ReplicaStore: Sendable {
             let bytes = isOld ? nil : self.status?.bytes
             let status = copies.best.map { $0.status(bytes: $0.directory == nil ? nil : bytes) }
             self.lastStatus.withLock { $0 = status }
-            self.lastWhole.withLock { $0 = copies.whole.map { ($0.head, $0.clients) } }
+            self.noteWhole(of: copies)
         }
         await copies.close()
+    }
+
+    private func noteWhole(of copies: OwnerCopies) {
+        self.lastWhole.withLock { $0 = copies.whole.map { ($0.head, $0.clients) } }
     }
 
     private func apply(
@@ -126,7 +130,10 @@ final class ReplicaStore: Sendable {
         _ done: @Sendable (CopyRefusal?) -> Void
     ) async {
         do {
-            if try await copies.apply(batch, epoch: epoch, shift: shift) { done(nil) }
+            guard try await copies.apply(batch, epoch: epoch, shift: shift) else { return }
+            // Its owner may die as soon as it has the answer.
+            self.noteWhole(of: copies)
+            done(nil)
         } catch {
             await self.onFailure(error, of: &copies)
             done(.diskShort)
