@@ -8,10 +8,11 @@ import Protocol
 extension ClusterSimulation {
     /// - Returns: what is wrong; nil if all is well.
     func run() -> String? {
-        for node in self.nodes { self.start(node) }
+        let isAlone = self.script == .deathAfterJoin
+        for node in isAlone ? [self.nodes[0]] : self.nodes { self.start(node) }
         self.watch()
         self.run(milliseconds: 3_000)
-        if self.wholeSince == nil { self.breaks("the links do not stand after three seconds") }
+        if self.wholeSince == nil, !isAlone { self.breaks("the links do not stand after three seconds") }
         self.startedAt = self.time.now
         self.ledger.hasCopies = self.hasReplicas
         self.ledger.areDeathsCertain = self.weather == .crashes || self.weather == .links

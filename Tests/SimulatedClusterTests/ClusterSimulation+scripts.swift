@@ -7,6 +7,8 @@ import Protocol
 /// disks, and how quick all is. All rules hold, and no death or cut excuses a lost message.
 extension ClusterSimulation {
     enum Script: String, CaseIterable {
+        /// Copies begin by themselves when a second node joins, and the first one dies as soon as it has a backup.
+        case deathAfterJoin
         /// A batch is lost with the connection to the backup, and the node dies soon after.
         case lostBatch
         /// A node dies with messages that its backup has not got, of its own publisher and of another node's.
@@ -45,7 +47,7 @@ extension ClusterSimulation {
         var weather: Weather {
             switch self {
             case .lostBatch, .deathBeforeCopy, .deathBeforeAnswer, .lostMarker, .movedMember, .groupsAtDeath: .crashes
-            case .deathOfOldOwner, .deathOfNewOwner: .crashes
+            case .deathAfterJoin, .deathOfOldOwner, .deathOfNewOwner: .crashes
             case .changeOfSides, .moveBeforeCut, .groupsInCut, .earlyMarker, .lostAnswer: .partitions
             case .oldCopy, .formerBackup, .groupsInLongSilence: .all
             }
@@ -61,12 +63,14 @@ extension ClusterSimulation {
     func play(_ script: Script) {
         self.isBusy = false
         let owner = self.nodes[0]
+        guard script != .deathAfterJoin else { return self.die(owner, afterJoinOf: self.nodes[1]) }
         self.wait("each node has a backup") { self.nodes.allSatisfy { self.backup(of: $0) != nil } }
         guard let backup = self.backup(of: owner),
             let third = self.nodes.first(where: { $0 !== owner && $0 !== backup })
         else { return }
         let roles = Roles(owner: owner, backup: backup, third: third)
         switch script {
+        case .deathAfterJoin: break
         case .lostBatch: self.loseBatch(roles)
         case .deathBeforeCopy: self.dieWhilePublishing(roles, cutFrom: backup)
         case .deathBeforeAnswer: self.dieWhilePublishing(roles, cutFrom: third)
@@ -91,6 +95,22 @@ extension ClusterSimulation {
     }
 
     // MARK: The scripts
+
+    private func die(_ owner: VirtualNode, afterJoinOf second: VirtualNode) {
+        self.run(milliseconds: 3_000)
+        let client = self.join(owner, subscribing: ["t/0"])
+        // The timers of the two nodes may be due in either order.
+        self.time.run(until: self.time.now + self.random(0...200))
+        self.start(second)
+        self.wait("the first node has a backup", stepMilliseconds: 1) {
+            self.backup(of: owner) != nil && second.process?.hub.isInStep == true
+        }
+        // A real node takes time to open a copy. If it is alone then and has not begun, its clients do not wait.
+        if second.process?.hub.hasCopies(owner.name) != true { self.breaks("the backup has not begun with copies") }
+        self.end(owner, isTold: true)
+        self.move(client, to: second)
+        self.runWhileSound(milliseconds: 3_000)
+    }
 
     private func loseBatch(_ roles: Roles) {
         self.join(roles.owner, subscribing: ["t/0"]).drop()

@@ -85,9 +85,8 @@ final class ClusterSimulation: @unchecked Sendable {
             self.replicas = 1
             self.ledger.isScripted = true
             self.ledger.areNodesSound = false
-            self.nodes = (0..<3).map {
-                VirtualNode(index: $0, hasDisk: script == .oldCopy || seed % 2 == 0, simulation: self)
-            }
+            let hasDisk = script == .oldCopy || script == .deathAfterJoin || seed % 2 == 0
+            self.nodes = (0..<3).map { VirtualNode(index: $0, hasDisk: hasDisk, simulation: self) }
             return
         }
         let hasReplicas = Int.random(in: 0..<3, using: &self.generator) > 0 || movesAtDeath

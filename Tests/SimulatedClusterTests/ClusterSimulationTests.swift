@@ -103,7 +103,7 @@ struct ClusterSimulationTests {
 
     @Test("nothing is lost where faults come at the worst moment", arguments: ClusterSimulation.Script.allCases)
     func scripted(script: ClusterSimulation.Script) throws {
-        let share = script == .groupsInLongSilence ? 100 : 20
+        let share = [.groupsInLongSilence: 100, .deathAfterJoin: 5][script] ?? 20
         for seed in Self.seeds.prefix(max(1, Self.seeds.count / share)) {
             guard let wrong = try ClusterSimulation(seed: seed, weather: script.weather, script: script).run() else {
                 continue

@@ -216,6 +216,7 @@ final class VirtualNode: @unchecked Sendable {
     ) {
         var configuration = self.clusterConfiguration
         configuration.replicas = ReplicaConfiguration(count: self.simulation.replicas, hasStorage: self.disk != nil)
+        configuration.replicas.isAutomatic = self.simulation.script == .deathAfterJoin
         links.beginCopies(
             of: broker,
             configuration,

@@ -88,6 +88,7 @@ extension ClusterService.Links {
         hub.hasCopies = { [weak shell] in shell?.hasCopies($0) ?? false }
         hub.beginsAnew = { [weak shell] in shell?.beginsAnew($0) ?? false }
         hub.onDeferredVerdict = { [weak shell] in shell?.updateMembers() }
+        hub.onConnected = { [weak shell] in shell?.beginIfDue() }
         hub.succession = succession
         hub.lacksBackup = { [weak shell] in shell?.status?.backups.contains(where: \.isInStep) == false }
         hub.hasSeveralCopies = { [weak shell] in (shell?.backupCount(of: $0) ?? 0) > 1 }

@@ -296,7 +296,9 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         self.hub.onIdentified(self.source)
         self.decoder.frameBytesMax = self.hub.configuration.frameBytesMax
         if answer.compression == .zstd { self.decompressor = try ZstdDecompressor() }
-        if let owner = self.owner { self.hub.keeper?.onConnected(self, from: owner, epoch: hello.originEpoch) }
+        guard let owner = self.owner else { return }
+        self.hub.keeper?.onConnected(self, from: owner, epoch: hello.originEpoch)
+        self.hub.onConnected()
     }
 
     /// Copies have no sequence numbers. What is stored of them is confirmed by `ReplicaKeeper`.

@@ -49,6 +49,8 @@ package final class LinkHub {
     var hasSeveralCopies: (String) -> Bool = { _ in false }
     /// Called when a member is gone by a verdict that was deferred.
     var onDeferredVerdict: () -> Void = {}
+    /// Called when a link to a member is up, or a member has connected to send its copy.
+    var onConnected: () -> Void = {}
     /// Whether peers are told of messages that are here and not yet at the backup.
     var tellsHeld = false
     /// Nil when links are accepted and opened.

@@ -293,6 +293,8 @@ package final class OutgoingLink: LinkOpener {
         self.isAnnounced = true
         self.hub.observer?.linkChanged(peer: self.name, isUp: true)
         self.hub.dismissStandIns(at: self.name)
+        // One that gossip has not told of yet may be of a release without copies.
+        if self.hub.knowsAllMembers { self.hub.onConnected() }
     }
 
     private func refusal(_ answer: LinkHelloAnswer) -> LinkError {

@@ -134,15 +134,23 @@ final class BackupShell {
     func updateMembers() {
         guard !self.isStopping else { return }
         self.tags = self.tags.filter { self.hub.peers[$0.key] != nil || self.hub.gone[$0.key] != nil }
-        let members = self.hub.peers.values.map { peer in
-            BackupChoice.Member(peer, tags: self.tags[peer.name] ?? [:])
-        }.sorted { $0.name < $1.name }
-        if !self.hasBegun, BackupChoice.allowsCopies(members) || self.hub.keeper?.stores.isEmpty == false {
-            self.begin()
-        }
+        self.beginIfDue()
+        let members = self.presentMembers
         guard self.hasBegun, members != self.members else { return }
         self.members = members
         self.carryOut(self.backups.onMembers(members, now: self.hub.loop.now))
+    }
+
+    /// Begins with copies that nobody has asked for, if they are possible or another node has begun. That must not wait for the
+    /// timer: until then this node would not have clients wait for the sessions of a member that dies.
+    func beginIfDue() {
+        guard !self.hasBegun, !self.isStopping else { return }
+        if BackupChoice.allowsCopies(self.presentMembers) || self.hub.keeper?.stores.isEmpty == false { self.begin() }
+    }
+
+    private var presentMembers: [BackupChoice.Member] {
+        self.hub.peers.values.map { BackupChoice.Member($0, tags: self.tags[$0.name] ?? [:]) }
+            .sorted { $0.name < $1.name }
     }
 
     private func onTime() {
