@@ -3,7 +3,6 @@
 `loaded.py` says exactly what is checked.
 """
 
-import itertools
 import time
 
 import pytest
@@ -126,10 +125,12 @@ def test_a_session_that_a_stalled_disk_has_not_taken_is_found_while_its_copy_is_
     disk.set(SYNC_DELAY, 1500)
     syncs = disk.control[SYNCS_BEGUN]
     with RawSession(first, "publisher") as publisher:
-        for number in itertools.count(1):
+        for number in range(1, 10_000):
             publish(publisher, number)
             if disk.control[SYNCS_BEGUN] > syncs:
                 break
+        assert disk.control[SYNCS_BEGUN] > syncs, "the copy's log never became full"
+        # The call that has begun goes on stalling.
         disk.set(SYNC_DELAY, 0)
         keep_session(first)
         publish(publisher, 1)
