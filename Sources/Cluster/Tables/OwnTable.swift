@@ -40,6 +40,8 @@ package struct OwnTable: Sendable {
     package var latestStates: [TableState] { self.states.suffix(CheckReport.statesMax) }
 
     package mutating func apply(_ changes: [TableChange]) {
+        // The first changes are all subscriptions that the broker has.
+        if self.sequence == 0 { self.entries.reserveCapacity(changes.count) }
         for change in changes {
             self.entries.apply(change)
             self.log.append(change)

@@ -44,6 +44,10 @@ struct TableEntries: Equatable, Sendable {
 
     var count: Int { self.values.count }
 
+    mutating func reserveCapacity(_ count: Int) {
+        self.values.reserveCapacity(count)
+    }
+
     mutating func apply(_ change: TableChange) {
         let old: Value?
         if let interest = change.interest {

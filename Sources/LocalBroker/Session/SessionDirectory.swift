@@ -26,6 +26,10 @@ final class SessionDirectory: Sendable {
 
     private let state = Mutex(State())
 
+    func reserveCapacity(_ count: Int) {
+        self.state.withLock { $0.entries.reserveCapacity(count) }
+    }
+
     /// Makes `shard` the owner of the client's session, unless that belongs to another user: anybody can name any
     /// client identifier, and must not end another user's session with it. A session without a user can be taken by
     /// all.

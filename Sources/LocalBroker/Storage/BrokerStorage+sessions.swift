@@ -70,6 +70,7 @@ extension BrokerStorage {
         shared.lastSessionNumber.store(max(sessions.keys.max() ?? 0, lastWill), ordering: .relaxed)
         var parts = [[(LoadedSession, SessionDirectory.Owner)]](repeating: [], count: shards.count)
         for shard in parts.indices { parts[shard].reserveCapacity(sessions.count / shards.count + 1) }
+        shared.directory.reserveCapacity(sessions.count)
         // If a client has two sessions, the later one counts: the end of the earlier one was not stored in time.
         for (number, loading) in sessions.sorted(by: { $0.key > $1.key }) {
             let session = loading.session
@@ -90,6 +91,7 @@ extension BrokerStorage {
                 shard.value.beginTick()
                 shard.value.continueMessages(from: last)
                 shard.value.delivery.groupsServedBefore = servedGroups
+                shard.value.sessions.reserveCapacity(part.count)
                 return part.flatMap { shard.value.adopt($0.0, owner: $0.1) }
             }.get()
             await withCheckedContinuation { continuation in
