@@ -150,6 +150,7 @@ package final class ClusterService: Sendable {
             configuration: configuration.links,
             host: host,
             logger: configuration.logger,
+            turns: broker.linkTurns,
             transport: transport,
             generator: generator
         )

@@ -1,6 +1,7 @@
 /// Cuts a snapshot of this node's table into frames for one peer, made one by one as the socket takes them.
 struct SnapshotCursor: Sendable {
-    private static let bytesMax = 256 << 10
+    /// The peer takes in a frame in one step, and its clients wait meanwhile.
+    private static let bytesMax = 32 << 10
 
     private let sequence: UInt64
     private let digest: UInt64

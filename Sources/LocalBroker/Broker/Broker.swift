@@ -129,10 +129,8 @@ public final class Broker: Sendable {
         let shard = NIOLoopBound(Shard(index: index, eventLoop: loop, shared: shared), eventLoop: loop)
         guard index == 0 else { return shard }
         shard.value.awaitSecond()
-        // Pause between the steps: a loop reads its sockets only when no task is ready, and a steady stream of changes
-        // would always keep one ready.
-        shared.routes.limitSteps(changesMax: 1000) {
-            loop.scheduleTask(in: .microseconds(50)) { shared.routes.poll() }
+        shared.routes.limitSteps(changesMax: 1000) { [turns = shard.value.turns] in
+            turns.schedule(for: shared.routes) { shared.routes.poll() }
         }
         return shard
     }

@@ -17,6 +17,9 @@ extension Broker {
     /// The loop of all links to peers, which is shard 0's.
     package var linkLoop: any EventLoop { self.shards[Shard.linkShard].eventLoop }
 
+    /// Where the links' long jobs take turns with the broker's.
+    package var linkTurns: LoopTurns { self.linkShard.turns }
+
     /// The clock by which messages expire; on the link loop.
     package var nowMilliseconds: UInt64 { self.shared.clock.milliseconds(at: self.linkLoop.now) }
 

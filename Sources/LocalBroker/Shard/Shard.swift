@@ -15,6 +15,7 @@ import Protocol
 final class Shard {
     let index: Int
     let eventLoop: any EventLoop
+    let turns: LoopTurns
     let shared: BrokerShared
     let logger: Logger
 
@@ -98,6 +99,7 @@ final class Shard {
         eventLoop.preconditionInEventLoop()
         self.index = index
         self.eventLoop = eventLoop
+        self.turns = LoopTurns(loop: eventLoop)
         self.now = eventLoop.now
         self.shared = shared
         self.logger = shared.configuration.logger

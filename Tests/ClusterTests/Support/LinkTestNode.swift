@@ -47,6 +47,8 @@ final class LinkTestNode: LinkHost, LinkObserver {
     /// Retained messages: the stamp of each, in the bucket with its number.
     var retained: Set<UInt64> = []
     private var partsInTurn = 0
+    /// Called after each control message.
+    var onControlTaken: () -> Void = {}
 
     /// What was seen so far. On the link loop.
     var seenSoFar: Seen {
@@ -203,6 +205,7 @@ final class LinkTestNode: LinkHost, LinkObserver {
 
     func onControl(_ body: ByteBuffer, from peer: String) throws(LinkError) {
         self.seen.withLock { $0.controls.append("\(String(buffer: body)) after \($0.numbers.count)") }
+        self.onControlTaken()
     }
 }
 

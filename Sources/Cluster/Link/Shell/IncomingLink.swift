@@ -11,9 +11,6 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     package typealias OutboundIn = ByteBuffer
     package typealias OutboundOut = ByteBuffer
 
-    /// How many bytes are decompressed before other tasks of the loop have their turn.
-    private static let portionBytes = 4 << 20
-
     unowned let hub: LinkHub
     let number: UInt64
     private let source: StrangerLimit.Source
@@ -65,6 +62,8 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     }
 
     package func channelInactive(context: ChannelHandlerContext) {
+        // A peer that stops does not send its last messages again.
+        while self.hasRest { self.workOnRest() }
         self.onClosed()
         context.fireChannelInactive()
     }
@@ -124,7 +123,8 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         }
         self.hub.onProgress()
         if self.hasRest {
-            self.context?.eventLoop.assumeIsolated().execute { self.workOnRest() }
+            let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
+            self.hub.turns.schedule(for: self) { bound.value.workOnRest() }
         } else if self.isReadHeld, !self.isHeld {
             self.isReadHeld = false
             self.context?.read()
@@ -139,7 +139,9 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
 
     /// - Returns: whether some input is left for the next turn.
     private func takeIn() throws(LinkError) -> Bool {
-        var portion = Self.portionBytes
+        var budget = IntakeBudget()
+        // Frames that the last turn has left come first, so that no more of them collect.
+        if self.isIdentified, try !self.takeFrames(&budget) { return !self.isClosed && !self.isHeld }
         while !self.isClosed {
             let before = self.decoder.buffer.readableBytes
             var hasMore = false
@@ -160,16 +162,23 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
                 }
                 throw LinkError(.handshake, LinkHandshakeFailure.words(of: .handshake, .none))
             }
-            while let frame = try self.decoder.next() {
-                try self.onFrame(frame)
-                if self.isClosed || self.isHeld { return false }
-            }
+            guard try self.takeFrames(&budget) else { return !self.isClosed && !self.isHeld }
             self.decoder.reclaim()
             guard hasMore else { return false }
-            portion -= made
-            if portion <= 0 { return true }
+            budget.spend(decompressedBytes: made)
+            if budget.isSpent { return true }
         }
         return false
+    }
+
+    /// - Returns: false if the turn is over, or the link is closed or held.
+    private func takeFrames(_ budget: inout IntakeBudget) throws(LinkError) -> Bool {
+        while let frame = try self.decoder.next() {
+            try self.onFrame(frame)
+            budget.spend(on: frame)
+            if self.isClosed || self.isHeld || budget.isSpent { return false }
+        }
+        return true
     }
 
     private func onFrame(_ frame: LinkFrame) throws(LinkError) {

@@ -1,4 +1,4 @@
-import LocalBroker
+package import LocalBroker
 package import Logging
 package import NIOCore
 import NIOSSL
@@ -21,6 +21,7 @@ package final class LinkHub {
     /// This node's own table of subscriptions. Each link reads from it what its peer lacks.
     package private(set) var ownTable = OwnTable()
     let transport: any LinkTransport
+    let turns: LoopTurns
     var generator: any RandomNumberGenerator
 
     var peers: [String: LinkPeer] = [:]
@@ -103,10 +104,12 @@ package final class LinkHub {
         configuration: LinkConfiguration,
         host: any LinkHost,
         logger: Logger,
+        turns: LoopTurns? = nil,
         transport: (any LinkTransport)? = nil,
         generator: any RandomNumberGenerator = SystemRandomNumberGenerator()
     ) {
         self.loop = loop
+        self.turns = turns ?? LoopTurns(loop: loop)
         self.transport = transport ?? SocketTransport(loop: loop, logger: logger)
         self.generator = generator
         self.configuration = configuration
@@ -233,8 +236,11 @@ package final class LinkHub {
     ///
     /// - Parameter isLasting: whether it still counts if the peer is declared dead, before or after this call, and
     ///   comes back, or if this node has yet to meet it.
-    package func send(control body: ByteBuffer, to name: String, isLasting: Bool = false) {
-        if let peer = self.peers[name] { return peer.outgoing.send(control: body, isLasting: isLasting) }
+    /// - Parameter flushes: false if others are about to follow, and all are to share a write.
+    package func send(control body: ByteBuffer, to name: String, isLasting: Bool = false, flushes: Bool = true) {
+        if let peer = self.peers[name] {
+            return peer.outgoing.send(control: body, isLasting: isLasting, flushes: flushes)
+        }
         guard isLasting else { return }
         self.collect(forGone: name)
         self.expect(name)

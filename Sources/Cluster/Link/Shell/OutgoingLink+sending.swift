@@ -51,11 +51,11 @@ extension OutgoingLink {
     }
 
     /// Sends a control message, after all messages that the broker has collected so far.
-    func send(control body: ByteBuffer, isLasting: Bool) {
+    func send(control body: ByteBuffer, isLasting: Bool, flushes: Bool) {
         guard self.phase != .stopped else { return }
         self.collect()
         self.sender.enqueue(control: body, isLasting: isLasting)
-        self.drain()
+        self.drain(flushes: flushes)
     }
 
     /// Tells the broker which messages the peer has, and whether to hold publishers back.
@@ -74,11 +74,16 @@ extension OutgoingLink {
 
     /// Sends all there is, for as long as the socket takes it, in turns of bounded length.
     func drain() {
+        self.drain(flushes: true)
+    }
+
+    /// - Parameter flushes: false to leave the write to the next turn.
+    private func drain(flushes: Bool) {
         guard self.isSending, let feed = self.feed else { return }
         do throws(LinkError) {
             let hasMore = try feed.fill(from: &self.sender, table: self.hub.ownTable)
-            try feed.flush()
-            if hasMore { self.scheduleDrain() }
+            if flushes { try feed.flush() }
+            if hasMore || !flushes { self.scheduleDrain() }
         } catch {
             self.fail(error)
         }

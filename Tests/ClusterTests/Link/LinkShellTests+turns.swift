@@ -1,0 +1,74 @@
+import NIOCore
+import Testing
+
+@testable import Cluster
+
+/// Much that comes at once.
+extension LinkShellTests {
+    /// Sends 100 long control messages in one write. Compressed, they fit into one read.
+    private static func sendBurst(_ hub: LinkHub) {
+        let body = ByteBuffer(repeating: UInt8(ascii: "x"), count: 20_000)
+        for _ in 0..<100 { hub.send(control: body, to: "b", flushes: false) }
+    }
+
+    @Test("many control messages are taken in by turns, and other work runs in between")
+    func intakeTurns() async throws {
+        let (a, b, proxy) = try await self.pair()
+        #expect(try await a.wait { _, statistics in statistics.first?.isUp == true })
+        let takenInFirstTurn = b.loop.makePromise(of: Int.self)
+        try await b.run { node, _ in
+            node.onControlTaken = { [unowned node] in
+                b.loop.assumeIsolated().execute { takenInFirstTurn.succeed(node.seenSoFar.controls.count) }
+            }
+        }
+        try await a.run { _, hub in Self.sendBurst(hub) }
+        try #require(try await b.wait { seen, _ in seen.controls.count == 100 })
+        #expect(try await takenInFirstTurn.futureResult.get() <= 4)
+        proxy.stop()
+        try await a.stop()
+        try await b.stop()
+    }
+
+    @Test("what has arrived is taken in though the connection ends before its turn")
+    func restAtClose() async throws {
+        let (a, b, proxy) = try await self.pair()
+        #expect(try await a.wait { _, statistics in statistics.first?.isUp == true })
+        try await a.run { _, hub in
+            Self.sendBurst(hub)
+            hub.memberGone(name: "b", epoch: 1)
+        }
+        #expect(try await b.wait { seen, _ in seen.controls.count == 100 })
+        proxy.stop()
+        try await a.stop()
+        try await b.stop()
+    }
+
+    @Test("control messages that share a write go out without waiting for a heartbeat")
+    func sharedWrite() async throws {
+        let (a, b, proxy) = try await self.pair { $0.heartbeatInterval = .hours(1) }
+        #expect(try await a.wait { _, statistics in statistics.first?.isUp == true })
+        let writtenAtOnce = try await a.run { _, hub in
+            let feed = try #require(hub.peers["b"]?.outgoing.feed)
+            let before = feed.bytesSent
+            for text in ["one", "two"] { hub.send(control: ByteBuffer(string: text), to: "b", flushes: false) }
+            return feed.bytesSent - before
+        }
+        #expect(writtenAtOnce == 0)
+        #expect(try await b.wait { seen, _ in seen.controls == ["one after 0", "two after 0"] })
+        proxy.stop()
+        try await a.stop()
+        try await b.stop()
+    }
+
+    @Test("a turn has room for one part of a large table, not for two")
+    func snapshotTurns() {
+        let entries = (0..<100_000).map { TableChange(filter: Array("sensors/\($0)/state".utf8), interest: 1) }
+        var cursor = SnapshotCursor(sequence: 1, digest: 0, entries: entries)
+        var budget = IntakeBudget()
+        // The first frame only announces the table.
+        for _ in 0..<2 { budget.spend(on: cursor.next()) }
+        #expect(!budget.isSpent)
+        budget.spend(on: cursor.next())
+        #expect(budget.isSpent)
+    }
+}

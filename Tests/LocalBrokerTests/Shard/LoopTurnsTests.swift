@@ -1,0 +1,48 @@
+import NIOCore
+import NIOEmbedded
+import Synchronization
+import Testing
+
+@testable import LocalBroker
+
+@Suite("Long jobs on an event loop")
+struct LoopTurnsTests {
+    private final class Job: Sendable {
+        private let times = Mutex<[NIODeadline]>([])
+
+        /// When its steps ran, in microseconds.
+        var steps: [UInt64] { self.times.withLock { $0.map { $0.uptimeNanoseconds / 1_000 } } }
+
+        func run(steps: Int, _ turns: LoopTurns, _ loop: any EventLoop) {
+            turns.schedule(for: self) {
+                self.times.withLock { $0.append(loop.now) }
+                if steps > 1 { self.run(steps: steps - 1, turns, loop) }
+            }
+        }
+    }
+
+    @Test("no job runs during another one's pause")
+    func sharedPause() {
+        let loop = EmbeddedEventLoop()
+        let turns = LoopTurns(loop: loop)
+        let (first, second) = (Job(), Job())
+        first.run(steps: 3, turns, loop)
+        loop.advanceTime(by: .microseconds(20))
+        second.run(steps: 2, turns, loop)
+        loop.advanceTime(by: .milliseconds(1))
+        #expect(first.steps == [50, 100, 150])
+        #expect(second.steps == [50, 100])
+    }
+
+    @Test("a job has one step in a turn, however often it asks")
+    func once() {
+        let loop = EmbeddedEventLoop()
+        let turns = LoopTurns(loop: loop)
+        let job = Job()
+        for _ in 0..<2 {
+            for _ in 0..<3 { job.run(steps: 1, turns, loop) }
+            loop.advanceTime(by: .milliseconds(1))
+        }
+        #expect(job.steps == [50, 1_050])
+    }
+}
