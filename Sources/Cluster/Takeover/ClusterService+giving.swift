@@ -19,7 +19,7 @@ extension ClusterService {
     /// - Returns: how many were offered, and how many sessions are left.
     package func giveSessionsAway(to peers: Set<String>, within timeout: TimeAmount) async -> (all: Int, left: Int) {
         let end = self.broker.linkLoop.now + timeout
-        var offers: [OfferedSession: Int] = [:]
+        var offers = [OfferedSession: Int](minimumCapacity: self.broker.sessionCount)
         var count = self.broker.sessionCount
         var changedAt = self.broker.linkLoop.now
         while self.broker.sessionCount > 0, self.broker.linkLoop.now < end, !Task.isCancelled {

@@ -6,27 +6,69 @@ package import NIOCore
 /// Each session is offered to one peer, which claims it as if the client had connected there. Until then it stays here,
 /// so that it is never lost.
 extension TakeoverCore {
-    /// How many sessions are offered at a time: enough to keep peers busy, few enough for links that also carry
-    /// messages.
-    private static let openMax = 64
-
     struct Offers: Sendable {
+        /// How many sessions are offered at a time: enough to keep peers busy, few enough for links that also carry
+        /// messages.
+        private static let openMax = 64
+        /// How many of them may be unsent while clients fetch their sessions: each step of a client's move waits behind theirs.
+        private static let unsentMaxBesideClients = 4
+        /// How long after one client the next is expected.
+        private static let clientDistance = TimeAmount.milliseconds(20)
+
         struct Offer: Sendable {
             var session: OfferedSession
             var peer: String
             var deadline: NIODeadline
+            /// It only waits for the peer's storage.
+            var isSent = false
         }
 
         let peers: [String]
         /// Sessions still to be offered, in reverse order.
-        var waiting: [OfferedSession]
+        private var waiting: [OfferedSession]
+        /// The clients of those in `waiting` that are not withdrawn.
+        private var unclaimed: Set<String>
         /// Sessions that are offered and still here, by client.
         var open: [String: Offer] = [:]
+        /// By peer: before this time none of its offers ends.
+        private var extendedUntil: [String: NIODeadline] = [:]
+        private var expectsClientsUntil = NIODeadline.distantPast
         private var lastPeer = 0
 
         init(_ sessions: [OfferedSession], to peers: Set<String>) {
             self.peers = peers.sorted()
             self.waiting = sessions.reversed()
+            self.unclaimed = Set(sessions.lazy.map(\.clientID))
+        }
+
+        var nextDeadline: NIODeadline? { self.open.values.lazy.map(self.deadline).min() }
+
+        func deadline(of offer: Offer) -> NIODeadline {
+            max(offer.deadline, self.extendedUntil[offer.peer] ?? .distantPast)
+        }
+
+        /// Nil if none is left, or enough are on their way.
+        mutating func nextSession(now: NIODeadline) -> OfferedSession? {
+            guard self.open.count < Self.openMax else { return nil }
+            if now < self.expectsClientsUntil {
+                guard self.open.values.count(where: { !$0.isSent }) < Self.unsentMaxBesideClients else { return nil }
+            }
+            while let session = self.waiting.popLast() {
+                if self.unclaimed.remove(session.clientID) != nil { return session }
+            }
+            return nil
+        }
+
+        /// A client has fetched or discarded its session. If that were offered all the same, the peer would take it for a
+        /// second one.
+        mutating func withdraw(_ client: String, now: NIODeadline) {
+            if self.unclaimed.remove(client) != nil { self.expectsClientsUntil = now + Self.clientDistance }
+        }
+
+        /// Sessions that are not offered yet stay here.
+        mutating func giveUp() {
+            self.waiting = []
+            self.unclaimed = []
         }
 
         /// The next linked peer, each in turn.
@@ -41,8 +83,7 @@ extension TakeoverCore {
 
         /// A busy peer may need long for all its sessions, so each claim gives it time for the others.
         mutating func onClaim(of client: String, from peer: String, until deadline: NIODeadline) {
-            guard self.open[client]?.peer == peer else { return }
-            for (client, offer) in self.open where offer.peer == peer { self.open[client]?.deadline = deadline }
+            if self.open[client]?.peer == peer { self.extendedUntil[peer] = deadline }
         }
 
         /// Offers its sessions to the others.
@@ -50,6 +91,7 @@ extension TakeoverCore {
             for (client, offer) in self.open.sorted(by: { $0.key < $1.key }) where offer.peer == peer {
                 self.open[client] = nil
                 self.waiting.append(offer.session)
+                self.unclaimed.insert(client)
             }
         }
     }
@@ -63,6 +105,9 @@ extension TakeoverCore {
         now: NIODeadline
     ) -> [Action] {
         self.offers = Offers(sessions, to: peers)
+        for departure in self.departures.values where departure.phase != .fencing {
+            self.offers?.withdraw(departure.claim.clientID, now: now)
+        }
         return self.offerMore(now: now)
     }
 
@@ -70,9 +115,9 @@ extension TakeoverCore {
         // Taken out, as a second reference would have the first change copy all that wait.
         guard var offers = self.offers.take() else { return [] }
         var offered: [String: [OfferedSession]] = [:]
-        while offers.open.count < Self.openMax, let session = offers.waiting.popLast() {
+        while let session = offers.nextSession(now: now) {
             guard let peer = offers.nextPeer(among: self.linked) else {
-                offers.waiting = []
+                offers.giveUp()
                 break
             }
             offers.open[session.clientID] = Offers.Offer(
@@ -91,7 +136,7 @@ extension TakeoverCore {
     /// Sessions that nobody has claimed in time stay here.
     mutating func onOfferTime(_ now: NIODeadline) -> [Action] {
         guard let offers = self.offers else { return [] }
-        for (client, offer) in offers.open where offer.deadline <= now {
+        for (client, offer) in offers.open where offers.deadline(of: offer) <= now {
             // A session on its way has deadlines of its own.
             let isMoving = self.departures.values.contains { $0.claim.clientID == client }
             if isMoving {

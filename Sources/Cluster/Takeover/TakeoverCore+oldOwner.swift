@@ -59,6 +59,7 @@ extension TakeoverCore {
         guard let departure = self.departures[key] else { return [] }
         switch fenced {
         case .none:
+            self.offers?.withdraw(departure.claim.clientID, now: now)
             return [.send(.answer(claim: key.number, .none, epoch: 0), to: key.newOwner)] + self.end(key, now: now)
         case .claiming:
             // Try again instead of waiting: the other claim may be waiting for the one made here.
@@ -69,6 +70,7 @@ extension TakeoverCore {
             return [.send(.answer(claim: key.number, .notAuthorized, epoch: 0), to: key.newOwner)]
                 + self.end(key, now: now)
         case .held(let epoch, let subscriptions, let earlier):
+            self.offers?.withdraw(departure.claim.clientID, now: now)
             self.departures[key]?.epoch = epoch
             self.departures[key]?.earlier = earlier
             let unsettled = self.unsettled(ofMove: earlier)
@@ -123,12 +125,13 @@ extension TakeoverCore {
         self.departures[key]?.phase = .sent
         self.departures[key]?.sendsEarlyRests = sendsEarlyRests
         self.departures[key]?.deadline = now + self.settings.giveTimeout
+        self.offers?.open[departure.claim.clientID]?.isSent = true
         let parts = TakeoverMessage.parts(of: image)
         return parts.enumerated().map { index, part in
             let isLast = index == parts.count - 1
             let stragglers = isLast ? departure.stragglers.sorted() : []
             return .send(.state(claim: key.number, isLast: isLast, stragglers: stragglers, part), to: key.newOwner)
-        } + self.takeEarlyRests(key)
+        } + self.takeEarlyRests(key) + self.offerMore(now: now)
     }
 
     /// The new owner does not want the session, or is gone: it stays here.

@@ -319,6 +319,9 @@ package struct TakeoverCore: Sendable {
     /// Sessions that are on their way to this node or from it.
     package var movingCount: Int { self.claims.count + self.departures.count }
 
+    /// Whether so many sessions are on their way that their messages should share writes.
+    var isBusy: Bool { self.movingCount >= 16 }
+
     /// Sessions that have moved while stragglers may still have messages for them.
     package var stragglingCount: Int { self.stragglings.count + self.leftovers.count }
 
@@ -436,7 +439,7 @@ package struct TakeoverCore: Sendable {
             if departure.phase == .offered, let deadline = departure.markerDeadline { note(deadline) }
         }
         self.stragglerDeadline.map(note)
-        for offer in (self.offers?.open ?? [:]).values { note(offer.deadline) }
+        self.offers?.nextDeadline.map(note)
         return first
     }
 

@@ -190,6 +190,8 @@ final class TakeoverShell: LinkObserver {
         let promise = self.loop.makePromise(of: Void.self)
         self.onOffersOver?.succeed()
         self.onOffersOver = promise
+        // Clients may have fetched some since the list was made.
+        let sessions = sessions.filter { self.broker.hasSession(of: $0.clientID) }
         self.carryOut(self.core.offer(sessions, to: peers, now: self.loop.now))
         return promise.futureResult
     }
@@ -207,7 +209,7 @@ final class TakeoverShell: LinkObserver {
         case .send(.copy, let peer) where !self.hub.knowsStandIns(peer): break
         case .send(let message, let peer):
             self.logger.trace("about sessions, to a peer", metadata: ["peer": "\(peer)", "message": "\(message)"])
-            self.hub.send(control: message.encode(), to: peer, isLasting: message.isLasting)
+            self.hub.send(control: message.encode(), to: peer, isLasting: message.isLasting, flushes: !self.core.isBusy)
         case .observe(let epoch):
             self.broker.observeEpoch(epoch)
         case .fence(let key, let claim):

@@ -33,6 +33,17 @@ struct OfferTests {
         by peer: String,
         from core: inout TakeoverCore
     ) -> [TakeoverCore.Action] {
+        self.send(client, number: number, to: peer, from: &core)
+            + core.onMessage(.taken(claim: number, stragglers: []), from: peer, now: self.now)
+    }
+
+    /// The peer claims a session, and has not stored it yet.
+    private func send(
+        _ client: String,
+        number: UInt64,
+        to peer: String,
+        from core: inout TakeoverCore
+    ) -> [TakeoverCore.Action] {
         let key = ClaimKey(newOwner: peer, number: number)
         let claim = TakeoverMessage.Claim(number: number, epoch: 1, discards: false, clientID: client, userName: nil)
         var actions = core.onMessage(.claim(claim), from: peer, now: self.now)
@@ -42,8 +53,14 @@ struct OfferTests {
         for origin in core.linked.sorted() {
             actions += core.onMessage(.marker(key, oldOwner: "a"), from: origin, now: self.now)
         }
-        actions += core.onCaptured(key, ByteBuffer(integer: 1 as UInt8), now: self.now)
-        return actions + core.onMessage(.taken(claim: number, stragglers: []), from: peer, now: self.now)
+        return actions + core.onCaptured(key, ByteBuffer(integer: 1 as UInt8), now: self.now)
+    }
+
+    /// A client connects to b.
+    private func connect(_ client: String, finding fenced: TakeoverCore.Fenced, at core: inout TakeoverCore) {
+        let claim = TakeoverMessage.Claim(number: 999, epoch: 999, discards: false, clientID: client, userName: nil)
+        _ = core.onMessage(.claim(claim), from: "b", now: self.now)
+        _ = core.onFenced(ClaimKey(newOwner: "b", number: 999), fenced, now: self.now)
     }
 
     @Test("each peer is offered its part, some sessions at a time, and the next when one has gone")
@@ -58,6 +75,47 @@ struct OfferTests {
         #expect(next.contains(.leave(ClaimKey(newOwner: "b", number: 1), keepsRoutes: false)))
         #expect(self.offered(next).values.flatMap(\.self) == ["s64"])
         #expect(!next.contains(.offersOver))
+    }
+
+    @Test("while clients fetch their sessions few others are on their way, and those that wait for a disk do not count")
+    func clientsFirst() {
+        var core = self.core(linked: ["b"])
+        _ = core.offer(self.sessions(200), to: ["b"], now: self.now)
+        _ = self.take("s199", number: 199, by: "b", from: &core)
+        for number in 0..<60 {
+            #expect(self.offered(self.take("s\(number)", number: UInt64(number), by: "b", from: &core)).isEmpty)
+        }
+        #expect(self.offered(self.send("s60", number: 60, to: "b", from: &core)) == ["b": ["s64"]])
+        // No further client has come.
+        _ = core.onMessage(.taken(claim: 60, stragglers: []), from: "b", now: self.now + .milliseconds(20))
+        #expect(core.offers?.open.count == 64)
+    }
+
+    @Test("clients that have no session here slow nothing down")
+    func otherClients() {
+        var core = self.core(linked: ["b"])
+        _ = core.offer(self.sessions(100), to: ["b"], now: self.now)
+        self.connect("new", finding: .none, at: &core)
+        #expect(self.offered(self.take("s0", number: 1, by: "b", from: &core)) == ["b": ["s64"]])
+    }
+
+    @Test(
+        "a session that its client has fetched or discarded is not offered, one that another user asked for is",
+        arguments: [TakeoverCore.Fenced.held(epoch: 1, subscriptions: ByteBuffer()), .none, .notAuthorized]
+    )
+    func withdrawn(fenced: TakeoverCore.Fenced) {
+        var core = self.core(linked: ["b"])
+        _ = core.offer(self.sessions(66), to: ["b"], now: self.now)
+        self.connect("s64", finding: fenced, at: &core)
+        let actions = (0..<64).flatMap { self.take("s\($0)", number: UInt64($0), by: "b", from: &core) }
+        #expect(self.offered(actions)["b"] == (fenced == .notAuthorized ? ["s64", "s65"] : ["s65"]))
+    }
+
+    @Test("a session that is leaving already is not offered")
+    func leaving() {
+        var core = self.core(linked: ["b"])
+        _ = self.send("s0", number: 1, to: "b", from: &core)
+        #expect(self.offered(core.offer(self.sessions(2), to: ["b"], now: self.now)) == ["b": ["s1"]])
     }
 
     @Test("it is over when all have gone")

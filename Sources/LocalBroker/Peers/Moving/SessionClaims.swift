@@ -109,6 +109,11 @@ extension Broker {
     /// Sessions that are here, or on their way here or away. Safe on any thread.
     package var sessionCount: Int { self.shared.directory.count }
 
+    /// Whether the client's session is one of those. Safe on any thread.
+    package func hasSession(of clientID: String) -> Bool {
+        self.shared.directory.owner(of: ClientID(text: clientID)) != nil
+    }
+
     /// The sessions of clients that are not connected. Safe on any loop.
     package func sessionsAway() async -> [OfferedSession] {
         var all: [OfferedSession] = []
