@@ -138,8 +138,7 @@ extension TakeoverCore {
         guard let offers = self.offers else { return [] }
         for (client, offer) in offers.open where offers.deadline(of: offer) <= now {
             // A session on its way has deadlines of its own.
-            let isMoving = self.departures.values.contains { $0.claim.clientID == client }
-            if isMoving {
+            if self.departuresByClient[client] != nil {
                 self.offers?.open[client]?.deadline = now + self.settings.offerTimeout
             } else {
                 self.offers?.open[client] = nil

@@ -13,7 +13,7 @@ extension TakeoverCore {
             self.claims[number]?.held.append((peer, claim))
             return []
         }
-        if let (key, departure) = self.departures.first(where: { $0.value.claim.clientID == claim.clientID }) {
+        if let key = self.departuresByClient[claim.clientID], let departure = self.departures[key] {
             // The same order holds while the session is on its way to a third node, which may wait for the node that
             // claims now.
             if (departure.claim.epoch, key.newOwner) > (claim.epoch, peer) {
@@ -26,6 +26,7 @@ extension TakeoverCore {
         if self.holdsBack(claim, from: peer) { return [] }
         let key = ClaimKey(newOwner: peer, number: claim.number)
         self.departures[key] = Departure(claim: claim, deadline: now + self.settings.giveTimeout)
+        self.departuresByClient[claim.clientID] = key
         return [.fence(key, claim)]
     }
 
@@ -159,6 +160,7 @@ extension TakeoverCore {
     /// The session is at its new owner, or stays here. The next claim has its turn.
     mutating func end(_ key: ClaimKey, now: NIODeadline) -> [Action] {
         guard let departure = self.departures.removeValue(forKey: key) else { return [] }
+        self.departuresByClient[departure.claim.clientID] = nil
         if let earlier = departure.earlier { self.departuresByMove[earlier] = nil }
         self.offers?.open[departure.claim.clientID] = nil
         return departure.held.flatMap { self.onClaim($0.claim, from: $0.from, now: now) } + self.offerMore(now: now)

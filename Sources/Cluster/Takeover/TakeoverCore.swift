@@ -256,6 +256,7 @@ package struct TakeoverCore: Sendable {
     /// Finished claims whose sessions are not stored yet, and the old owners to tell when they are.
     var storing: [UInt64: [String]] = [:]
     var departures: [ClaimKey: Departure] = [:]
+    var departuresByClient: [String: ClaimKey] = [:]
     /// Since when the link to a peer has been missing.
     var downSince: [String: NIODeadline] = [:]
     var endings = ClaimEndings()
@@ -319,7 +320,7 @@ package struct TakeoverCore: Sendable {
     /// Sessions that are on their way to this node or from it.
     package var movingCount: Int { self.claims.count + self.departures.count }
 
-    /// Whether so many sessions are on their way that their messages should share writes.
+    /// Whether so many sessions are on their way that they should share writes and timers.
     var isBusy: Bool { self.movingCount >= 16 }
 
     /// Sessions that have moved while stragglers may still have messages for them.
@@ -372,8 +373,7 @@ package struct TakeoverCore: Sendable {
             return self.onCopy(number, of: owner, now: now)
         case .moved(let sessions):
             // One that is on its way to another node will be united with the sender's.
-            let leaving = Set(self.departures.values.map(\.claim.clientID))
-            return sessions.filter { !leaving.contains($0.clientID) }.map { .discard($0) }
+            return sessions.filter { self.departuresByClient[$0.clientID] == nil }.map { .discard($0) }
         case .barrier(let number):
             self.onBarrier(number, from: peer)
             return []

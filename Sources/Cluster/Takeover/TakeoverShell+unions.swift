@@ -18,6 +18,7 @@ extension TakeoverShell {
 
     /// Has the newer one of two sessions of a client claim the older one.
     func compare(_ session: HeldSession, _ peer: String, tries: Int = 1_500) {
+        guard self.queue[session.clientID]?.asks(peer) != true else { return }
         let name = self.hub.configuration.name
         let bound = NIOLoopBound(self, eventLoop: self.loop)
         self.broker.unite(session) { epoch in
@@ -42,6 +43,7 @@ extension TakeoverShell {
 
     /// Takes over a session that a peer gives away.
     func adopt(_ session: OfferedSession, _ peer: String) {
+        guard self.queue[session.clientID]?.asks(peer) != true else { return self.expedite(session.clientID) }
         let bound = NIOLoopBound(self, eventLoop: self.loop)
         self.broker.adopt(session) { claim in
             if let claim {
@@ -51,18 +53,5 @@ extension TakeoverShell {
                 bound.value.compare(held, peer)
             }
         }
-    }
-
-    private func unite(_ claim: SessionClaim, _ peer: String) {
-        let (number, actions) = self.core.onUnion(
-            clientID: claim.clientID,
-            userName: claim.userName,
-            epoch: claim.epoch,
-            isNew: claim.isNew,
-            from: peer,
-            now: self.loop.now
-        )
-        self.claims[number] = claim
-        self.carryOut(actions)
     }
 }

@@ -34,6 +34,7 @@ final class TakeoverShell: LinkObserver {
     private var tables: [String: UInt64] = [:]
     private var cuts: [String: [Cut]] = [:]
     var claims: [UInt64: SessionClaim] = [:]
+    var queue: ClaimQueue<PendingClaim>
     private var departing: [ClaimKey: DepartingSession] = [:]
     private var arriving: [MoveKey: ArrivingSession] = [:]
     /// Messages that old owners pass on for stragglers, as far as they have come.
@@ -56,6 +57,7 @@ final class TakeoverShell: LinkObserver {
         routes: RouteObserver
     ) {
         self.core = TakeoverCore(name: name, epoch: hub.configuration.epoch, settings: settings)
+        self.queue = ClaimQueue(stallMax: settings.ownerTimeout)
         self.broker = broker
         self.loop = broker.linkLoop
         self.hub = hub
@@ -66,7 +68,7 @@ final class TakeoverShell: LinkObserver {
     /// Whether no session is on its way to this node or from it.
     var isIdle: Bool {
         self.core.movingCount == 0 && self.core.stragglingCount == 0 && self.claims.isEmpty
-            && self.departing.isEmpty && self.arriving.isEmpty && self.cuts.isEmpty
+            && self.departing.isEmpty && self.arriving.isEmpty && self.cuts.isEmpty && self.queue.isEmpty
     }
 
     // MARK: Inputs
@@ -111,6 +113,7 @@ final class TakeoverShell: LinkObserver {
         switch message {
         case .claim(let claim):
             if self.isInCopy(claim.clientID), self.heldClaims?.append((message, peer)) != nil { return }
+            self.expedite(claim.clientID)
             self.tellOfCopies(claim, peer)
         // The copy is out of date.
         case .copy(_, let owner) where self.hub.hasSuccessor(owner): return
@@ -168,21 +171,6 @@ final class TakeoverShell: LinkObserver {
         self.tables[peer] = sequence
         guard let cuts = self.cuts.removeValue(forKey: peer) else { return }
         for cut in cuts { self.quiesce(cut) }
-    }
-
-    /// A client has connected and waits for its session.
-    func onClaim(_ claim: SessionClaim) {
-        let (number, actions) = self.core.onConnect(
-            clientID: claim.clientID,
-            userName: claim.userName,
-            discards: claim.discards,
-            epoch: claim.epoch,
-            isNew: claim.isNew,
-            copies: self.hub.succession?.onClient(claim.clientID) ?? [],
-            now: self.loop.now
-        )
-        self.claims[number] = claim
-        self.carryOut(actions)
     }
 
     /// Offers sessions of absent clients to peers. Succeeds when no more of them will be claimed.
@@ -436,6 +424,7 @@ final class TakeoverShell: LinkObserver {
 
     private func finish(_ number: UInt64, _ oldOwners: [String], _ refusal: TakeoverCore.Refusal?) {
         guard let claim = self.claims.removeValue(forKey: number) else { return }
+        self.startNext(after: number, hasSession: !oldOwners.isEmpty)
         guard refusal != .interrupted || !oldOwners.isEmpty else { return self.onClaim(claim) }
         let arrived = oldOwners.compactMap { self.arriving.removeValue(forKey: MoveKey(number: number, oldOwner: $0)) }
         if let late = self.core.late[number] {
@@ -473,7 +462,10 @@ final class TakeoverShell: LinkObserver {
     // MARK: Time
 
     private func setTimer() {
-        guard !self.isTimerArmed, let deadline = self.core.nextDeadline else { return }
+        // Each round looks at all moves. With many, one of them would always be due, and no socket would be read.
+        guard !self.isTimerArmed, let deadline = self.core.isBusy ? .distantFuture : self.core.nextDeadline else {
+            return
+        }
         self.isTimerArmed = true
         let bound = NIOLoopBound(self, eventLoop: self.loop)
         // Asking for the next deadline after each message would be costly while many sessions move, so the timer also

@@ -1,0 +1,74 @@
+import LocalBroker
+import NIOCore
+
+/// Starts this node's claims, when `ClaimQueue` lets them.
+extension TakeoverShell {
+    struct PendingClaim {
+        var claim: SessionClaim
+        /// Where a session is expected to come from; nil if none is.
+        var owner: String?
+        /// Only that node is asked, and no client waits.
+        var isUnion = false
+
+        func asks(_ peer: String) -> Bool { !self.isUnion || self.owner == peer }
+    }
+
+    /// A client has connected and waits for its session.
+    func onClaim(_ claim: SessionClaim) {
+        let owner = claim.isNew && !claim.discards ? self.core.directory.owners(of: claim.clientID)?.last : nil
+        self.startInTurn(PendingClaim(claim: claim, owner: owner))
+    }
+
+    func unite(_ claim: SessionClaim, _ peer: String) {
+        let pending = PendingClaim(claim: claim, owner: peer, isUnion: true)
+        // The peer limits how many it offers at a time, and waits only so long for their claims.
+        if claim.isNew { self.start(pending) } else { self.startInTurn(pending) }
+    }
+
+    /// Starts a client's claim now if it is waiting. Two claims to one session are ranked only if both are under way.
+    func expedite(_ clientID: String) {
+        if let pending = self.queue.take(clientID) { self.start(pending) }
+    }
+
+    func startNext(after number: UInt64, hasSession: Bool) {
+        guard let owner = self.queue.onFinished(number, hasSession: hasSession, now: self.loop.now) else { return }
+        // Not from here: each may finish at once, and thousands may wait.
+        self.loop.assumeIsolated().execute { [weak self] in
+            while let self, let pending = self.queue.next(owner: owner, now: self.loop.now) { self.start(pending) }
+        }
+    }
+
+    private func startInTurn(_ pending: PendingClaim) {
+        self.expedite(pending.claim.clientID)
+        if let owner = pending.owner, self.queue.holds(pending, of: pending.claim.clientID, owner: owner) { return }
+        self.start(pending)
+    }
+
+    private func start(_ pending: PendingClaim) {
+        let claim = pending.claim
+        let (number, actions) =
+            if pending.isUnion, let peer = pending.owner {
+                self.core.onUnion(
+                    clientID: claim.clientID,
+                    userName: claim.userName,
+                    epoch: claim.epoch,
+                    isNew: claim.isNew,
+                    from: peer,
+                    now: self.loop.now
+                )
+            } else {
+                self.core.onConnect(
+                    clientID: claim.clientID,
+                    userName: claim.userName,
+                    discards: claim.discards,
+                    epoch: claim.epoch,
+                    isNew: claim.isNew,
+                    copies: self.hub.succession?.onClient(claim.clientID) ?? [],
+                    now: self.loop.now
+                )
+            }
+        self.claims[number] = claim
+        if let owner = pending.owner { self.queue.onStarted(number, owner: owner, now: self.loop.now) }
+        self.carryOut(actions)
+    }
+}

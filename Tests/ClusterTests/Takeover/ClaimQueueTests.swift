@@ -1,0 +1,66 @@
+import NIOCore
+import Testing
+
+@testable import Cluster
+
+@Suite("Claims that wait for their turn")
+struct ClaimQueueTests {
+    private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
+
+    /// Claims 1 and 2 to sessions at `a` are under way, and 3 to 6 wait.
+    private func queue() -> ClaimQueue<UInt64> {
+        var queue = ClaimQueue<UInt64>(runningMax: 2, stallMax: .seconds(10))
+        for number in 1...6 as ClosedRange<UInt64> where !queue.holds(number, of: "c\(number)", owner: "a") {
+            queue.onStarted(number, owner: "a", now: self.now)
+        }
+        return queue
+    }
+
+    /// Returns the claims that start then.
+    private func finish(
+        _ number: UInt64,
+        in queue: inout ClaimQueue<UInt64>,
+        hasSession: Bool = true,
+        after seconds: Int64 = 0
+    ) -> [UInt64] {
+        let now = self.now + .seconds(seconds)
+        guard let owner = queue.onFinished(number, hasSession: hasSession, now: now) else { return [] }
+        var started: [UInt64] = []
+        while let next = queue.next(owner: owner, now: now) {
+            queue.onStarted(next, owner: owner, now: now)
+            started.append(next)
+        }
+        return started
+    }
+
+    @Test("the oldest starts when one is finished, however long all take, and nothing is left")
+    func order() {
+        var queue = self.queue()
+        let started = (1...6).map { self.finish(UInt64($0), in: &queue, after: Int64(20 * $0)) }
+        #expect(started == [[3], [4], [5], [6], [], []])
+        #expect(queue.isEmpty)
+    }
+
+    @Test("a new claim overtakes none, and does not wait for those to another node")
+    func newcomers() {
+        var queue = self.queue()
+        _ = queue.onFinished(1, hasSession: true, now: self.now)
+        let areHeld = [queue.holds(7, of: "c7", owner: "a"), queue.holds(8, of: "c8", owner: "b")]
+        #expect(areHeld == [true, false])
+    }
+
+    @Test("one that is taken out of turn does not start again")
+    func taken() {
+        var queue = self.queue()
+        let taken = [queue.take("c3"), queue.take("c3"), queue["c3"], queue["c4"]]
+        #expect(taken == [3, nil, nil, 4])
+        #expect(self.finish(1, in: &queue) == [4])
+    }
+
+    @Test("all start when no session has come for long")
+    func stall() {
+        var queue = self.queue()
+        #expect(self.finish(1, in: &queue, hasSession: false, after: 5) == [3])
+        #expect(self.finish(2, in: &queue, hasSession: false, after: 10) == [4, 5, 6])
+    }
+}
