@@ -115,6 +115,8 @@ extension ClusterSimulation {
     private func loseBatch(_ roles: Roles) {
         self.join(roles.owner, subscribing: ["t/0"]).drop()
         let publisher = self.join(roles.owner, isKept: false)
+        // A comparison of the copy would mend it. One table is compared each second, so the seed decides which one is next.
+        self.time.run(until: self.time.now + self.random(0...6_000))
         self.network.cut(roles.owner.site, roles.backup.site)
         self.send(3, by: publisher)
         self.run(milliseconds: 300)
