@@ -151,10 +151,10 @@ extension TakeoverCore {
         let isLeftOut = claim.isNew && claim.arrivals.count == 1 && isThere
         var nodes: [NodeID: Straggling.Node] = [:]
         for node in missing {
-            // A node that was restarted since has nothing for the earlier session. One that this node has not met yet may have.
-            let isRestarted = self.known[node.name] != nil && !self.isKnown(node)
+            // A process that has ended sends no further marker. One that this node has not met yet may.
+            let hasEnded = !self.isKnown(node) && (self.known[node.name] != nil || arrival.marked.contains(node))
             let state = Straggling.Node(
-                isLeftOut: isLeftOut && !isRestarted && node.name != self.name,
+                isLeftOut: isLeftOut && !hasEnded && node.name != self.name,
                 isGiven: arrival.rests.contains(node)
             )
             if state.isLeftOut || !state.isGiven { nodes[node] = state }

@@ -75,6 +75,16 @@ struct EarlyRestTests {
         #expect(core.onTime(deadline) == [.leaveOut(key.number, oldOwner: "a", ["x"]), .hold("x"), self.finish(key)])
     }
 
+    @Test("if the node has ended after its marker, nothing is left once the rest is here")
+    func ended() {
+        var (core, key) = self.newOwner()
+        _ = self.mark(&core, key)
+        _ = core.onLost("x", now: self.now)
+        #expect(core.onPeerGone("x", now: self.now).contains(self.finish(key)))
+        _ = core.onMessage(self.rest(key), from: "a", now: self.now)
+        #expect(core.stragglingCount == 0)
+    }
+
     @Test("if the marker is late, the session takes the node's messages from there on and expects no other rest")
     func lateMarker() throws {
         var (core, key) = self.newOwner()
