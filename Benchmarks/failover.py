@@ -295,7 +295,7 @@ def measure_sessions(options: argparse.Namespace, report: Any) -> None:
         thread.join()
     during = [latency for start, latency in latencies if start >= began - 0.01]
     shown = f"first client after {first_after:.2f} s, 100 more after {all_after:.2f} s"
-    report.add(f"a killed node's {count:,} sessions are open", shown, "≤ 3 s", first_after <= 3)
+    report.add(f"a killed node's {count:,} sessions are open", shown, "≤ 3 s", all_after <= 3)
     report.add(
         "meanwhile, PUBLISH to PUBACK of another client there",
         f"p99 {1000 * quantile(during, 0.99):.1f} ms, max {1000 * max(during):.1f} ms",
