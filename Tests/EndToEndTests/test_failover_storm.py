@@ -31,15 +31,27 @@ def sockets():
     resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
-def connect_all(sockets, nodes, first_packet):
+def connect_all(sockets, nodes, first_packet=lambda _: b"", numbers=range(CLIENTS)):
     """Clients with kept sessions and wills. None waits for its CONNACK."""
     clients = []
-    for number in range(CLIENTS):
+    for number in numbers:
         client = sockets.enter_context(wire.Raw(nodes[number % len(nodes)].mqtt))
         will = wire.text(f"state/{number}") + wire.text("offline")
         client.send(wire.connect(f"c{number}", version=4, flags=0x0C, rest=will) + first_packet(number))
         clients.append(client)
     return clients
+
+
+def subscribe_all(sockets, node):
+    clients = connect_all(sockets, [node], lambda n: wire.subscribe(f"to/{n}", options=1, version=4))
+    for client in clients:
+        assert [client.packet(PATIENCE)[0] for _ in range(2)] == [wire.CONNACK, wire.SUBACK]
+    return clients
+
+
+def expect_sessions(clients):
+    resumed = sum(client.packet(PATIENCE) == (wire.CONNACK, b"\x01\x00") for client in clients)
+    assert resumed == CLIENTS
 
 
 def publish_to_all(node, payload):
@@ -67,9 +79,7 @@ def test_all_clients_find_their_sessions_and_their_wills_come_first(cluster, tmp
     watcher.connect("watcher", version=4)
     watcher.send(wire.subscribe("state/#", options=1, version=4))
     assert watcher.packet()[0] == wire.SUBACK
-    clients = connect_all(sockets, [failing], lambda n: wire.subscribe(f"to/{n}", options=1, version=4))
-    for client in clients:
-        assert [client.packet(PATIENCE)[0] for _ in range(2)] == [wire.CONNACK, wire.SUBACK]
+    clients = subscribe_all(sockets, failing)
     publish_to_all(others[0], b"before")
 
     began = time.monotonic()
@@ -81,8 +91,7 @@ def test_all_clients_find_their_sessions_and_their_wills_come_first(cluster, tmp
         client.reset()
     clients = connect_all(sockets, others, lambda n: wire.publish(f"state/{n}", b"online", 1, version=4))
     publish_to_all(others[-1], b"during")
-    resumed = sum(client.packet(PATIENCE) == (wire.CONNACK, b"\x01\x00") for client in clients)
-    assert resumed == CLIENTS
+    expect_sessions(clients)
     print(f"{CLIENTS} clients have their sessions after {time.monotonic() - began:.1f} s")
     for client in clients:
         assert [receive(client)[1] for _ in range(2)] == [b"before", b"during"]
@@ -103,3 +112,22 @@ def test_all_clients_find_their_sessions_and_their_wills_come_first(cluster, tmp
         while (payload := receive(client)[1]) in repeated:
             pass
         assert payload == b"after"
+
+
+def test_clients_that_give_up_waiting_keep_the_connections_that_they_make_elsewhere(cluster, tmp_path, sockets):
+    failing, first, second = cluster_with_copies(cluster, tmp_path, True, [None] * 3)
+    clients = subscribe_all(sockets, failing)
+    failing.pause()
+    for client in clients:
+        client.reset()
+    impatient = connect_all(sockets, [first])
+    # The node has read them all, so their next connections are the newer ones.
+    until(lambda: status(first)["broker"]["connects_received"] == CLIENTS, "all have connected", PATIENCE)
+    for client in impatient:
+        client.reset()
+    # The last ones at the first node are the first ones here.
+    clients = connect_all(sockets, [second], numbers=reversed(range(CLIENTS)))
+    expect_sessions(clients)
+    until(lambda: status(first)["broker"]["clients_disconnected"] == 0, "all sessions have left", PATIENCE)
+    publish_to_all(first, b"after")
+    assert all(receive(client)[1] == b"after" for client in clients)

@@ -18,8 +18,17 @@ final class WillBarrier {
         self.wills = wills
     }
 
+    /// Calls `body` when the claim of a client of the dead node may be answered.
+    func whenAnswerable(_ claim: TakeoverMessage.Claim, _ fenced: TakeoverCore.Fenced, _ body: @escaping () -> Void) {
+        guard self.core.delays(claim, fenced) else { return body() }
+        self.whenPassed { [weak self] in
+            self?.core.onAnswered(claim, fenced)
+            body()
+        }
+    }
+
     /// Calls `body` when the wills so far have arrived.
-    func whenPassed(_ body: @escaping () -> Void) {
+    private func whenPassed(_ body: @escaping () -> Void) {
         let wills = self.wills()
         guard wills > self.core.passed else { return body() }
         self.waiting.append((wills, body))

@@ -30,6 +30,18 @@ struct WillBarrierCore: Sendable {
     private(set) var passed: UInt64 = 0
     private var round: Round?
     private var number: UInt64 = 0
+    /// Clients that were given their sessions, so their wills have arrived.
+    private var served: Set<String> = []
+
+    /// Whether the answer to a claim waits for the wills. Not if the client moves on with a session that it got here: the round
+    /// waits for that move, so both would wait until it times out.
+    func delays(_ claim: TakeoverMessage.Claim, _ fenced: TakeoverCore.Fenced) -> Bool {
+        fenced != .none || claim.discards || !self.served.contains(claim.clientID)
+    }
+
+    mutating func onAnswered(_ claim: TakeoverMessage.Claim, _ fenced: TakeoverCore.Fenced) {
+        if case .held = fenced { self.served.insert(claim.clientID) }
+    }
 
     /// - Returns: whether the answer was waited for.
     mutating func onAnswer(_ number: UInt64, wasStraggler: Bool, from peer: String) -> Bool {

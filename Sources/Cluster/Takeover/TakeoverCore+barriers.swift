@@ -22,16 +22,12 @@ extension TakeoverCore {
         guard !self.barriers.isEmpty else { return [] }
         var actions: [Action] = []
         for (peer, barrier) in self.barriers.sorted(by: { $0.key < $1.key }) {
-            let isStraggler = self.id(of: peer).map(self.awaitsRest) ?? false
+            let isStraggler = self.id(of: peer).map { self.stragglingsOfNode[$0] != nil } ?? false
             if isStraggler { self.barriers[peer]?.wasStraggler = true }
             guard !isStraggler, barrier.claims.allSatisfy({ self.claims[$0] == nil }) else { continue }
             self.barriers[peer] = nil
             actions.append(.send(.barrierPassed(barrier.number, wasStraggler: barrier.wasStraggler), to: peer))
         }
         return actions
-    }
-
-    private func awaitsRest(of node: NodeID) -> Bool {
-        self.stragglings.values.contains { $0.nodes[node] != nil }
     }
 }

@@ -167,6 +167,7 @@ extension TakeoverCore {
             nodes: nodes
         )
         self.stragglingsByClient[claim.message.clientID, default: []].insert(key)
+        for node in nodes.keys { self.stragglingsOfNode[node, default: 0] += 1 }
         for node in missing where self.linked.contains(node.name) {
             self.setDeadline(now + self.settings.stragglerTimeout, of: node, key)
         }
@@ -269,6 +270,8 @@ extension TakeoverCore {
         }
         if found.isGiven {
             self.stragglings[key]?.nodes[node] = nil
+            let count = self.stragglingsOfNode[node, default: 0] - 1
+            self.stragglingsOfNode[node] = count > 0 ? count : nil
             actions += self.onSettled(key.number, node)
             if self.stragglings[key]?.nodes.isEmpty == true { actions.append(self.endMove(key)) }
         }

@@ -275,6 +275,8 @@ package struct TakeoverCore: Sendable {
     /// Those of `stragglings` that may have a deadline.
     var timedStragglings: Set<MoveKey> = []
     var stragglingsByClient: [String: Set<MoveKey>] = [:]
+    /// In how many of `stragglings` each node is.
+    var stragglingsOfNode: [NodeID: Int] = [:]
     /// Moves whose sessions refuse stragglers' messages for now, by number. The broker keeps track of where these
     /// sessions are.
     var openMoves: [UInt64: MoveKey] = [:]

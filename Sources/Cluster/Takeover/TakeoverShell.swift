@@ -317,7 +317,7 @@ final class TakeoverShell: LinkObserver {
                     earlier: session.earlierMove
                 )
             }
-            self.afterWill(of: claim.clientID) { [weak self] in
+            self.afterWill(of: claim, fenced) { [weak self] in
                 guard let self else { return }
                 self.carryOut(self.core.onFenced(key, fenced, now: self.loop.now))
             }
@@ -325,9 +325,10 @@ final class TakeoverShell: LinkObserver {
     }
 
     /// Other clients must not wait: the barrier may be waiting for their moves.
-    private func afterWill(of clientID: String, _ body: @escaping () -> Void) {
-        guard self.isInCopy(clientID), let barrier = self.willBarrier else { return body() }
-        barrier.whenPassed(body)
+    private func afterWill(of claim: TakeoverMessage.Claim, _ fenced: TakeoverCore.Fenced, _ body: @escaping () -> Void)
+    {
+        guard self.isInCopy(claim.clientID), let barrier = self.willBarrier else { return body() }
+        barrier.whenAnswerable(claim, fenced, body)
     }
 
     private func isInCopy(_ clientID: String) -> Bool {

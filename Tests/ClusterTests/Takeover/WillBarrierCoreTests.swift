@@ -65,4 +65,17 @@ struct WillBarrierCoreTests {
         self.now = self.now + .milliseconds(1)
         #expect(self.advance(areDelivered: areDelivered) == nil && self.core.passed == 2)
     }
+
+    @Test("a client that has got its session and moves on does not wait for other clients' wills")
+    func movesOn() {
+        var core = WillBarrierCore()
+        let claim = TakeoverMessage.Claim(number: 1, epoch: 1, discards: false, clientID: "s", userName: nil)
+        let held = TakeoverCore.Fenced.held(epoch: 1, subscriptions: ByteBuffer())
+        core.onAnswered(claim, .notAuthorized)
+        #expect(core.delays(claim, .none))
+        core.onAnswered(claim, held)
+        #expect(!core.delays(claim, .none))
+        // The move came to nothing, and the session is here again.
+        #expect(core.delays(claim, held))
+    }
 }
