@@ -115,11 +115,13 @@ struct ClusterSimulationTests {
     }
 
     @Test(
-        "a stand-in whose owner is proven dead while it opens first hears what other nodes have",
-        .enabled(if: TestEnvironment.text("SWIFT_DETERMINISTIC_HASHING") != nil, "the order of dictionaries is chance")
+        "a stand-in first hears which of its sessions other nodes have",
+        .enabled(if: TestEnvironment.text("SWIFT_DETERMINISTIC_HASHING") != nil, "the order of dictionaries is chance"),
+        // Its owner is proven dead while it opens; a peer's table comes before the list of sessions.
+        arguments: [68, 78] as [UInt64]
     )
-    func lateProof() throws {
-        #expect(try ClusterSimulation(seed: 68, weather: .crashes, script: .movedMember).run() == nil)
+    func movedSessions(seed: UInt64) throws {
+        #expect(try ClusterSimulation(seed: seed, weather: .crashes, script: .movedMember).run() == nil)
     }
 
     @Test("a node that stops in the middle of its work does not take that for a clock that was set")

@@ -221,12 +221,15 @@ extension LinkHub {
     /// Members that may have a stand-in or a newer copy of a node, and have not said so: they are silent, or have just come
     /// back.
     var untoldMembers: [NodeID] {
-        let silent = self.gone.filter(\.value.isSilent).map { NodeID(name: $0, epoch: $1.epoch) }
-        let untold = self.peers.values.filter { peer in
+        self.gone.filter(\.value.isSilent).map { NodeID(name: $0, epoch: $1.epoch) } + self.untoldPeers
+    }
+
+    /// Those of them that are peers.
+    var untoldPeers: [NodeID] {
+        self.peers.values.filter { peer in
             let hasCopies = (peer.outgoing.feed?.version).map { $0 >= LinkProtocol.copiesSince } ?? true
             return !peer.hasToldStandIns && hasCopies && !self.isStandIn(peer.name)
         }.map { NodeID(name: $0.name, epoch: $0.epoch) }
-        return silent + untold
     }
 
     /// Makes the stand-in a peer, unless the member itself is one.

@@ -99,11 +99,17 @@ final class TakeoverShell: LinkObserver {
     }
 
     func linkChanged(peer: String, isUp: Bool) {
-        if isUp {
+        guard isUp else { return self.core.onLinkDown(peer, now: self.loop.now) }
+        guard self.hub.isStandIn(peer) else {
             self.hub.succession?.onLinkUp(peer)
-            self.carryOut(self.core.onLinkUp(peer, now: self.loop.now))
+            return self.carryOut(self.core.onLinkUp(peer, now: self.loop.now))
+        }
+        // A stand-in waits for `successors`, so that comes behind the list of its sessions that have moved here.
+        self.carryOut(self.core.onLinkUp(peer, now: self.loop.now))
+        if let succession = self.hub.succession {
+            succession.onLinkUp(peer)
         } else {
-            self.core.onLinkDown(peer, now: self.loop.now)
+            self.hub.send(control: TakeoverMessage.successors([:]).encode(), to: peer)
         }
     }
 

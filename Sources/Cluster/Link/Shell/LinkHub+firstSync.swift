@@ -40,6 +40,8 @@ extension LinkHub {
     /// A peer has caught up further, or is gone.
     func onProgress() {
         guard self.firstSync != nil, self.isInStep, self.knowsAllMembers else { return }
+        // A copy may have sessions that had left its owner. They must not be given out again.
+        guard self.standsInFor == nil || self.untoldPeers.isEmpty else { return }
         self.finishFirstSync(true)
     }
 
