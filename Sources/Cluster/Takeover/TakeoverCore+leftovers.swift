@@ -38,6 +38,7 @@ extension TakeoverCore {
             return self.restsOfNothing(key, stragglers)
         }
         let clientID = departure.claim.clientID
+        if self.offers?.open[clientID] != nil { self.givenAway[clientID] = self.id(of: key.newOwner) }
         // Who waits here for the session may never have asked where it is now.
         var actions: [Action] =
             self.id(of: key.newOwner).map { newOwner in

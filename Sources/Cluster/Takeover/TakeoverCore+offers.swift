@@ -133,6 +133,12 @@ extension TakeoverCore {
             + (isOver ? [.offersOver] : [])
     }
 
+    /// The node that has taken a session tells all others, but this node's answer to a claim may be quicker.
+    mutating func tellWhereGiven(_ claim: TakeoverMessage.Claim, to peer: String) -> [Action] {
+        guard let owner = self.givenAway.removeValue(forKey: claim.clientID), owner.name != peer else { return [] }
+        return [.send(.copy(claim: claim.number, owner: owner), to: peer)]
+    }
+
     /// Sessions that nobody has claimed in time stay here.
     mutating func onOfferTime(_ now: NIODeadline) -> [Action] {
         guard let offers = self.offers else { return [] }

@@ -61,7 +61,8 @@ extension TakeoverCore {
         switch fenced {
         case .none:
             self.offers?.withdraw(departure.claim.clientID, now: now)
-            return [.send(.answer(claim: key.number, .none, epoch: 0), to: key.newOwner)] + self.end(key, now: now)
+            return self.tellWhereGiven(departure.claim, to: key.newOwner)
+                + [.send(.answer(claim: key.number, .none, epoch: 0), to: key.newOwner)] + self.end(key, now: now)
         case .claiming:
             // Try again instead of waiting: the other claim may be waiting for the one made here.
             guard !departure.isCancelled else { return self.end(key, now: now) }

@@ -296,6 +296,8 @@ package struct TakeoverCore: Sendable {
     var moves = RecentMoves()
     /// Sessions that this node gives away; nil unless it is about to end.
     var offers: Offers?
+    /// Who has taken them, by client, until the client's next claim.
+    var givenAway: [String: NodeID] = [:]
 
     /// Claims that came while their clients were connecting here, and are about to be tried again.
     var retries: [ClaimKey: Retry] = [:]
@@ -372,6 +374,8 @@ package struct TakeoverCore: Sendable {
         case .offer(let sessions):
             return sessions.map { .adopt($0, peer: peer) }
         case .copy(let number, let owner):
+            // A stand-in keeps no copies: it has given the session to that node, which may have answered before.
+            if self.standIns.values.contains(peer) { self.claims[number]?.isOvertaken = true }
             return self.onCopy(number, of: owner, now: now)
         case .moved(let sessions):
             // One that is on its way to another node will be united with the sender's.

@@ -57,10 +57,15 @@ struct OfferTests {
     }
 
     /// A client connects to b.
-    private func connect(_ client: String, finding fenced: TakeoverCore.Fenced, at core: inout TakeoverCore) {
+    @discardableResult
+    private func connect(
+        _ client: String,
+        finding fenced: TakeoverCore.Fenced,
+        at core: inout TakeoverCore
+    ) -> [TakeoverCore.Action] {
         let claim = TakeoverMessage.Claim(number: 999, epoch: 999, discards: false, clientID: client, userName: nil)
         _ = core.onMessage(.claim(claim), from: "b", now: self.now)
-        _ = core.onFenced(ClaimKey(newOwner: "b", number: 999), fenced, now: self.now)
+        return core.onFenced(ClaimKey(newOwner: "b", number: 999), fenced, now: self.now)
     }
 
     @Test("each peer is offered its part, some sessions at a time, and the next when one has gone")
@@ -109,6 +114,18 @@ struct OfferTests {
         self.connect("s64", finding: fenced, at: &core)
         let actions = (0..<64).flatMap { self.take("s\($0)", number: UInt64($0), by: "b", from: &core) }
         #expect(self.offered(actions)["b"] == (fenced == .notAuthorized ? ["s64", "s65"] : ["s65"]))
+    }
+
+    @Test("the next claim to a session that was given away is told who has it")
+    func givenAway() {
+        var core = self.core(linked: ["b", "c"])
+        _ = core.onKnown("c", epoch: 7, now: self.now)
+        _ = core.offer(self.sessions(1), to: ["c"], now: self.now)
+        _ = self.take("s0", number: 1, by: "c", from: &core)
+        let hint = TakeoverCore.Action.send(.copy(claim: 999, owner: NodeID(name: "c", epoch: 7)), to: "b")
+        #expect(self.connect("s0", finding: .none, at: &core).first == hint)
+        // If the session has ended there, b must not ask without end.
+        #expect(!self.connect("s0", finding: .none, at: &core).contains(hint))
     }
 
     @Test("a session that is leaving already is not offered")

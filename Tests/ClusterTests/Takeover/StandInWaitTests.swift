@@ -48,6 +48,19 @@ struct StandInWaitTests {
         )
     }
 
+    @Test("a claim begins again if the stand-in has given the session to a node that had answered")
+    func givenMeanwhile() {
+        var core = self.core()
+        _ = core.onPeerGone("a", now: self.now)
+        _ = core.onStandIn("a~7", of: self.owner, now: self.now)
+        _ = core.onLinkUp("a~7", now: self.now)
+        let number = self.connect(&core)
+        let none = TakeoverMessage.answer(claim: number, .none, epoch: 0)
+        _ = core.onMessage(none, from: "b", now: self.now)
+        _ = core.onMessage(.copy(claim: number, owner: NodeID(name: "b", epoch: 7)), from: "a~7", now: self.now)
+        #expect(core.onMessage(none, from: "a~7", now: self.now).last == .finish(number, oldOwners: [], .interrupted))
+    }
+
     @Test("nobody waits for a dead node whose stand-in has come and gone")
     func succeeded() {
         var core = self.cutOff()
@@ -192,6 +205,8 @@ struct StandInWaitTests {
     func overtaken() {
         var core = self.cutOff()
         let number = self.connect(&core)
-        #expect(core.onSessionsMoved(from: self.owner, now: self.now) == [.finish(number, oldOwners: [], .interrupted)])
+        #expect(
+            core.onSessionsMoved(from: self.owner, now: self.now).last == .finish(number, oldOwners: [], .interrupted)
+        )
     }
 }
