@@ -219,9 +219,9 @@ extension TakeoverCore {
         self.claims[number]?.arrivals[oldOwner]?.isWhole = true
         // The old owner may have stopped waiting for some markers, which then may not come here either.
         self.claims[number]?.arrivals[oldOwner]?.deadline = now + self.settings.markerTimeout
-        // Stand-ins that appeared during the move. The old owner has no marker of them and keeps nothing of them, so it has not met
-        // them yet and will leave their wills to this node.
-        let unmet = Set(self.standIns.values.filter { $0 != oldOwner }.compactMap(self.id))
+        // Nodes and stand-ins that appeared during the move. The old owner has no marker of them and keeps nothing of them, so it
+        // has not met them yet and will leave their messages to this node.
+        let unmet = Set(arrival.newcomers.union(self.standIns.values).filter { $0 != oldOwner }.compactMap(self.id))
             .subtracting(arrival.asked).subtracting(arrival.stragglers).subtracting(arrival.marked)
         self.claims[number]?.arrivals[oldOwner]?.marked.formUnion(unmet)
         self.claims[number]?.arrivals[oldOwner]?.restarted.formUnion(unmet)

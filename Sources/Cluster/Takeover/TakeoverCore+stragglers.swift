@@ -86,6 +86,7 @@ extension TakeoverCore {
         }
         for number in self.claims.keys.sorted() {
             for (oldOwner, arrival) in self.claims[number]?.arrivals.sorted(by: { $0.key < $1.key }) ?? [] {
+                if isNew { self.claims[number]?.arrivals[oldOwner]?.newcomers.insert(peer) }
                 if isNew, arrival.isWhole {
                     self.claims[number]?.arrivals[oldOwner]?.marked.insert(node)
                     self.claims[number]?.arrivals[oldOwner]?.restarted.insert(node)

@@ -170,6 +170,8 @@ package struct TakeoverCore: Sendable {
         var marked: Set<NodeID> = []
         /// Those among them that need no marker, as the old owner did not know of them when the session left.
         var restarted: Set<NodeID> = []
+        /// Nodes that have started while it was on its way.
+        var newcomers: Set<String> = []
         /// Nodes that were asked for their markers.
         var asked: Set<NodeID> = []
         /// Nodes that must not send their markers yet: the old owner has not got all that it is to take of them.

@@ -21,7 +21,10 @@ struct EarlyRestTests {
     }
 
     /// `b` has all of the session, and all markers but that of `x`.
-    private func newOwner(getsEarlyRests: Bool = true) -> (core: TakeoverCore, key: ClaimKey) {
+    private func newOwner(
+        getsEarlyRests: Bool = true,
+        meeting newcomer: String? = nil
+    ) -> (core: TakeoverCore, key: ClaimKey) {
         var core = self.core("b", peer: "a")
         let (number, _) = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: self.now)
         let key = ClaimKey(newOwner: "b", number: number)
@@ -31,6 +34,7 @@ struct EarlyRestTests {
         _ = core.onInstalled(number, oldOwner: "a", tableSequence: 4, now: self.now)
         _ = core.onQuiesced(key, oldOwner: "a", now: self.now)
         _ = core.onMessage(.marker(key, oldOwner: "a"), from: "a", now: self.now)
+        if let newcomer { _ = core.onKnown(newcomer, epoch: 8, now: self.now) }
         let state = TakeoverMessage.state(claim: number, isLast: true, stragglers: [self.x], ByteBuffer())
         _ = core.onMessage(state, from: "a", now: self.now)
         _ = core.onWhole(number, oldOwner: "a", isReadable: true, getsEarlyRests: getsEarlyRests, now: self.now)
@@ -82,6 +86,14 @@ struct EarlyRestTests {
         _ = core.onLost("x", now: self.now)
         #expect(core.onPeerGone("x", now: self.now).contains(self.finish(key)))
         _ = core.onMessage(self.rest(key), from: "a", now: self.now)
+        #expect(core.stragglingCount == 0)
+    }
+
+    @Test("a node that has started meanwhile, and that the old owner does not name, has no rest and is not left out")
+    func newcomer() {
+        var (core, key) = self.newOwner(meeting: "y")
+        _ = self.mark(&core, key)
+        #expect(core.onMessage(self.rest(key), from: "a", now: self.now).last == self.finish(key))
         #expect(core.stragglingCount == 0)
     }
 
