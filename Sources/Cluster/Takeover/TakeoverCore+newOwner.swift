@@ -39,7 +39,10 @@ extension TakeoverCore {
             owners: isNew ? owners.merging(self.standInsToAsk(asked, now)) { $1 } : owners,
             asked: asked
         )
-        if isNew, !discards { self.awaitGoneOwner(of: clientID, for: message.number, now: now) }
+        if isNew, !discards {
+            self.awaitGoneOwner(of: clientID, for: message.number, now: now)
+            self.awaitBackup(of: clientID, for: message.number, now: now)
+        }
         for owner in copies { _ = self.onCopy(message.number, of: owner, now: now) }
         self.claimsByClient[clientID] = message.number
         for peer in asked where self.silentSince[peer] == nil { self.silentSince[peer] = now }

@@ -65,6 +65,8 @@ extension TakeoverCore {
         self.untried[peer] = nil
         self.barriers[peer] = nil
         if hasCopies, self.known[peer] != nil, self.goneSince[peer] == nil { self.goneSince[peer] = now }
+        self.backupAwaitedUntil = self.backupAwaitedUntil.filter { $0.value > now }
+        if hasCopies { self.backupAwaitedUntil[peer] = now + self.settings.standInTimeout }
         self.expectStandIn(of: peer, now: now)
         var actions: [Action] = []
         // Drop the peer's held claims first: the end of a departure starts the next one.

@@ -148,6 +148,14 @@ extension TakeoverCore {
         self.claims[number]?.copies[owner] = since + self.settings.standInTimeout
     }
 
+    /// Any node that is slow to answer may be the one with the copy, if the client's node has just died.
+    mutating func awaitBackup(of clientID: String, for number: UInt64, now: NIODeadline) {
+        guard !self.backupAwaitedUntil.isEmpty, let peer = self.directory.owners(of: clientID)?.last,
+            let deadline = self.backupAwaitedUntil[peer], now < deadline, let asked = self.claims[number]?.asked
+        else { return }
+        self.claims[number]?.owners.merge(asked.map { ($0, deadline) }, uniquingKeysWith: max)
+    }
+
     /// Remembers sessions that have come here as a whole.
     mutating func noteMoves(of claim: Claim, now: NIODeadline) {
         guard claim.refusal == nil else { return }

@@ -293,6 +293,8 @@ package struct TakeoverCore: Sendable {
     var standIns: [NodeID: String] = [:]
     /// When members that have copies were declared dead, as long as they may be alive and have had no stand-in.
     var goneSince: [String: NIODeadline] = [:]
+    /// By members that have died of late: until when their clients wait for silent nodes, which may be their backups.
+    var backupAwaitedUntil: [String: NIODeadline] = [:]
     /// By the stand-ins that have asked.
     var barriers: [String: Barrier] = [:]
     var moves = RecentMoves()

@@ -61,6 +61,17 @@ struct StandInWaitTests {
         #expect(core.onMessage(none, from: "a~7", now: self.now).last == .finish(number, oldOwners: [], .interrupted))
     }
 
+    @Test("a client of a node that is proven dead waits for a silent one, which may be the backup")
+    func silentBackup() {
+        var core = self.core()
+        _ = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 3)]), from: "a", now: self.now)
+        _ = core.onPeerGone("a", hasCopies: true, now: self.now)
+        _ = core.onLost("a", now: self.now)
+        let number = self.connect(&core)
+        #expect(!self.finishes(core.onTime(self.now + core.settings.answerTimeout), number))
+        #expect(self.finishes(core.onTime(self.now + core.settings.standInTimeout), number))
+    }
+
     @Test("nobody waits for a dead node whose stand-in has come and gone")
     func succeeded() {
         var core = self.cutOff()
