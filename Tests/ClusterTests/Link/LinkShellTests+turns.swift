@@ -29,6 +29,28 @@ extension LinkShellTests {
         try await b.stop()
     }
 
+    @Test("a burst that takes many turns is never in memory as a whole")
+    func burstMemory() async throws {
+        let (a, b, proxy) = try await self.pair()
+        #expect(try await a.wait { _, statistics in statistics.first?.isUp == true })
+        let mostBuffered = b.loop.makePromise(of: Int.self)
+        try await b.run { node, hub in
+            let link = try #require(hub.peers["a"]?.incoming)
+            var most = 0
+            node.onControlTaken = { [unowned node, unowned link] in
+                most = max(most, link.decoder.buffer.writerIndex)
+                if node.seenSoFar.controls.count == 100 { mostBuffered.succeed(most) }
+            }
+        }
+        try await a.run { _, hub in Self.sendBurst(hub) }
+        try #require(try await b.wait { seen, _ in seen.controls.count == 100 })
+        // The burst has 2 MB, and 256 KiB are decompressed at a time.
+        #expect(try await mostBuffered.futureResult.get() < 512 << 10)
+        proxy.stop()
+        try await a.stop()
+        try await b.stop()
+    }
+
     @Test("what has arrived is taken in though the connection ends before its turn")
     func restAtClose() async throws {
         let (a, b, proxy) = try await self.pair()

@@ -21,7 +21,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     private(set) var via: String?
     /// The protocol version of this link.
     private(set) var version = LinkProtocol.versionMin
-    private var decoder: LinkFrameDecoder
+    private(set) var decoder: LinkFrameDecoder
     private var decompressor: ZstdDecompressor?
     /// Bytes that are not decompressed yet.
     private var input = ByteBuffer()
@@ -163,7 +163,6 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
                 throw LinkError(.handshake, LinkHandshakeFailure.words(of: .handshake, .none))
             }
             guard try self.takeFrames(&budget) else { return !self.isClosed && !self.isHeld }
-            self.decoder.reclaim()
             guard hasMore else { return false }
             budget.spend(decompressedBytes: made)
             if budget.isSpent { return true }
@@ -178,6 +177,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
             budget.spend(on: frame)
             if self.isClosed || self.isHeld || budget.isSpent { return false }
         }
+        self.decoder.reclaim()
         return true
     }
 
