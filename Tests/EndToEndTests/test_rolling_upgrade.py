@@ -1,0 +1,50 @@
+"""A cluster under load is restarted node by node, and then survives a death. `loaded.py` says what is checked.
+
+Nodes first run the program that `DUNLIN_OLD_NODE` names, such as a build of the last release; without it, today's.
+"""
+
+import os
+
+import pytest
+
+import dunlin
+from crowd import Crowd
+from test_failover_rounds import told, wait_for_copies
+from test_node_status import wait_for_links
+
+OLD_BINARY = os.path.abspath(os.environ.get("DUNLIN_OLD_NODE", dunlin.BINARY))
+
+pytestmark = [pytest.mark.alone, pytest.mark.timeout(180)]
+
+
+@pytest.mark.parametrize("count", [2, 3])
+def test_nothing_is_lost_and_all_nodes_have_backups_afterwards(cluster, tmp_path, monkeypatch, seed, count):
+    nodes = []
+    with monkeypatch.context() as patch:
+        patch.setattr(dunlin, "BINARY", OLD_BINARY)
+        for number in range(count):
+            flags = ["--data", str(tmp_path / f"data{number}")]
+            nodes.append(cluster.node(f"n{number}", join=nodes[:1], flags=flags))
+    wait_for_links(*nodes)
+    crowd = Crowd(nodes, seed)
+    for node in nodes:
+        assert os.path.samefile(f"/proc/{node.process.pid}/exe", OLD_BINARY)
+        node.join = nodes
+        with told(f"restart of {node.name}", seed):
+            crowd.go_home()
+            crowd.go_on(1000)
+            crowd.open.remove(node)
+            crowd.during(node.terminate)
+            crowd.go_on(crowd.random.randrange(1, 1000))
+            crowd.start(node)
+            crowd.go_on(1000)
+            crowd.settle()
+            crowd.during(lambda: wait_for_links(*nodes))
+    with told("a death afterwards", seed):
+        crowd.during(lambda: wait_for_copies(nodes))
+        crowd.go_home()
+        crowd.go_on(1000)
+        crowd.kill(crowd.random.choice(nodes))
+        crowd.go_on(1000)
+        crowd.settle()
+    print(crowd.figures())
