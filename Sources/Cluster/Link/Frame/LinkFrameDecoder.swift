@@ -50,7 +50,7 @@ package struct LinkFrameDecoder: Sendable {
         return true
     }
 
-    /// Frees the memory of frames that were read. Call it once for each read from the socket, not for each frame.
+    /// Frees the memory of frames that were read. Call it after a batch of frames, not after each one.
     package mutating func reclaim() {
         if self.buffer.readableBytes == 0 {
             self.buffer.clear()
