@@ -7,23 +7,26 @@ package typealias PeerSlot = UInt32
 ///
 /// To routing a peer is one more subscriber. The messages of a tick are handed to the link together, encoded as the
 /// link sends them.
+///
+/// Fields used for every message are exempt from the exclusivity check, as those of `Shard` are: only the record encoder
+/// runs while one of them is being changed.
 package final class PeerOutlet {
     /// Changes if another node takes the peer's place.
     package var name: String
     package let slot: PeerSlot
     /// Records, each preceded by its length as a variable byte integer.
-    package var pending = ByteBuffer()
-    package var pendingCount = 0
+    @exclusivity(unchecked) package var pending = ByteBuffer()
+    @exclusivity(unchecked) package var pendingCount = 0
     /// Called at the end of a tick in which messages were added. May `take` them or leave them for later.
     package var onPending: (() -> Void)?
     /// The peer is gone and may come back. Only QoS 1 and 2 messages for its persistent sessions are collected, and no
     /// publisher waits until it has them.
-    package internal(set) var isAway = false
+    @exclusivity(unchecked) package internal(set) var isAway = false
     /// Until then publishers wait though the peer is away, as another node is about to take its place.
     package var awaitedUntil: NIODeadline?
     /// How many QoS 1 and 2 messages were collected, and how many of them, counted from the first, the peer has or will
     /// never get.
-    package internal(set) var appended: UInt64 = 0
+    @exclusivity(unchecked) package internal(set) var appended: UInt64 = 0
     var finished: UInt64 = 0
     /// Waits for the peer, each until `finished` has reached its position.
     var waits = CircularBuffer<(position: UInt64, PeerWait)>()
