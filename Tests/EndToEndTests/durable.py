@@ -5,8 +5,11 @@ from dataclasses import dataclass
 
 from dunlin import PATIENCE
 from wire import (
-    CONNACK, PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, SUBACK, connect, packet, publish, subscribe, u16, u32,
+    CONNACK, PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, SUBACK, UNSUBACK, connect, packet, publish, subscribe, u16, u32,
+    unsubscribe,
 )
+
+NO_SUBSCRIPTION_EXISTED = 0x11
 
 
 @dataclass(frozen=True)
@@ -274,7 +277,15 @@ class Consumer(Actor):
 
     def take_all(self, node, end):
         """Receives until this payload."""
-        self._visit(node, True, end)
+        try:
+            self._visit(node, True, end)
+        except TimeoutError:
+            # Some tests allow a lost subscription, but none allows a node that stalls.
+            with Flow(node, self.name, version=5) as flow:
+                flow.send(unsubscribe("q/#"))
+                _, body = flow.answer(UNSUBACK)
+            assert body[-1] != NO_SUBSCRIPTION_EXISTED, f"the subscription of {self.name} is lost"
+            raise
 
     def _visit(self, node, most, end):
         """One connection, for so many messages, or for all that come."""

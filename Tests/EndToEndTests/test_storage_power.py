@@ -13,7 +13,7 @@ import tempfile
 import pytest
 
 from dunlin import ENVIRONMENT, PATIENCE
-from durable import Flow
+from durable import Consumer, Flow
 from durable_state import probe
 from power import (
     DIE_AT_CALL,
@@ -102,6 +102,15 @@ def test_a_disk_that_does_not_synchronise_is_found_out(cluster, disk, seed):
     with pytest.raises(AssertionError, match="is lost|may only be"):
         story.check()
         story.finish()
+
+
+def test_a_session_without_its_subscription_is_reported_as_a_loss(cluster, disk, seed):
+    """A power cut leaves such a session if the last sync fell between CONNECT and SUBSCRIBE."""
+    node = start(cluster, disk)
+    consumer = Consumer("consumer", seed, [], True, 4)
+    Flow(node, consumer.name).close()
+    with pytest.raises(AssertionError, match="the subscription of consumer is lost"):
+        consumer.take_all(node, b"end")
 
 
 @pytest.mark.timeout(60 + 10 * CUTS)
