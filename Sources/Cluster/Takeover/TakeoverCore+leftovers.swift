@@ -38,12 +38,17 @@ extension TakeoverCore {
             return self.restsOfNothing(key, stragglers)
         }
         let clientID = departure.claim.clientID
-        if self.offers?.open[clientID] != nil { self.givenAway[clientID] = self.id(of: key.newOwner) }
-        // Who waits here for the session may never have asked where it is now.
+        let wasOffered = self.offers?.open[clientID] != nil
+        if wasOffered { self.givenAway[clientID] = self.id(of: key.newOwner) }
+        // Who waits here for the session may never have asked where it is now. Tell them at once: after its last offer this
+        // node may stop before it has answered them.
+        func hint(_ claim: UInt64, _ owner: NodeID) -> TakeoverMessage {
+            wasOffered ? .givenAway(claim: claim, owner: owner) : .copy(claim: claim, owner: owner)
+        }
         var actions: [Action] =
             self.id(of: key.newOwner).map { newOwner in
                 departure.held.filter { $0.from != key.newOwner }.map {
-                    .send(.copy(claim: $0.claim.number, owner: newOwner), to: $0.from)
+                    .send(hint($0.claim.number, newOwner), to: $0.from)
                 }
             } ?? []
         let nodes = Set(stragglers).subtracting(departure.earlyRests)

@@ -136,7 +136,7 @@ extension TakeoverCore {
     /// The node that has taken a session tells all others, but this node's answer to a claim may be quicker.
     mutating func tellWhereGiven(_ claim: TakeoverMessage.Claim, to peer: String) -> [Action] {
         guard let owner = self.givenAway.removeValue(forKey: claim.clientID), owner.name != peer else { return [] }
-        return [.send(.copy(claim: claim.number, owner: owner), to: peer)]
+        return [.send(.givenAway(claim: claim.number, owner: owner), to: peer)]
     }
 
     /// Sessions that nobody has claimed in time stay here.

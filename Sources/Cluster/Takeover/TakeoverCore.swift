@@ -381,6 +381,10 @@ package struct TakeoverCore: Sendable {
             // A stand-in keeps no copies: it has given the session to that node, which may have answered before.
             if self.standIns.values.contains(peer) { self.claims[number]?.isOvertaken = true }
             return self.onCopy(number, of: owner, now: now)
+        case .givenAway(let number, let owner):
+            // That node may have answered before it took the session.
+            self.claims[number]?.isOvertaken = true
+            return self.onCopy(number, of: owner, now: now)
         case .moved(let sessions):
             // One that is on its way to another node will be united with the sender's.
             return sessions.filter { self.departuresByClient[$0.clientID] == nil }.map { .discard($0) }

@@ -113,6 +113,8 @@ package enum TakeoverMessage: Hashable, Sendable {
     ///
     /// - Parameter wasStraggler: a session had to wait for its old owner to pass on the stand-in's messages.
     case barrierPassed(UInt64, wasStraggler: Bool)
+    /// Comes before the answer to a claim: the sender has offered the session, and that node has taken it.
+    case givenAway(claim: UInt64, owner: NodeID)
 }
 
 extension TakeoverMessage {
@@ -152,6 +154,7 @@ extension TakeoverMessage {
         case noCopy = 20
         case barrier = 21
         case barrierPassed = 22
+        case givenAway = 23
     }
 
     // MARK: Writing
@@ -211,6 +214,9 @@ extension TakeoverMessage {
             Self.write(sessions, as: .offer, into: &body)
         case .copy(let claim, let owner):
             body.write(Kind.copy.rawValue, claim)
+            body.writeNode(owner)
+        case .givenAway(let claim, let owner):
+            body.write(Kind.givenAway.rawValue, claim)
             body.writeNode(owner)
         case .standIn(let notice):
             body.write(Kind.standIn.rawValue, 0)
@@ -373,6 +379,8 @@ extension TakeoverMessage {
             return kind == .offer ? .offer(sessions) : .moved(sessions)
         case .copy:
             return .copy(claim: claim, owner: try reader.node())
+        case .givenAway:
+            return .givenAway(claim: claim, owner: try reader.node())
         case .standIn:
             return .standIn(
                 StandInNotice(

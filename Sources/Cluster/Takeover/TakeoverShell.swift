@@ -123,6 +123,7 @@ final class TakeoverShell: LinkObserver {
             self.tellOfCopies(claim, peer)
         // The copy is out of date.
         case .copy(_, let owner) where self.hub.hasSuccessor(owner): return
+        case .givenAway(_, let owner) where self.hub.hasSuccessor(owner): return
         case .standIn(let notice): self.hub.onStandIn(notice, at: peer)
         case .standInOver(let node, let isDone): self.hub.onStandInOver(node, isDone: isDone)
         case .copiedElsewhere(let batch):
@@ -201,6 +202,7 @@ final class TakeoverShell: LinkObserver {
     private func carryOut(_ action: TakeoverCore.Action) {
         switch action {
         case .send(.copy, let peer) where !self.hub.knowsStandIns(peer): break
+        case .send(.givenAway, let peer) where !self.hub.knowsStandIns(peer): break
         case .send(let message, let peer):
             self.logger.trace("about sessions, to a peer", metadata: ["peer": "\(peer)", "message": "\(message)"])
             self.hub.send(control: message.encode(), to: peer, isLasting: message.isLasting, flushes: !self.core.isBusy)

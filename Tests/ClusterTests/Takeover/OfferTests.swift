@@ -122,10 +122,38 @@ struct OfferTests {
         _ = core.onKnown("c", epoch: 7, now: self.now)
         _ = core.offer(self.sessions(1), to: ["c"], now: self.now)
         _ = self.take("s0", number: 1, by: "c", from: &core)
-        let hint = TakeoverCore.Action.send(.copy(claim: 999, owner: NodeID(name: "c", epoch: 7)), to: "b")
+        let hint = TakeoverCore.Action.send(.givenAway(claim: 999, owner: NodeID(name: "c", epoch: 7)), to: "b")
         #expect(self.connect("s0", finding: .none, at: &core).first == hint)
         // If the session has ended there, b must not ask without end.
         #expect(!self.connect("s0", finding: .none, at: &core).contains(hint))
+    }
+
+    @Test(
+        "a claim begins again if the session was given to a node that had answered, even if the old owner stops first",
+        arguments: [true, false]
+    )
+    func givenBehindAnswer(oldOwnerAnswers: Bool) {
+        var oldOwner = self.core(linked: ["b", "c"])
+        _ = oldOwner.onKnown("c", epoch: 7, now: self.now)
+        _ = oldOwner.offer(self.sessions(1), to: ["c"], now: self.now)
+
+        var claimant = TakeoverCore(name: "b", epoch: 0)
+        for peer in ["a", "c"] { _ = claimant.onLinkUp(peer, now: self.now) }
+        _ = claimant.onKnown("c", epoch: 7, now: self.now)
+        let claim = claimant.onConnect(clientID: "s0", userName: nil, discards: false, epoch: 9, now: self.now)
+        _ = claimant.onMessage(.answer(claim: claim.number, .none, epoch: 0), from: "c", now: self.now)
+
+        _ = self.send("s0", number: 1, to: "c", from: &oldOwner)
+        for case .send(let message, "a") in claim.actions { _ = oldOwner.onMessage(message, from: "b", now: self.now) }
+        var replies = oldOwner.onMessage(.taken(claim: 1, stragglers: []), from: "c", now: self.now)
+        if oldOwnerAnswers {
+            replies += oldOwner.onFenced(ClaimKey(newOwner: "b", number: claim.number), .none, now: self.now)
+        }
+
+        var actions: [TakeoverCore.Action] = []
+        for case .send(let message, "b") in replies { actions += claimant.onMessage(message, from: "a", now: self.now) }
+        actions += claimant.onPeerGone("a", now: self.now)
+        #expect(actions.contains(.finish(claim.number, oldOwners: [], .interrupted)))
     }
 
     @Test("a session that is leaving already is not offered")

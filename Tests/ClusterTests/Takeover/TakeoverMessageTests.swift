@@ -67,6 +67,7 @@ struct TakeoverMessageTests {
         (.copiedElsewhere(batch: 300), "11 ac 02"),
         (.barrier(300), "15 ac 02"),
         (.barrierPassed(3, wasStraggler: true), "16 03 01"),
+        (.givenAway(claim: 3, owner: Self.straggler), "17 03 00 00 00 00 00 00 00 05 01 78"),
         (.successors([:]), "12 00"),
         (
             .successors(["x": LinkHello.Successor(epoch: 5, batch: 300, isOld: true)]),
