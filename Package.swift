@@ -163,7 +163,10 @@ let package = Package(
         ),
         .testTarget(
             name: "ClientTests",
-            dependencies: ["TestSupport", "DunlinClient", "LocalBroker", "Protocol", nioCore, nioEmbedded, logging],
+            dependencies: [
+                "TestSupport", "DunlinClient", "LocalBroker", "Protocol", nioCore, nioPosix, nioEmbedded, logging,
+            ],
+            exclude: ["Released"],
             swiftSettings: testSettings
         ),
         .testTarget(

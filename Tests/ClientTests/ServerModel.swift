@@ -43,16 +43,7 @@ struct ServerModel {
 
     mutating func read(_ bytes: ByteBuffer) throws {
         self.input.writeImmutableBuffer(bytes)
-        while let packet = try self.nextPacket() { try self.onPacket(packet) }
-    }
-
-    private mutating func nextPacket() throws -> Packet? {
-        let input = self.input
-        let span = input.readableBytesSpan
-        guard let frame = try FrameScanner.next(in: span, from: 0, maximumPacketSize: .max) else { return nil }
-        let packet = try PacketDecoder.decode(frame, in: span, version: .v5, from: .client)
-        self.input.moveReaderIndex(forwardBy: frame.end)
-        return packet
+        while let packet = try self.input.readClientPacket() { try self.onPacket(packet) }
     }
 
     private mutating func onPacket(_ packet: Packet) throws {

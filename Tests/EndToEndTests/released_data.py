@@ -1,5 +1,5 @@
 """Writes the data directory that a release leaves behind, for later ones to open: `python released_data.py`, once, when
-a release is made. It goes to `released/`, by the number of the release.
+a release is made. It goes to `released/`, by the number of the release, and a pair's go to `released_pairs/`.
 
 All that a node stores is in it, and the node is killed at its end, so that part of it is in the database and part in
 its log. Who reads it does so seconds later, or years. So nothing in it ends by itself before 126 years have passed, and
@@ -8,13 +8,16 @@ start on, and one that was due while no node ran is published then.
 """
 
 import shutil
+import sqlite3
 import subprocess
 import sys
 import tempfile
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
 from dunlin import BINARY, PATIENCE, Node
+from test_replicas import wait_for_backup
 from wire import (
     DISCONNECT,
     PUBACK,
@@ -36,6 +39,7 @@ from wire import (
 )
 
 FOLDER = Path(__file__).resolve().parent / "released"
+PAIRS: Path = FOLDER.with_name("released_pairs")
 
 # Seconds: a session that never ends, and what lasts for 126 years.
 FOREVER = 0xFFFF_FFFF
@@ -171,6 +175,7 @@ OVERDUE_DELAY = 10
 WILL_WAITING = Message("wills/waiting", b"gone", 1, False, WILL_PROPERTIES)
 
 NAME = "kiln-7"
+PARTNER: str = "kiln-8"
 USER, PASSWORD = "alice", "of no use elsewhere"
 
 
@@ -286,8 +291,8 @@ class Session(Raw):
         self.socket.close()
 
 
-def write(node: Node) -> None:
-    """Fills a node's data directory. The node is stopped once in between, and killed at the end."""
+def write_early(node: Node) -> None:
+    """Stores offline sessions, their first queued messages and the retained messages."""
     for client_id, topic_filter, options, identifier in [
         ("queue", "queue/#", 2, QUEUE_IDENTIFIER),
         ("flight", "flight/#", 2, 0),
@@ -309,8 +314,10 @@ def write(node: Node) -> None:
     with Session(node, "publisher") as publisher:
         publisher.publish(*RETAINED, CLEARED, Message(CLEARED.topic, b"", 1, True), *OWED, JOB, *EARLY)
         publisher.leave()
-    assert node.terminate() == 0
-    node.start()
+
+
+def write_late(node: Node, partner: Node | None = None) -> None:
+    """Stores in-flight messages and wills, then kills the node while its clients are connected."""
     publisher = Session(node, "publisher")
     publisher.publish(*LATE)
     publisher.send(UNRELEASED.packet(UNRELEASED_IDENTIFIER))
@@ -330,28 +337,63 @@ def write(node: Node) -> None:
     Session(node, "overdue", will=WILL_OVERDUE, will_delay=OVERDUE_DELAY).leave(WITH_WILL)
     # What is acknowledged now is stored behind all that came before.
     other.publish(Message("last", b"", 1, True))
+    if partner:
+        # As in a power loss, neither node may react to the death of the other.
+        node.pause()
+        partner.kill()
     node.kill()
     for client in (publisher, flight, other, slow, connected, guest):
         client.vanish()
 
 
+def write_single(folder: Path, target: Path) -> None:
+    # With one event loop all is stored in the order in which it comes.
+    node = Node(folder, NAME, flags=[*flags(folder), "--shards", "1"]).start()
+    try:
+        write_early(node)
+        assert node.terminate() == 0
+        write_late(node.start())
+    finally:
+        node.stop()
+    save(folder, target)
+
+
+def write_pair(folder: Path, target: Path) -> None:
+    """The same contents on one node of a pair, and as a replica on its partner."""
+    nodes: list[Node] = []
+    try:
+        for name, address in [(NAME, "127.0.0.1"), (PARTNER, "127.0.0.2")]:
+            (folder / name).mkdir()
+            nodes.append(Node(folder, name, address, nodes[:1], [*flags(folder / name), "--shards", "1"]).start())
+        primary, partner = nodes
+        wait_for_backup(primary, partner)
+        wait_for_backup(partner, primary)
+        write_early(primary)
+        write_late(primary, partner)
+    finally:
+        for node in nodes:
+            node.stop()
+    for node in nodes:
+        # The single node's sample covers recovery from the write-ahead log. A checkpoint keeps this one small.
+        for path in (folder / node.name).rglob("*.db"):
+            with closing(sqlite3.connect(path)) as database:
+                database.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+        save(folder / node.name, target / node.name)
+
+
+def save(folder: Path, target: Path) -> None:
+    # The index of the log is made anew by whoever opens the database first.
+    shutil.copytree(folder / "data", target, ignore=shutil.ignore_patterns("*-shm"))
+    print(f"{target}: {sum(path.stat().st_size for path in target.rglob('*'))} bytes")
+
+
 def main() -> None:
     release = subprocess.run([BINARY, "--version"], check=True, capture_output=True, text=True).stdout.strip()
-    target = FOLDER / release
-    if target.exists():
-        sys.exit(f"{target} is there: what a release has left behind stays as it is")
-    with tempfile.TemporaryDirectory() as name:
-        folder = Path(name)
-        # With one event loop all is stored in the order in which it comes.
-        node = Node(folder, NAME, flags=[*flags(folder), "--shards", "1"])
-        node.start()
-        try:
-            write(node)
-        finally:
-            node.stop()
-        # The index of the log is made anew by whoever opens the database first.
-        shutil.copytree(folder / "data", target, ignore=shutil.ignore_patterns("*-shm"))
-    print(f"{target}: {sum(path.stat().st_size for path in target.iterdir())} bytes")
+    for write, target in [(write_single, FOLDER / release), (write_pair, PAIRS / release)]:
+        if target.exists():
+            sys.exit(f"{target} is there: what a release has left behind stays as it is")
+        with tempfile.TemporaryDirectory() as name:
+            write(Path(name), target)
 
 
 if __name__ == "__main__":

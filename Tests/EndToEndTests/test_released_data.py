@@ -18,6 +18,8 @@ from released_data import (
     NAME,
     OVERDUE_DELAY,
     OWED,
+    PAIRS,
+    PARTNER,
     QUEUE_IDENTIFIER,
     QUEUED,
     RETAINED,
@@ -36,9 +38,12 @@ from released_data import (
     Session,
     flags,
 )
+from test_replicas import wait_for_backup
 from wire import CONNACK, PUBCOMP, PUBREC, PUBREL, Raw, connect, packet, u16
 
 RELEASES = sorted(path.name for path in FOLDER.iterdir())
+SAMPLES = [(release, "single") for release in RELEASES]
+SAMPLES += [(path.name, kind) for path in sorted(PAIRS.iterdir()) for kind in ("pair", "replica")]
 NOT_AUTHORIZED = 0x87
 FIFTY_YEARS = 50 * 365 * 24 * 3600
 
@@ -52,17 +57,30 @@ class Successor(Node):
         return command[:at] + command[at + 2 :]
 
 
-def successor(release, cluster, folder, *left_out):
+def successor(sample, cluster, folder, *left_out, **options):
     """A node that is started with what the release has left behind."""
-    shutil.copytree(FOLDER / release, folder / "data", ignore=shutil.ignore_patterns(*left_out))
-    node = Successor(folder, f"after-{release}", flags=flags(folder))
+    shutil.copytree(sample, folder / "data", ignore=shutil.ignore_patterns(*left_out))
+    node = Successor(folder, sample.name, flags=flags(folder), **options)
     cluster.nodes.append(node)
     return node.start()
 
 
-@pytest.fixture(scope="module", params=RELEASES)
+@pytest.fixture(scope="module", params=SAMPLES, ids="-".join)
 def node(request, shared_cluster, tmp_path_factory):
-    return successor(request.param, shared_cluster, tmp_path_factory.mktemp("released"))
+    release, kind = request.param
+    folder = tmp_path_factory.mktemp("released")
+    if kind == "single":
+        yield successor(FOLDER / release, shared_cluster, folder)
+    elif kind == "pair":
+        primary = successor(PAIRS / release / NAME, shared_cluster, folder / NAME)
+        partner = successor(PAIRS / release / PARTNER, shared_cluster, folder, address="127.0.0.2", join=[primary])
+        wait_for_backup(primary, partner)
+        yield primary
+    else:
+        # The primary has lost its disk, so everything must come from the partner's replica.
+        partner = successor(PAIRS / release / PARTNER, shared_cluster, folder / PARTNER, address="127.0.0.2")
+        yield shared_cluster.node(NAME, [partner], flags(folder), "127.0.0.1")
+    shared_cluster.stop()
 
 
 def returning(node, client_id, **options):
@@ -126,14 +144,17 @@ def test_what_was_not_acknowledged_is_sent_again(node):
 
 
 def test_a_message_that_was_taken_is_not_taken_twice(node):
-    with Session(node, unique("watcher")) as watcher, returning(node, "publisher") as publisher:
-        watcher.subscribe(UNRELEASED.topic, 1)
+    with returning(node, "queue") as subscriber, returning(node, "publisher") as publisher:
+        # Empty the queue first, unless an earlier test has done so.
+        publisher.publish(Message("queue/end", b""))
+        while (delivery := subscriber.receive()).message.topic != "queue/end":
+            assert delivery.message.topic in [message.topic for message in QUEUED]
         publisher.send(UNRELEASED.packet(UNRELEASED_IDENTIFIER, dup=True))
         publisher.expect(PUBREC, u16(UNRELEASED_IDENTIFIER))
         publisher.send(packet(PUBREL, u16(UNRELEASED_IDENTIFIER)))
         publisher.expect(PUBCOMP, u16(UNRELEASED_IDENTIFIER))
         publisher.publish(Message(UNRELEASED.topic, b"next"))
-        assert watcher.take_one().payload == b"next"
+        assert subscriber.take_one().payload == b"next"
 
 
 def test_retained_messages_are_there_and_a_cleared_one_is_not(node):
@@ -184,7 +205,7 @@ def test_a_session_is_still_its_users(node):
 @pytest.mark.parametrize("release", RELEASES)
 def test_what_a_node_left_that_was_stopped_is_read_too(release, cluster, tmp_path):
     # Before it was killed the node had been stopped once, and has written to the log only since.
-    node = successor(release, cluster, tmp_path, "*-wal")
+    node = successor(FOLDER / release, cluster, tmp_path, "*-wal")
     with returning(node, "queue") as session:
         taken = [delivery.message for delivery in session.take(len(EARLY))]
         session.expect_ping()

@@ -12,6 +12,8 @@ from swift_source import TYPES, Declaration, declarations
 KINDS = {"String": "text", "Bool": "true or false", "Double": "number", "Float": "number"}
 WHOLE_NUMBER = re.compile(r"U?Int(\d+)?")
 ALWAYS = "always there"
+# Commands that print a result of their own instead of a node's response.
+LOCAL_RESULTS: dict[str, str] = {"backup": "BackupCommand.Report"}
 
 
 class Answers:
@@ -33,6 +35,9 @@ class Answers:
             if command is not None and f"{scope}.Answer" in self.types:
                 name = command.rest.partition("=")[2].strip().strip('"')
                 self._add_fields(f"json {name} ", f"{scope}.Answer", surface)
+        for name, owner in LOCAL_RESULTS.items():
+            if owner in self.types:
+                self._add_fields(f"json {name} ", owner, surface)
         return surface
 
     def _add_fields(self, path: str, owner: str, surface: Surface) -> None:

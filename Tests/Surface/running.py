@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+from http_interface import fetch, http_interface
 from program import BINARY, ENVIRONMENT, PATIENCE, run
 from surface import Surface
 
@@ -31,7 +32,7 @@ class Node:
     def __init__(self, folder: Path, name: str, address: str, *flags: str) -> None:
         self.name = name
         self.environment = {"DUNLIN_CONTROL_SOCKET": f"{folder / 'control'}/"}
-        ports = [word for port in ("mqtt", "ws", "gossip", "link") for word in (f"--{port}-port", "0")]
+        ports = [word for port in ("mqtt", "ws", "gossip", "link", "console") for word in (f"--{port}-port", "0")]
         command = [
             BINARY,
             "--name",
@@ -95,18 +96,31 @@ def ring() -> Iterator[tuple[Node, Node]]:
         data.mkdir()
         (data / "dunlin.db").write_bytes(b"no database" * 100)
         flags = ["--cluster-key-file", str(key), "--replicas", "1"]
-        first = Node(folder, "first", "127.0.0.1", *flags, "--data", str(data))
+        first = Node(folder, "first", "127.0.0.1", *flags, *_tls_flags(folder), "--data", str(data))
         stack.callback(first.stop)
         second = Node(
             folder, "second", "127.0.0.2", *flags, "--data", f"{folder}/other", "--join", first.ready["gossip"]
         )
         stack.callback(second.stop)
         deadline = time.monotonic() + PATIENCE
-        while not all(_is_whole(node.ask("status")) for node in (first, second)):
+        while not (all(_is_whole(node.ask("status")) for node in (first, second)) and _has_round_trip(first)):
             if time.monotonic() > deadline:
                 raise RuntimeError(f"two nodes are not linked and copied; the log of one:\n{first.log.read_text()}")
             time.sleep(0.05)
         yield first, second
+
+
+def _tls_flags(folder: Path) -> list[str]:
+    """Creates a certificate, because some fields and metrics exist only on a node that has one."""
+    certificate, key = str(folder / "certificate.pem"), str(folder / "key.pem")
+    command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost".split()
+    subprocess.run([*command, "-out", certificate, "-keyout", key], check=True, capture_output=True)
+    return ["--tls-cert", certificate, "--tls-key", key, "--mqtts-port", "0", "--wss-port", "0"]
+
+
+def _has_round_trip(node: Node) -> bool:
+    """This metric appears last, after the first gossip probe."""
+    return "dunlin_peer_round_trip_seconds{" in fetch(node.ready["console"], "/metrics")[1]
 
 
 def _is_whole(status: Any) -> bool:
@@ -121,6 +135,7 @@ def running() -> Surface:
     with ring() as (first, _):
         surface |= {f"ready {field}": () for field in first.ready}
         surface |= system_topics(first.ready["mqtt"])
+        surface |= http_interface(first.ready["console"])
         for name, question in QUESTIONS.items():
             surface |= fields(f"json {name} ", first.ask(*question))
         surface["exit node, told to stop"] = (f"status {first.process.wait(PATIENCE)}",)

@@ -140,6 +140,12 @@ def _harm(released: Surface, current: Surface, added: Surface, exceptions: Surfa
             and "may be left out" not in promises
         ):
             yield f"{item}\n    a command line that worked lacks it: give it a default"
+        elif (
+            (match := re.match(r"parameter (.+) \S+$", name))
+            and f"route {match[1]}" in released
+            and "may be left out" not in promises
+        ):
+            yield f"{item}\n    existing requests do not send it: make it optional"
 
 
 def _types_handed_out(surface: Surface) -> set[str]:

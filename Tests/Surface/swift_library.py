@@ -7,7 +7,13 @@ from surface import Surface
 from swift_source import TYPES, Declaration, closing, declarations, split
 
 # With their folders below `Sources`.
-MODULES = {"Protocol": "Protocol", "LocalBroker": "LocalBroker", "Dunlin": "Dunlin", "DunlinClient": "Client"}
+MODULES = {
+    "Protocol": "Protocol",
+    "LocalBroker": "LocalBroker",
+    "Dunlin": "Dunlin",
+    "DunlinClient": "Client",
+    "DunlinConsole": "Console",
+}
 
 # What conforms to the first does so to the others, whether it says so or not.
 IMPLIED = {
