@@ -4,22 +4,29 @@ import FoundationEssentials
 import Foundation
 #endif
 
+#if canImport(Glibc)
+import Glibc
+#elseif canImport(Darwin)
+import Darwin
+#endif
+
 /// Errors of `FileManager` and `Data`.
 package enum FileFailure {
-    /// The words of `localizedDescription`, which comes only with all of Foundation, and so with ICU's data.
+    /// The reason in the system's words. `localizedDescription` would need all of Foundation, and so ICU's data.
     package static func text(_ error: any Error) -> String {
-        guard let code = (error as? CocoaError)?.code else { return "\(error)" }
-        let reason =
-            switch code {
-            case .fileNoSuchFile, .fileReadNoSuchFile: "The file doesn’t exist."
-            case .fileReadNoPermission, .fileWriteNoPermission: "You don’t have permission."
-            case .fileReadInvalidFileName, .fileWriteInvalidFileName: "The file name is invalid."
-            case .fileReadTooLarge: "The item is too large."
-            case .fileWriteFileExists: "A file with the same name already exists."
-            case .fileWriteOutOfSpace: "There isn’t enough space."
-            case .fileWriteVolumeReadOnly: "The volume is read only."
-            default: "(NSCocoaErrorDomain error \(code.rawValue).)"
-            }
-        return "The operation could not be completed. \(reason)"
+        guard let fileError: CocoaError = error as? CocoaError else { return "\(error)" }
+        if let cause: POSIXError = fileError.underlying as? POSIXError {
+            return systemErrorDescription(cause.code.rawValue)
+        }
+        return switch fileError.code {
+        case .fileNoSuchFile, .fileReadNoSuchFile: "no such file or directory"
+        case .fileReadNoPermission, .fileWriteNoPermission: "permission denied"
+        case .fileReadInvalidFileName, .fileWriteInvalidFileName: "invalid file name"
+        case .fileReadTooLarge: "file too large"
+        case .fileWriteFileExists: "file exists"
+        case .fileWriteOutOfSpace: "no space left on device"
+        case .fileWriteVolumeReadOnly: "read-only file system"
+        default: "file error \(fileError.code.rawValue)"
+        }
     }
 }
