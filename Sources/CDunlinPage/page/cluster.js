@@ -5,6 +5,8 @@ import { link } from "./dom.js";
 import { words } from "./words.js";
 
 const texts = words.overview;
+/** Must equal `ClockReading.differenceMax`, the threshold used by the logs and `node check`. */
+const maxClockSkewMilliseconds = 60_000;
 
 /** Who is in the cluster. A node that is alone has no members. */
 export async function membersOf(nodes, signal) {
@@ -30,7 +32,7 @@ export function findings(nodes, missing, members) {
       if (peer.state === "connecting") add(0, texts.noLink(node.name, peer.name), node.name);
       else if (peer.state === "connected" && !peer.in_step) add(2, texts.behind(node.name, peer.name), node.name);
       if (peer.congested) add(1, texts.congested(node.name, peer.name), node.name);
-      if (node.name < peer.name && Math.abs(peer.clock_ahead_ms ?? 0) > 1000) {
+      if (node.name < peer.name && Math.abs(peer.clock_ahead_ms ?? 0) > maxClockSkewMilliseconds) {
         add(2, texts.clockOff(node.name, peer.name), node.name);
       }
     }
