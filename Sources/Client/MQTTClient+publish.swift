@@ -134,7 +134,7 @@ extension MQTTClient {
         guard topic.withUTF8({ TopicName.isValid(UnsafeRawBufferPointer($0)) }) else {
             throw MQTTError(
                 .invalidRequest,
-                "\(message.topic.debugDescription) is no topic to publish to",
+                "\(message.topic.debugDescription) is not a valid topic name",
                 reason: .topicNameInvalid
             )
         }
@@ -145,7 +145,7 @@ extension MQTTClient {
     private func waitForRoom() async throws(MQTTError) {
         while !self.mailbox.hasRoom {
             guard self.configuration.queue.whenFull == .wait else {
-                throw MQTTError(.queueFull, "too many messages wait for the server")
+                throw MQTTError(.queueFull, "the outgoing message queue is full")
             }
             if Task.isCancelled { throw .cancelled }
             await self.mailbox.waitForRoom()

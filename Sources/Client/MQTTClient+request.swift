@@ -9,7 +9,7 @@ extension MQTTClient {
     public func request(_ message: Message, timeout: Duration = .seconds(10)) async throws(MQTTError) -> Message {
         let answer = self.eventLoop.makePromise(of: Message.self)
         let deadline = self.eventLoop.scheduleTask(in: TimeAmount(timeout)) {
-            answer.fail(MQTTError(.timeout, "nobody has answered the request to \(message.topic)"))
+            answer.fail(MQTTError(.timeout, "the request to \(message.topic) timed out"))
         }
         defer { deadline.cancel() }
         let number = self.requests.begin(answer)
@@ -21,7 +21,7 @@ extension MQTTClient {
             request.properties.correlationData = withUnsafeBytes(of: number.bigEndian) { Array($0) }
             let published = try await self.publish(request)
             if published.reason == .noMatchingSubscribers {
-                answer.fail(MQTTError(.refused, "nobody listens to \(message.topic)", reason: published.reason))
+                answer.fail(MQTTError(.refused, "no subscribers for \(message.topic)", reason: published.reason))
             }
             return try await withTaskCancellationHandler {
                 try await answer.futureResult.get()

@@ -32,7 +32,7 @@ extension MQTTClient {
         for subscription in subscriptions where !TopicFilter.isValid(subscription.filter) {
             throw MQTTError(
                 .invalidRequest,
-                "\(subscription.filter.debugDescription) is no topic filter",
+                "\(subscription.filter.debugDescription) is not a valid topic filter",
                 reason: .topicFilterInvalid
             )
         }

@@ -89,7 +89,7 @@ public final class MQTTClient: Service, Sendable {
     /// - Throws: what no further attempt can change.
     public func run() async throws(MQTTError) {
         guard !self.hasRun.exchange(true, ordering: .relaxed) else {
-            throw MQTTError(.ended, "a client runs once: make another one")
+            throw MQTTError(.ended, "a client can be run only once; create a new client")
         }
         let result = await withTaskCancellationOrGracefulShutdownHandler {
             await self.stayConnected()

@@ -42,13 +42,13 @@ public struct MQTTError: Error, Hashable, Sendable, CustomStringConvertible {
 }
 
 extension MQTTError {
-    static let ended = MQTTError(.ended, "the client has ended")
+    static let ended = MQTTError(.ended, "the client has stopped")
     static let cancelled = MQTTError(.ended, "the task was cancelled")
-    static let notConnected = MQTTError(.notConnected, "there is no connection to a server")
+    static let notConnected = MQTTError(.notConnected, "not connected to a server")
 
     /// What the server refused, and why.
     static func refused(_ what: String, _ reason: ReasonCode, _ text: String?) -> MQTTError {
         let said = text.map { ": \($0)" } ?? ""
-        return MQTTError(.refused, "the server refuses \(what), with reason \(reason)\(said)", reason: reason)
+        return MQTTError(.refused, "the server refused \(what) with reason code \(reason)\(said)", reason: reason)
     }
 }

@@ -72,7 +72,7 @@ public final class Console: Service {
             node.broker.watchFiles("console tokens", [file]) { [weak self] in try self?.readTokens() }
         }
         if let tls = self.state.withLock(\.tls) {
-            node.broker.watchFiles("certificate for HTTPS", tls.files) { try tls.reload() }
+            node.broker.watchFiles("HTTPS certificate", tls.files) { try tls.reload() }
         }
         if let file = self.configuration.passwordFile {
             node.broker.watchFiles("console passwords", [file]) { [weak self] in try self?.readPasswords() }
@@ -94,7 +94,7 @@ public final class Console: Service {
         do {
             let tls = self.state.withLock(\.tls)
             let logger = self.configuration.logger
-            let stopping = ConsoleProblem(.starting, "It is stopping.")
+            let stopping = ConsoleProblem(.starting, "The node is shutting down.")
             let server = try await ConsoleServer.start(
                 host: host,
                 port: port,
@@ -120,12 +120,16 @@ public final class Console: Service {
         do {
             try self.readTokens()
         } catch {
-            throw ConsoleError("the file of tokens, \(self.configuration.tokenFile ?? ""), cannot be used: \(error)")
+            throw ConsoleError(
+                "cannot load the token file \(self.configuration.tokenFile ?? ""): \(plainDescription(of: error))"
+            )
         }
         do {
             try self.readPasswords()
         } catch {
-            throw ConsoleError("the password file, \(self.configuration.passwordFile ?? ""), cannot be used: \(error)")
+            throw ConsoleError(
+                "cannot load the password file \(self.configuration.passwordFile ?? ""): \(plainDescription(of: error))"
+            )
         }
     }
 
@@ -182,7 +186,7 @@ public final class Console: Service {
         }
         for user in users where passwords.hash(of: user) == nil {
             self.configuration.logger.warning(
-                "a user who may log in by HTTP is not in the password file",
+                "console user is not in the password file and cannot log in; add the user with \"node passwd\"",
                 metadata: ["user": "\(user.logged)"]
             )
         }
@@ -223,17 +227,17 @@ public final class Console: Service {
             guard isRight else {
                 throw ConsoleProblem(
                     .loginNeeded,
-                    "The link is too old, or was used before. 'node console' makes another."
+                    "The login link has expired or was already used. Run 'node console' to get a new one."
                 )
             }
-            self.log("somebody has logged in", visitor, request)
+            self.log("console login succeeded", visitor, request)
             return Self.tell(visitor, token: token)
         }
         guard let (visitor, hash) = await login.check(self.state.withLock(\.access)) else {
-            throw ConsoleProblem(.loginNeeded, "The name or the password is wrong.")
+            throw ConsoleProblem(.loginNeeded, "Incorrect user name or password.")
         }
         self.state.withLock { $0.access.sessions.open(token, visitor, hash: hash, now: .now()) }
-        self.log("somebody has logged in", visitor, request)
+        self.log("console login succeeded", visitor, request)
         return Self.tell(visitor, token: token)
     }
 
@@ -253,7 +257,7 @@ public final class Console: Service {
         self.configuration.logger.notice(
             "\(text)",
             metadata: [
-                "by": "\(visitor.name?.logged ?? "somebody without a login")",
+                "by": "\(visitor.name?.logged ?? "anonymous")",
                 "address": "\(request.source?.ipAddress ?? "?")",
             ]
         )
@@ -297,10 +301,10 @@ public final class Console: Service {
             let unsaid = self.state.withLock({ $0.lines.takeLine(.now()) })
         else { return }
         self.configuration.logger.notice(
-            "a request was refused: \(problem.kind.rawValue)",
+            "HTTP request refused: \(problem.kind.rawValue)",
             metadata: [
                 "address": "\(request.source?.ipAddress ?? "?")", "path": "\(request.path.logged)",
-                "unsaid": "\(unsaid)",
+                "suppressed": "\(unsaid)",
             ]
         )
     }
@@ -318,7 +322,7 @@ public final class Console: Service {
             guard method == .get else { throw Self.wrongMethod([.get]) }
             try access.require(.metrics, request)
             guard let node, let metrics = await self.metrics(of: node) else {
-                throw ConsoleProblem(.starting, "Ask again in a moment.")
+                throw ConsoleProblem(.starting, "Try again in a moment.")
             }
             return ConsoleResponse(type: "text/plain; version=0.0.4; charset=utf-8", metrics.text)
         }
@@ -329,7 +333,10 @@ public final class Console: Service {
         guard let route = Route(path: request.path) else {
             throw ConsoleProblem(
                 .notFound,
-                "There are the page at /, /metrics, /startupz, /livez, /readyz, and what \(Route.prefix)openapi.json lists."
+                """
+                Valid paths are / (web console), /metrics, /startupz, /livez, /readyz and those listed in \
+                \(Route.prefix)openapi.json.
+                """
             )
         }
         guard let method, let right = route.right(method) else { throw Self.wrongMethod(route.methods) }
@@ -338,7 +345,7 @@ public final class Console: Service {
         let visitor = try access.require(right, request)
         let parameters = try RouteParameters(request, of: route, method)
         if route == .session { return method == .get ? Self.tell(visitor) : self.logOut(request) }
-        guard let node else { throw ConsoleProblem(.starting, "Ask again in a moment.") }
+        guard let node else { throw ConsoleProblem(.starting, "Try again in a moment.") }
         return try await self.inTurn { () throws(ConsoleProblem) in
             let api = ConsoleAPI(node)
             guard method != .get else { return self.counted(try await api.answer(route, parameters, request)) }
@@ -375,7 +382,7 @@ public final class Console: Service {
             return state.openAnswers <= Self.answersMax
         }
         defer { self.state.withLock { $0.openAnswers -= 1 } }
-        guard isFree else { throw ConsoleProblem(.tooMany, "Ask again in a second.") }
+        guard isFree else { throw ConsoleProblem(.tooMany, "Try again in a second.") }
         return try await body()
     }
 
@@ -437,6 +444,6 @@ public struct ConsoleError: Error, CustomStringConvertible, Sendable {
     }
 
     fileprivate static func cannotListen(_ host: String, _ port: Int, _ reason: String) -> ConsoleError {
-        ConsoleError("port \(port) on \(host) cannot be opened: \(reason)")
+        ConsoleError("cannot listen on \(host) port \(port): \(reason)")
     }
 }

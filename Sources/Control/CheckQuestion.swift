@@ -88,12 +88,12 @@ extension CheckQuestion.Answer {
     /// For people. Parts come from other nodes.
     package var text: String {
         let counts = TextTable.render([
-            ["members", "\(self.members.text) answered"],
+            ["members", "\(self.members.text) responded"],
             ["links", "\(self.links.text) are open"],
-            ["tables", "\(self.tables.text) copies of subscriptions are equal"],
+            ["tables", "\(self.tables.text) subscription table replicas match"],
             ["retained", "\(self.retained.text) nodes have the same \(self.retainedMessages) messages"],
         ])
-        guard !self.isEqual else { return counts + "\nNothing differs.\n" }
+        guard !self.isEqual else { return counts + "\nNo differences found.\n" }
         let parts = CheckQuestion.Difference.Kind.allCases.map { kind in
             let messages = self.differences.filter { $0.kind == kind }.map { "\n\($0.message.escaped)" }
             return messages.isEmpty ? "" : messages.joined() + "\n  \(kind.advice)\n"
@@ -124,43 +124,44 @@ extension CheckQuestion.Difference {
     fileprivate init(_ finding: CheckFinding, asked: String) {
         switch finding {
         case .silent(let name):
-            self.init(.silent, at: name, "\(name) does not answer")
+            self.init(.silent, at: name, "\(name) did not respond")
         case .unlinked(let name, let reason):
             let why = reason.map { ": \($0)" } ?? ""
             self.init(
                 .unlinked,
                 at: name,
                 with: asked,
-                "\(name) cannot be asked, since \(asked) has no link to it\(why)"
+                "\(name) cannot be checked because \(asked) has no link to it\(why)"
             )
         case .stranger(let name, let holder):
             self.init(
                 .unknown,
                 at: asked,
                 with: name,
-                "\(asked) does not know the member \(name), which \(holder) knows"
+                "member \(name) is known to \(holder) but not to \(asked)"
             )
         case .unknown(let name, let holder):
-            self.init(.unknown, at: holder, with: name, "\(holder) does not know the member \(name)")
+            self.init(.unknown, at: holder, with: name, "member \(name) is not known to \(holder)")
         case .otherEpoch(let name, let holder, let epoch):
-            let message = "\(holder) knows another start of \(name), with boot epoch \(epoch)"
+            let message = "\(holder) has a different boot epoch for \(name): \(epoch)"
             self.init(.unknown, at: holder, with: name, message)
         case .clock(let name, let lead, let other):
-            let message = "the clock of \(name) is \(PeerClock.words(lead: lead)), compared with that of \(other)"
+            let message = "the clock of \(name) is \(PeerClock.words(lead: lead)), compared with \(other)"
             self.init(.clock, at: name, with: other, message)
         case .linkDown(let opener, let called, let reason):
             let why = reason.isEmpty ? "" : ": \(reason)"
-            self.init(.link, at: opener, with: called, "the link from \(opener) to \(called) is not open\(why)")
+            self.init(.link, at: opener, with: called, "the link from \(opener) to \(called) is down\(why)")
         case .table(let owner, let holder, let replica, let own):
             self.init(replica, of: owner, at: holder, insteadOf: own)
         case .retained(let holder, let count, let buckets, let other, let otherCount):
-            let message = """
-                \(holder) does not have the same retained messages as \(other): it has \(count), the other \(otherCount), \
-                and they differ in \(buckets) of \(LinkProtocol.retainedBuckets) parts
+            let message =
+                """
+                retained messages differ between \(holder) (\(count) messages) and \(other) (\(otherCount) messages) \
+                in \(buckets) of \(LinkProtocol.retainedBuckets) hash buckets
                 """
             self.init(.retained, at: holder, with: other, message)
         case .withoutBackup(let name):
-            let message = "\(name) has no backup in step: what it acknowledges now is stored there alone"
+            let message = "\(name) has no in-sync replica; messages it acknowledges are stored only on that node"
             self.init(.backup, at: name, message)
         }
     }
@@ -172,7 +173,7 @@ extension CheckQuestion.Difference {
             kind,
             at: holder,
             with: owner,
-            "\(holder) has of \(owner)'s table \(table.line); it is \(otherTable.line)"
+            "the replica of \(owner)'s subscription table on \(holder) has \(table.line); expected \(otherTable.line)"
         )
         self.table = table
         self.otherTable = otherTable
@@ -183,23 +184,31 @@ extension CheckQuestion.Difference.Kind {
     /// What to do about it.
     fileprivate var advice: String {
         switch self {
-        case .silent: "Look at its host and its log: it hangs, is overloaded, or is of a release without this command."
+        case .silent:
+            "Check the node's host and log. It may be hung, overloaded, or running a version without this command."
         case .unlinked:
-            "\"node status\" on the node that was asked shows its links. Run \"node check\" on the other one too."
-        case .unknown: "Compare \"node members\" on both. If it stays so, the network between the two is broken."
+            "Run \"node status\" on this node to see its links, and run \"node check\" on the other node too."
+        case .unknown:
+            "Compare \"node members\" on both nodes. If the difference persists, check the network between them."
         case .clock:
-            "Set the wrong clock, and keep it right with NTP: it decides which of two retained messages is newer."
-        case .link: "See the logs of both, and whether the first reaches the link port of the other."
+            "Correct the clock and synchronize it with NTP. Timestamps decide which retained message is newer."
+        case .link: "Check the logs of both nodes, and that the first node can reach the link port of the second."
         case .behind:
-            "If it stays so though the link to the node is open, restart the node that has the copy: it gets it anew."
+            "If this persists while the link is up, restart the node that holds the replica to resynchronize it."
         case .table:
-            "A wrong copy is replaced within seconds. If it stays so, restart the node that has it, and report a bug."
+            """
+            This is normally repaired within seconds. If not, restart the node that holds the replica and report a \
+            bug.
+            """
         case .retained:
-            "Nodes send each other what they lack. If it stays so, see on both the limit \"retained\" in \"node status\"."
+            """
+            Nodes exchange missing messages automatically. If this persists, check the "retained" limit in "node \
+            status" on both nodes.
+            """
         case .backup:
             """
-            Another node must run with "replicas 1" too, and with a data directory if this one has one. "node status" on \
-            this one shows whether a copy is being made.
+            Run another node with "replicas 1", and with a data directory if the affected node has one. "node \
+            status" on the affected node shows whether a replica is syncing.
             """
         }
     }

@@ -99,7 +99,7 @@ extension ClientsQuestion {
     package func answer(by broker: Broker) async throws -> Answer {
         let limit = self.limit ?? Self.limitDefault
         guard Self.limits.contains(limit) else {
-            throw ControlFailure("limit is from \(Self.limits.lowerBound) to \(Self.limits.upperBound)")
+            throw ControlFailure("limit must be between \(Self.limits.lowerBound) and \(Self.limits.upperBound)")
         }
         let query = ClientQuery(
             pattern: self.search.map { IdentifierPattern($0) },
@@ -120,7 +120,7 @@ extension ClientsQuestion {
         )
     }
 
-    package static let noCursor = "'after' takes what an answer before has as 'next'"
+    package static let noCursor = "'after' must be the 'next' value from the previous page"
 
     /// The identifier as base64 of RFC 4648, section 5: it can be copied, whatever the client has put into it.
     package static func cursor(behind id: String) -> String { Base64.encodeForURLs(Array(id.utf8)) }

@@ -28,7 +28,7 @@ package struct ControlAnswers: Sendable {
             do {
                 question = try JSONDecoder().decode(ControlMessage.Question<Question>.self, from: line)
             } catch {
-                throw ControlFailure("the fields of '\(Question.command)' were not understood")
+                throw ControlFailure("invalid fields in the '\(Question.command)' request")
             }
             return try ControlMessage.encode(ControlMessage.Answer(body: try await answer(question.body)))
         }
@@ -39,10 +39,10 @@ package struct ControlAnswers: Sendable {
     package func answer(_ line: [UInt8], bytesMax: Int = ControlMessage.answerBytesMax) async -> [UInt8] {
         do {
             let answer = try await self.respond(Data(line))
-            guard answer.count <= bytesMax else { throw ControlFailure("the answer is longer than \(bytesMax) bytes") }
+            guard answer.count <= bytesMax else { throw ControlFailure("the response exceeds \(bytesMax) bytes") }
             return answer
         } catch {
-            let failure = ControlMessage.Answer<[String: String]>(error: "\(error)")
+            let failure = ControlMessage.Answer<[String: String]>(error: plainDescription(of: error))
             // Encoding two texts cannot fail. An empty answer would look like a closed socket.
             return (try? ControlMessage.encode(failure)) ?? []
         }
@@ -50,16 +50,19 @@ package struct ControlAnswers: Sendable {
 
     private func respond(_ line: Data) async throws -> [UInt8] {
         guard let head = try? JSONDecoder().decode(ControlMessage.Head.self, from: line) else {
-            throw ControlFailure("the question is not one line of JSON with version and command")
+            throw ControlFailure("the request must be one line of JSON with 'version' and 'command' fields")
         }
         guard head.version == ControlMessage.version else {
             throw ControlFailure(
-                "the node (\(self.release)) speaks version \(ControlMessage.version) and was asked in \(head.version)"
+                """
+                the node (\(self.release)) uses control protocol version \(ControlMessage.version), but the request \
+                uses version \(head.version); use the same binary as the node
+                """
             )
         }
         guard let responder = self.responders[head.command] else {
             let name = String(head.command.prefix(64)).escaped
-            throw ControlFailure("the node (\(self.release)) does not know the command '\(name)'")
+            throw ControlFailure("the node (\(self.release)) does not support the command '\(name)'")
         }
         return try await responder(line)
     }

@@ -31,10 +31,15 @@ package struct ControlClient {
         do {
             answer = try JSONDecoder().decode(ControlMessage.Answer<Question.Answer>.self, from: Data(line))
         } catch {
-            throw ControlFailure("what the node at \(self.path) answered was not understood; is it of another release?")
+            throw ControlFailure(
+                """
+                cannot parse the response from the node at \(self.path); check that it runs the same version as this \
+                command
+                """
+            )
         }
         if let body = answer.body { return body }
-        let lines = (answer.error ?? "the node answered nothing").split(separator: "\n")
+        let lines = (answer.error ?? "the node sent an empty response").split(separator: "\n")
         throw ControlFailure(lines.map { String($0).escaped }.joined(separator: "\n"))
     }
 
@@ -48,10 +53,12 @@ package struct ControlClient {
         } catch let error as SocketError {
             throw self.failure(error, timeout)
         } catch {
-            throw ControlFailure("the question cannot be written: \(error)")
+            throw ControlFailure("cannot encode the request: \(plainDescription(of: error))")
         }
         guard let line else {
-            throw ControlFailure("the node at \(self.path) ended, or is asked by too many at once")
+            throw ControlFailure(
+                "the node at \(self.path) closed the connection; it has exited or is handling too many requests"
+            )
         }
         return line
     }
@@ -59,14 +66,16 @@ package struct ControlClient {
     private func failure(_ error: SocketError, _ timeout: TimeAmount) -> ControlFailure {
         if error.isTimeout {
             return ControlFailure(
-                "the node at \(self.path) does not answer within \(timeout.nanoseconds / 1_000_000_000) s"
+                "the node at \(self.path) did not respond within \(timeout.nanoseconds / 1_000_000_000) s"
             )
         }
         switch error.number {
-        case ENOENT, ECONNREFUSED: return ControlFailure("no node runs at \(self.path)")
+        case ENOENT, ECONNREFUSED: return ControlFailure("no node is running at \(self.path)")
         case EACCES, EPERM, EPIPE, ECONNRESET:
-            return ControlFailure("the node at \(self.path) cannot be asked: only its own user and root may")
-        default: return ControlFailure("the node at \(self.path) cannot be asked: \(error)")
+            return ControlFailure(
+                "permission denied for the node at \(self.path); run this command as the node's user or as root"
+            )
+        default: return ControlFailure("cannot contact the node at \(self.path): \(error)")
         }
     }
 }

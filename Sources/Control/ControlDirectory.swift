@@ -51,7 +51,7 @@ package struct ControlDirectory: Equatable {
                     attributes: [.posixPermissions: 0o700]
                 )
             } catch {
-                throw ControlFailure("\(self.path) cannot be made: \(Self.reason(error))")
+                throw ControlFailure("cannot create \(self.path): \(Self.reason(error))")
             }
         }
         try self.judge(userID: userID)
@@ -62,15 +62,15 @@ package struct ControlDirectory: Equatable {
         guard self.owner == nil else { return try self.judge(userID: userID) }
         let parent = self.path[..<(self.path.lastIndex(of: "/") ?? self.path.startIndex)]
         guard access("\(parent)/", W_OK | X_OK) == 0 else {
-            throw ControlFailure("\(self.path) cannot be made: \(SocketError.last)")
+            throw ControlFailure("cannot create \(self.path): \(SocketError.last)")
         }
     }
 
     private func judge(userID: UInt32) throws(ControlFailure) {
-        guard let owner = self.owner, owner.isDirectory else { throw ControlFailure("\(self.path) is no folder") }
+        guard let owner = self.owner, owner.isDirectory else { throw ControlFailure("\(self.path) is not a directory") }
         guard owner.userID == userID else { throw ControlFailure("\(self.path) belongs to another user") }
         guard owner.isClosed else {
-            throw ControlFailure("other users may write to \(self.path); its mode must be 0700 or 0755")
+            throw ControlFailure("\(self.path) is writable by other users; set its mode to 0700 or 0755")
         }
     }
 

@@ -91,8 +91,8 @@ package final class ControlServer: Sendable {
         case .path(let path):
             switch LocalSocket.tenant(of: path) {
             case .nobody, .dead: return path
-            case .live: throw ControlFailure("\(path): another process listens there")
-            case .unknown(let reason): throw ControlFailure("\(path): \(reason); remove it, or name another path")
+            case .live: throw ControlFailure("\(path): the socket is in use by another process")
+            case .unknown(let reason): throw ControlFailure("\(path): \(reason); remove it or choose another path")
             }
         case .folder(let folder): return try Self.findPlace(folder, name)
         case .folders(let folders):
@@ -119,7 +119,7 @@ package final class ControlServer: Sendable {
         case .live, .unknown: path = folder.socket("\(name)-\(getpid())")
         }
         guard path.utf8.count <= ControlDirectory.pathBytesMax else {
-            throw ControlFailure("\(path) has more than \(ControlDirectory.pathBytesMax) bytes")
+            throw ControlFailure("the socket path \(path) is longer than \(ControlDirectory.pathBytesMax) bytes")
         }
         return path
     }
@@ -134,7 +134,7 @@ package final class ControlServer: Sendable {
         let folder = path[..<(path.lastIndex(of: "/") ?? path.startIndex)]
         let temporary = "\(folder)/.\(getpid())"
         guard temporary.utf8.count <= ControlDirectory.pathBytesMax else {
-            throw ControlFailure("\(path): the path of its folder is too long; name a shorter one")
+            throw ControlFailure("\(path): the directory path is too long; choose a shorter one")
         }
         unlink(temporary)
         let channel = try await ServerBootstrap(group: group)

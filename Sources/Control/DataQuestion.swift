@@ -33,13 +33,13 @@ extension DataQuestion.Answer {
     /// The directory, if this process sees it too.
     package func found() throws(ControlFailure) -> String {
         guard let directory = self.directory else {
-            throw ControlFailure("\(self.node) keeps nothing on disk: it runs without --data")
+            throw ControlFailure("\(self.node) has no data directory: it was started without --data")
         }
         guard let place = self.place, place == Self.place(of: directory) else {
             throw ControlFailure(
                 """
-                the data directory of \(self.node), \(directory), is not to be seen from here; where the node runs in a \
-                container give the command in there
+                the data directory of \(self.node), \(directory), is not accessible from here; if the node runs in a \
+                container, run this command inside it
                 """
             )
         }

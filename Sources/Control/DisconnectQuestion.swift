@@ -25,7 +25,7 @@ package struct DisconnectQuestion: ControlQuestion {
     package func answer(by broker: Broker) async throws -> Answer {
         if let keepOut {
             guard Self.keepOutSeconds.contains(keepOut) else {
-                throw ControlFailure("a client is kept out for at most \(Self.keepOutSeconds.upperBound) seconds")
+                throw ControlFailure("the ban duration must be between 0 and \(Self.keepOutSeconds.upperBound) seconds")
             }
             // First, as it may be back at once.
             broker.keepOut(self.id, forSeconds: keepOut)

@@ -18,8 +18,10 @@ package struct DrainQuestion: ControlQuestion {
         }
 
         package var text: String {
-            let how = self.servers == 0 ? "closes the connections of" : "sends to \(self.servers) other nodes"
-            return "\(self.node) \(how) \(self.clients) clients and stops\n"
+            let clients: String = self.clients == 1 ? "1 client" : "\(self.clients) clients"
+            let nodes: String = self.servers == 1 ? "1 other node" : "\(self.servers) other nodes"
+            let action: String = self.servers == 0 ? "disconnecting \(clients)" : "redirecting \(clients) to \(nodes)"
+            return "\(self.node) is \(action) and shutting down\n"
         }
     }
 }

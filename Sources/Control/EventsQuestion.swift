@@ -13,7 +13,7 @@ package struct EventsQuestion: ControlQuestion {
 
     package struct Item: Codable, Equatable, Sendable {
         package var time: String
-        /// Such as `connected`; docs/api.md lists them.
+        /// Such as `connected`; docs/reference/http-api.md lists them.
         package var kind: String
         package var client: String?
         package var text: String

@@ -51,7 +51,7 @@ extension KeyQuestion.Answer {
         self.key = key
         let answered = report.answers.map { KeyQuestion.Entry(name: $0, $1, isList: isList) }
         let silent = report.silent.map { name in
-            KeyQuestion.Entry(name: name, outcome: .silent, message: "it did not answer")
+            KeyQuestion.Entry(name: name, outcome: .silent, message: "no response")
         }
         self.members = (answered + silent).sorted { $0.name < $1.name }
     }
@@ -73,10 +73,10 @@ extension KeyQuestion.Answer {
             let first = listed.count { $0.keys?.first == key }
             let missing = listed.filter { $0.keys?.contains(key) != true }.map(\.name)
             let has = "\(listed.count - missing.count) of \(self.members.count)"
-            return [key, "\(first)", missing.isEmpty ? has : "\(has); not \(missing.joined(separator: ", "))"]
+            return [key, "\(first)", missing.isEmpty ? has : "\(has); missing on \(missing.joined(separator: ", "))"]
                 .map(\.escaped)
         }
-        return TextTable.render([["key", "encrypts at", "members that have it"]] + rows)
+        return TextTable.render([["key", "primary on", "installed on"]] + rows)
     }
 
     /// For people: what was done.
@@ -84,12 +84,12 @@ extension KeyQuestion.Answer {
         let verb =
             switch action {
             case .add: "added"
-            case .use: "made the first"
+            case .use: "made primary"
             case .remove: "removed"
             case .list: "listed"
             }
         let done = self.members.count { $0.outcome == .done }
-        return "\((self.key ?? "").escaped) \(verb) at \(done) of \(self.members.count) members\n"
+        return "\((self.key ?? "").escaped) \(verb) on \(done) of \(self.members.count) members\n"
     }
 }
 

@@ -38,7 +38,9 @@ package struct KeyQuestionHandler: Sendable {
         return (question.action == .use ? .use(key) : .remove(key), key)
     }
 
-    private static let isNoKey = ControlFailure("the key is not the base64 of 16, 24 or 32 bytes; nothing was changed")
+    private static let isNoKey = ControlFailure(
+        "the key must be 16, 24 or 32 bytes, base64-encoded; nothing was changed"
+    )
 
     /// - Parameter own: the node's keys.
     private func key(_ text: String, among own: [String]) throws -> KeyRing.Key {
@@ -55,21 +57,21 @@ package struct KeyQuestionHandler: Sendable {
     /// only if none encrypts with it.
     private static func check(_ action: KeyQuestion.Action, _ key: KeyRing.Key, _ report: KeyReport) throws {
         let own = key.fingerprint
-        var reasons: [String] = report.silent.map { "\($0) does not say which keys it has" }
+        var reasons: [String] = report.silent.map { "\($0) did not report its keys" }
         for (name, answer) in report.answers.sorted(by: { $0.key < $1.key }) {
             let keys = answer.fingerprints
             if let refusal = answer.refusal {
-                reasons.append("\(name) does not say which keys it has: \(refusal)")
+                reasons.append("\(name) did not report its keys: \(refusal)")
             } else if action == .use, !keys.contains(own) {
-                reasons.append("\(name) does not have it")
+                reasons.append("\(name) does not have the key")
             } else if action == .remove, keys.first == own {
-                reasons.append("\(name) encrypts with it")
+                reasons.append("\(name) uses it as its primary key")
             }
         }
         guard !reasons.isEmpty else { return }
         let lines = reasons.map { "  \($0.escaped)\n" }.joined()
         throw ControlFailure(
-            "the key \(own) is as it was, since members would be cut off; --force does it all the same:\n\(lines)"
+            "key \(own) was not changed because members would be cut off; use --force to override:\n\(lines)"
         )
     }
 }

@@ -26,7 +26,7 @@ package final class LocalSocket {
     package static func tenant(of path: String) -> Tenant {
         // For a file the system also says that nobody is listening, but it must not be taken for an abandoned socket.
         // Errors for missing files are told apart below.
-        if let facts = FileFacts(path), facts.kind != .socket { return .unknown("it is no socket") }
+        if let facts = FileFacts(path), facts.kind != .socket { return .unknown("not a socket") }
         do throws(SocketError) {
             _ = try LocalSocket(connectingTo: path, within: .seconds(1))
             return .live

@@ -58,7 +58,7 @@ extension MembersQuestion.Answer {
         }
         let health = self.healthScore == 0 ? "healthy" : "0 is healthy"
         return TextTable.render([heading] + rows)
-            + "\nSeen by \(self.node.escaped), whose health score is \(self.healthScore) (\(health)).\n"
+            + "\nReported by \(self.node.escaped), whose health score is \(self.healthScore) (\(health)).\n"
     }
 }
 

@@ -81,7 +81,7 @@ extension TraceQuestion.Item {
         if let topic { words.append(topic.logged) }
         if let qos { words.append("QoS \(qos)") }
         if self.retain == true { words.append("retained") }
-        if self.dup == true { words.append("again") }
+        if self.dup == true { words.append("dup") }
         if let packetID { words.append("id \(packetID)") }
         if let payloadSize { words.append("\(payloadSize) B") }
         if let payload = self.payload ?? self.payloadBase64.map({ "base64 \($0)" }), !payload.isEmpty {

@@ -21,6 +21,6 @@ struct Judge: Authenticator {
     /// Only MQTT 5 clients can be told more than a code.
     func explanation(of reason: ReasonCode, for request: AuthenticationRequest) async -> RefusalExplanation? {
         guard reason == .badUserNameOrPassword else { return nil }
-        return RefusalExplanation(text: "the control room gives out accounts")
+        return RefusalExplanation(text: "contact the control room to request an account")
     }
 }

@@ -22,7 +22,7 @@ struct Program {
         configuration.listeners = [.init(host: "127.0.0.1", port: 1883)]
         configuration.access.authenticator = Judge(accounts: accounts)
         let broker = try await Broker.start(configuration: configuration)
-        print("clients can connect to", broker.addresses)
+        print("clients can connect to 127.0.0.1:1883")
         try await broker.run()
     }
 }

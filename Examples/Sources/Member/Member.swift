@@ -10,7 +10,7 @@ import ServiceLifecycle
         var configuration = ClusterNodeConfiguration(join: Array(CommandLine.arguments.dropFirst()))
         configuration.replicas = 1
         let node = try await ClusterNode.start(configuration)
-        print("serves clients as", node.name, node.addresses)
+        print("accepting clients as", node.name, node.addresses)
         let group = ServiceGroup(
             services: [Heartbeat(node: node), node],
             gracefulShutdownSignals: [.sigterm, .sigint],

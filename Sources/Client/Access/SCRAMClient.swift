@@ -48,13 +48,15 @@ struct SCRAMClient {
         let fields = text.split(separator: ",", omittingEmptySubsequences: false)
         guard fields.count >= 3, fields[0].hasPrefix("r="), fields[1].hasPrefix("s="), fields[2].hasPrefix("i="),
             let salt = Base64.decode(fields[1].dropFirst(2)), let iterations = Int(fields[2].dropFirst(2))
-        else { throw Failure("the server's SCRAM message is not one") }
+        else { throw Failure("the server sent a malformed SCRAM message") }
         let nonce = fields[0].dropFirst(2)
         guard nonce.hasPrefix(self.nonce), nonce.utf8.count > self.nonce.utf8.count else {
-            throw Failure("the server's SCRAM message belongs to another exchange")
+            throw Failure("the server's SCRAM nonce does not match this exchange")
         }
         guard Self.iterationsRange.contains(iterations) else {
-            throw Failure("the server wants \(iterations) iterations of SCRAM; 4096 to 10000000 are taken")
+            throw Failure(
+                "the server requested \(iterations) SCRAM iterations; the supported range is 4096 to 10000000"
+            )
         }
         let salted = PBKDF2.sha256(self.password, salt: salt, iterations: iterations)
         let withoutProof = "c=\(Base64.encode(Array(Self.header.utf8))),r=\(nonce)"

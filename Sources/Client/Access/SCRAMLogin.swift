@@ -23,7 +23,7 @@ final class SCRAMLogin: EnhancedLogin {
 
     func finish(_ data: [UInt8]?) throws {
         guard self.exchange.withLock({ $0.isProof(data ?? []) }) else {
-            throw SCRAMClient.Failure("the server does not prove that it knows the password")
+            throw SCRAMClient.Failure("the server's SCRAM signature is invalid")
         }
     }
 }

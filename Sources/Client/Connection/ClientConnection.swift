@@ -1,6 +1,7 @@
 import Logging
 import NIOCore
 import Protocol
+import Support
 
 /// One connection to a server, from CONNECT to its end. Owned by the client's event loop.
 final class ClientConnection: ChannelInboundHandler {
@@ -112,7 +113,10 @@ final class ClientConnection: ChannelInboundHandler {
             self.write(bytes)
         } catch {
             self.close(
-                ConnectionEnding("the client's settings make no CONNECT: \(error)", reason: .clientIdentifierNotValid)
+                ConnectionEnding(
+                    "cannot build a CONNECT packet from the client configuration: \(error)",
+                    reason: .clientIdentifierNotValid
+                )
             )
         }
     }
@@ -124,7 +128,7 @@ final class ClientConnection: ChannelInboundHandler {
 
     private func onClosed() {
         if case .closed = self.state { return }
-        var ending = self.ending ?? ConnectionEnding("the server has closed the connection")
+        var ending = self.ending ?? ConnectionEnding("the server closed the connection")
         switch self.state {
         case .accepted(let since):
             ending.servedSeconds = Double((NIODeadline.now() - since).nanoseconds) / 1e9
@@ -182,7 +186,7 @@ final class ClientConnection: ChannelInboundHandler {
             ShortPackets.writeDisconnect(reason, version: .v5, into: &bytes)
             self.write(bytes)
         }
-        self.close(ConnectionEnding("the server has broken a rule of MQTT: \(error)"))
+        self.close(ConnectionEnding("the server violated the MQTT protocol: \(error)"))
     }
 
     /// Reads CONNACK.
@@ -201,13 +205,13 @@ final class ClientConnection: ChannelInboundHandler {
                 reason: .protocolError,
                 requirement: "MQTT-3.2.0-1",
                 offset: 0,
-                message: "the first packet is no CONNACK"
+                message: "the first packet is not a CONNACK"
             )
         }
         if answer.reason.isError || version != self.connect.version {
             let text = answer.properties.reasonString.map { ": \($0)" } ?? ""
             var ending = ConnectionEnding(
-                "the server refuses the client, with reason \(answer.reason)\(text)",
+                "the server refused the connection with reason code \(answer.reason)\(text)",
                 reason: answer.reason
             )
             ending.reference = answer.properties.serverReference
@@ -240,7 +244,12 @@ final class ClientConnection: ChannelInboundHandler {
             switch result {
             case .success(let value): then(value)
             case .failure(let error):
-                self.close(ConnectionEnding("the login has failed: \(error)", reason: .badUserNameOrPassword))
+                self.close(
+                    ConnectionEnding(
+                        "authentication failed: \(plainDescription(of: error))",
+                        reason: .badUserNameOrPassword
+                    )
+                )
             }
         }
     }
@@ -261,7 +270,7 @@ final class ClientConnection: ChannelInboundHandler {
             try Packet.auth(answer).encode(into: &bytes, version: .v5)
             self.write(bytes)
         } catch {
-            self.close(ConnectionEnding("the login has failed: \(error)", reason: .badAuthenticationMethod))
+            self.close(ConnectionEnding("authentication failed: \(error)", reason: .badAuthenticationMethod))
         }
     }
 
@@ -282,7 +291,7 @@ final class ClientConnection: ChannelInboundHandler {
         guard case .disconnect(let goodbye) = packet else { return }
         let text = goodbye.properties.reasonString.map { ": \($0)" } ?? ""
         var ending = ConnectionEnding(
-            "the server has ended the connection, with reason \(goodbye.reason)\(text)",
+            "the server disconnected the client with reason code \(goodbye.reason)\(text)",
             reason: goodbye.reason
         )
         ending.reference = goodbye.properties.serverReference
@@ -296,10 +305,10 @@ final class ClientConnection: ChannelInboundHandler {
         let patience = TimeAmount.seconds(Int64(self.configuration.responseSeconds))
         switch self.state {
         case .opening, .waiting, .checking:
-            if now - self.startedAt > patience { self.close(ConnectionEnding("the server does not answer")) }
+            if now - self.startedAt > patience { self.close(ConnectionEnding("timed out waiting for the server")) }
         case .accepted:
             if let pingSent, now - pingSent > patience {
-                self.close(ConnectionEnding("the server does not answer a ping"))
+                self.close(ConnectionEnding("timed out waiting for PINGRESP"))
             } else if self.keepAlive > .zero, self.pingSent == nil, now - self.lastSent + .seconds(1) >= self.keepAlive
             {
                 var bytes = ByteBuffer()
@@ -339,7 +348,7 @@ final class ClientConnection: ChannelInboundHandler {
     }
 
     private var wantedEnding: ConnectionEnding {
-        var ending = ConnectionEnding("the client has said goodbye")
+        var ending = ConnectionEnding("the client disconnected")
         ending.isWanted = true
         return ending
     }

@@ -141,7 +141,7 @@ extension ClientShell {
         }
         for stray in ended { if let arrival = stray.item.arrival { self.session.finish(arrival) } }
         self.configuration.logger.warning(
-            "messages of the session that nobody reads were dropped: subscribe to them, or read 'unclaimed'",
+            "dropped session messages that no subscription is reading; subscribe to their topics or read 'unclaimed'",
             metadata: ["count": "\(ended.count)", "topic": "\(ended[0].item.message.topic)"]
         )
         self.work()

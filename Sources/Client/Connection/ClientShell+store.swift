@@ -16,7 +16,7 @@ extension ClientShell {
         self.mailbox.onRestored(count: contents.waiting.count, bytes: contents.waiting.reduce(0) { $0 + $1.bytes })
         if contents.damagedBytes > 0 {
             self.configuration.logger.notice(
-                "the end of the queue's log was not whole, as after a loss of power: it was dropped",
+                "the queue log ends with an incomplete record, possibly from a power failure; the record was discarded",
                 metadata: ["bytes": "\(contents.damagedBytes)"]
             )
         }

@@ -146,7 +146,7 @@ final class ClientShell {
 
     /// Called each second or so.
     func onTick(_ now: NIODeadline) {
-        self.dropWaiting(MQTTError(.expired, "the message has expired before the server had it")) { message in
+        self.dropWaiting(MQTTError(.expired, "the message expired before it reached the server")) { message in
             message.deadline.map { $0 <= now } ?? false
         }
         self.endStrays(now)

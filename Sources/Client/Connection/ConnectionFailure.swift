@@ -15,11 +15,11 @@ enum ConnectionFailure {
         switch error {
         case let error as NIOConnectionError:
             // One for each address of the name. The last is as good as any.
-            error.connectionErrors.last.map { self.text($0.error) } ?? "the name \(error.host) is not known"
+            error.connectionErrors.last.map { self.text($0.error) } ?? "cannot resolve host name \(error.host)"
         case let error as IOError: String(cString: strerror(error.errnoCode)).lowercased()
-        case ChannelError.connectTimeout: "it does not answer"
-        case is NIOSSLError, is BoringSSLError: TLSFailure.reason(error) ?? "the server has closed the connection"
-        default: "\(error)"
+        case ChannelError.connectTimeout: "connection timed out"
+        case is NIOSSLError, is BoringSSLError: TLSFailure.reason(error) ?? "the server closed the connection"
+        default: plainDescription(of: error)
         }
     }
 }

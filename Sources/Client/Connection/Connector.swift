@@ -4,6 +4,7 @@ import NIOPosix
 import NIOSSL
 import NIOWebSocket
 import Protocol
+import Support
 
 /// Makes connections to servers, with all that is spoken below MQTT.
 struct Connector: Sendable {
@@ -32,7 +33,10 @@ struct Connector: Sendable {
         do {
             (connect, login) = try await self.makeConnect(version, isFirst: isFirst)
         } catch {
-            return ConnectionEnding("no credentials: \(error)", reason: (error as? MQTTError)?.reason)
+            return ConnectionEnding(
+                "cannot obtain credentials: \(plainDescription(of: error))",
+                reason: (error as? MQTTError)?.reason
+            )
         }
         let ended = self.eventLoop.makePromise(of: ConnectionEnding.self)
         let opening = self.open(server) { [configuration] in
@@ -40,8 +44,8 @@ struct Connector: Sendable {
             shell.value.setInterrupt { connection.sayGoodbye(publishesWill: shell.value.publishesWill) }
             return connection
         }
-        opening.whenFailure { ended.succeed(ConnectionEnding("cannot be reached: \(ConnectionFailure.text($0))")) }
-        return (try? await ended.futureResult.get()) ?? ConnectionEnding("the event loop has ended")
+        opening.whenFailure { ended.succeed(ConnectionEnding("cannot connect: \(ConnectionFailure.text($0))")) }
+        return (try? await ended.futureResult.get()) ?? ConnectionEnding("the event loop has shut down")
     }
 
     /// - Parameter isFirst: whether no server has accepted the client yet.
@@ -78,7 +82,7 @@ struct Connector: Sendable {
             guard version == .v5 else {
                 throw MQTTError(
                     .refused,
-                    "the server does not speak MQTT 5, which this login needs",
+                    "this authentication method requires MQTT 5, which the server does not support",
                     reason: .badAuthenticationMethod
                 )
             }
@@ -191,7 +195,9 @@ private final class WebSocketRequest: ChannelInboundHandler, RemovableChannelHan
 
 struct WebSocketRefusal: Error, CustomStringConvertible {
     let status: UInt
-    var description: String { "the server does not speak WebSocket under this path: it answers with \(self.status)" }
+    var description: String {
+        "the server refused the WebSocket upgrade with HTTP status \(self.status); check the path"
+    }
 }
 
 /// Puts bytes into binary frames, and takes them out.

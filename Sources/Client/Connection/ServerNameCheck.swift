@@ -58,5 +58,5 @@ final class ServerNameCheck: ChannelInboundHandler {
 
 struct WrongServerName: Error, CustomStringConvertible {
     let name: String
-    var description: String { "the server's certificate is not for \(self.name)" }
+    var description: String { "the server's certificate is not valid for \(self.name)" }
 }

@@ -99,7 +99,7 @@ struct QueueContents {
                     // The checksum was right, so it was written like this.
                     throw MQTTError(
                         .invalidConfiguration,
-                        "the queue's files were written by a later release: use that one, or another directory"
+                        "the queue files were written by a newer version; use that version or another directory"
                     )
                 }
             }
@@ -119,7 +119,10 @@ struct QueueContents {
                 guard owner.utf8.elementsEqual(clientID.utf8) else {
                     throw MQTTError(
                         .invalidConfiguration,
-                        "the queue's directory belongs to the client \(owner.debugDescription): each needs its own"
+                        """
+                        the queue directory belongs to client \(owner.debugDescription); use a separate directory \
+                        for each client
+                        """
                     )
                 }
             case .message:

@@ -47,13 +47,13 @@ final class QueueFiles: Sendable {
                 attributes: [.posixPermissions: 0o700]
             )
         } catch {
-            throw Self.error("the queue's directory \(directory) cannot be made: \(FileFailure.text(error))")
+            throw Self.error("cannot create the queue directory \(directory): \(FileFailure.text(error))")
         }
         let lock = Platform.open(directory, O_RDONLY | O_CLOEXEC, 0)
-        guard lock >= 0 else { throw Self.error("the queue's directory \(directory) cannot be opened: \(Self.reason)") }
+        guard lock >= 0 else { throw Self.error("cannot open the queue directory \(directory): \(Self.reason)") }
         do throws(MQTTError) {
             guard flock(lock, LOCK_EX | LOCK_NB) == 0 else {
-                throw Self.error("the queue's directory \(directory) is in use: each client needs its own")
+                throw Self.error("the queue directory \(directory) is in use; use a separate directory for each client")
             }
             var files: [(number: UInt64, bytes: ByteBuffer)] = []
             for number in try Self.numbers(in: directory) {
@@ -89,7 +89,7 @@ final class QueueFiles: Sendable {
             return try FileManager.default.contentsOfDirectory(atPath: directory)
                 .compactMap { $0.hasSuffix(".queue") ? UInt64($0.dropLast(6)) : nil }.sorted()
         } catch {
-            throw Self.error("the queue's directory \(directory) cannot be read: \(FileFailure.text(error))")
+            throw Self.error("cannot read the queue directory \(directory): \(FileFailure.text(error))")
         }
     }
 
@@ -97,7 +97,7 @@ final class QueueFiles: Sendable {
         do {
             return ByteBuffer(bytes: try Data(contentsOf: URL(fileURLWithPath: path)))
         } catch {
-            throw Self.error("the queue's file \(path) cannot be read: \(FileFailure.text(error))")
+            throw Self.error("cannot read the queue file \(path): \(FileFailure.text(error))")
         }
     }
 

@@ -1,6 +1,7 @@
 import Logging
 import NIOCore
 import NIOPosix
+import Support
 
 /// Writes the log of a queue, one batch after the other. Owned by the client's event loop, which never waits for the disk.
 final class QueueStore {
@@ -42,7 +43,7 @@ final class QueueStore {
         self.attempt(batch).assumeIsolated().whenComplete { result in
             guard case .failure(let error) = result else { return whenDone(true) }
             if !isRepeated {
-                self.logger.error("the queue cannot be written, so nothing is sent until it can be: \(error)")
+                self.logger.error("queue write failed: \(plainDescription(of: error)); sending is paused; retrying")
             }
             guard self.onIdle == nil else { return whenDone(false) }
             self.eventLoop.assumeIsolated().scheduleTask(in: Self.pause) {
@@ -68,7 +69,12 @@ final class QueueStore {
             }
             writing.assumeIsolated().whenComplete { result in
                 if case .failure(let error) = result {
-                    self.logger.error("what was published last is not in the queue on disk: \(error)")
+                    self.logger.error(
+                        """
+                        final queue write failed: \(plainDescription(of: error)); the most recent messages were not \
+                        saved to disk
+                        """
+                    )
                 }
                 for waiter in waiters { waiter((try? result.get()) != nil) }
                 closed.succeed()

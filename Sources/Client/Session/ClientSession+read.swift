@@ -51,7 +51,7 @@ extension ClientSession {
     }
 
     private static func unasked(_ packet: String) -> ProtocolError {
-        ProtocolError(reason: .protocolError, requirement: "MQTT 4.8", offset: 0, message: "\(packet) for no request")
+        ProtocolError(reason: .protocolError, requirement: "MQTT 4.8", offset: 0, message: "unsolicited \(packet)")
     }
 
     private mutating func onAcknowledgement(

@@ -79,7 +79,11 @@ extension ClientSession {
             header.messageExpiryInterval = UInt32((deadline - now).nanoseconds / 1_000_000_000 + 1)
         }
         if outgoing.message.retain, !agreement.canRetain {
-            return MQTTError(.invalidRequest, "the server keeps no retained messages", reason: .retainNotSupported)
+            return MQTTError(
+                .invalidRequest,
+                "the server does not support retained messages",
+                reason: .retainNotSupported
+            )
         }
         var properties = ByteBuffer()
         if outgoing.message.hasProperties, version == .v5 {
@@ -96,7 +100,10 @@ extension ClientSession {
         )
         guard length <= agreement.maximumPacketSize else {
             let text =
-                "the server takes packets of \(agreement.maximumPacketSize) bytes, and this message needs \(length)"
+                """
+                the message needs a packet of \(length) bytes, but the server's maximum is \
+                \(agreement.maximumPacketSize)
+                """
             return MQTTError(.invalidRequest, text, reason: .packetTooLarge)
         }
         self.sentCount += 1

@@ -33,11 +33,13 @@ struct MessageLine<Element> {
     /// The element so far behind the first one.
     subscript(offset: Int) -> Element {
         get {
-            guard let element = self.elements[self.head + offset] else { preconditionFailure("it has been taken") }
+            guard let element = self.elements[self.head + offset] else {
+                preconditionFailure("the element was already removed")
+            }
             return element
         }
         _modify {
-            precondition(self.elements[self.head + offset] != nil, "it has been taken")
+            precondition(self.elements[self.head + offset] != nil, "the element was already removed")
             // Checked above; `!` changes the element where it is.
             yield &self.elements[self.head + offset]!
         }

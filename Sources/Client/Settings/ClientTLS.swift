@@ -53,7 +53,7 @@ public struct ClientTLS: Hashable, Sendable {
         }
         if let certificateFile {
             guard let privateKeyFile else {
-                throw MQTTError(.invalidConfiguration, "a certificateFile needs a privateKeyFile")
+                throw MQTTError(.invalidConfiguration, "certificateFile requires privateKeyFile")
             }
             let chain = try Self.reading(certificateFile) { try NIOSSLCertificate.fromPEMFile(certificateFile) }
             configuration.certificateChain = chain.map { .certificate($0) }
@@ -73,7 +73,7 @@ public struct ClientTLS: Hashable, Sendable {
         do {
             return try body()
         } catch {
-            throw MQTTError(.invalidConfiguration, "\(what) cannot be used: \(error)")
+            throw MQTTError(.invalidConfiguration, "cannot load \(what): \(plainDescription(of: error))")
         }
     }
 }

@@ -67,24 +67,30 @@ public struct MQTTClientConfiguration: Sendable {
         func require(_ condition: Bool, _ text: String) throws(MQTTError) {
             if !condition { throw MQTTError(.invalidConfiguration, text) }
         }
-        try require(!self.servers.isEmpty, "servers takes at least one address")
-        try require(self.clientID.utf8.count <= 65_535, "clientID takes up to 65,535 bytes")
+        try require(!self.servers.isEmpty, "servers must contain at least one address")
+        try require(self.clientID.utf8.count <= 65_535, "clientID must not exceed 65,535 bytes")
         try require(
             !self.clientID.isEmpty || self.session == .connection,
-            "a session that is kept needs a clientID"
+            "a persistent session requires a clientID"
         )
-        try require(!self.clientID.isEmpty || self.version != .v31, "MQTT 3.1 needs a clientID")
+        try require(!self.clientID.isEmpty || self.version != .v31, "MQTT 3.1 requires a clientID")
         try require(
             self.queue.directory == nil || self.session != .connection,
-            "a queue on disk needs a session that is kept: without one the server takes repeated messages for new ones"
+            """
+            queue.directory requires a persistent session; without one, the server treats retransmitted messages as \
+            new
+            """
         )
-        try require(self.responseSeconds > 0, "responseSeconds takes 1 or more")
-        try require(self.maximumInflight > 0 && self.maximumInflight <= 65_535, "maximumInflight takes 1 to 65535")
-        try require(self.receiveMaximum > 0, "receiveMaximum takes 1 to 65535")
-        try require(self.filtersPerPacket > 0, "filtersPerPacket takes 1 or more")
-        try require(self.maximumPacketSize >= 64, "maximumPacketSize takes 64 or more")
+        try require(self.responseSeconds > 0, "responseSeconds must be at least 1")
+        try require(
+            self.maximumInflight > 0 && self.maximumInflight <= 65_535,
+            "maximumInflight must be between 1 and 65535"
+        )
+        try require(self.receiveMaximum > 0, "receiveMaximum must be between 1 and 65535")
+        try require(self.filtersPerPacket > 0, "filtersPerPacket must be at least 1")
+        try require(self.maximumPacketSize >= 64, "maximumPacketSize must be at least 64")
         if let will, !TopicName.isValid(will.topic) {
-            throw MQTTError(.invalidConfiguration, "the will's topic \(will.topic) is not one to publish to")
+            throw MQTTError(.invalidConfiguration, "the will topic \(will.topic) is not a valid topic name")
         }
     }
 }

@@ -41,7 +41,7 @@ public struct ServerAddress: Hashable, Sendable, CustomStringConvertible, Expres
         if text.hasPrefix("unix:") {
             let path = text.dropFirst(text.hasPrefix("unix://") ? 7 : 5)
             guard path.first == "/" else {
-                throw Self.invalid(text, "a Unix socket has a path, as in unix:/run/mqtt.sock")
+                throw Self.invalid(text, "a Unix socket needs an absolute path, such as unix:/run/mqtt.sock")
             }
             self.init(.unixSocket, path: String(path))
             return
@@ -50,7 +50,7 @@ public struct ServerAddress: Hashable, Sendable, CustomStringConvertible, Expres
         var transport = Transport.tcp
         if let end = text.firstRange(of: "://") {
             guard let named = Self.transport(named: text[..<end.lowerBound].lowercased()) else {
-                throw Self.invalid(text, "it begins with none of mqtt://, mqtts://, ws://, wss:// and unix:")
+                throw Self.invalid(text, "the scheme must be mqtt://, mqtts://, ws://, wss:// or unix:")
             }
             transport = named
             rest = text[end.upperBound...]
@@ -59,10 +59,10 @@ public struct ServerAddress: Hashable, Sendable, CustomStringConvertible, Expres
         let slash = rest.firstIndex(of: "/") ?? rest.endIndex
         let path = String(rest[slash...])
         guard let place = HostPort(argument: String(rest[..<slash])) else {
-            throw Self.invalid(text, "it does not name \(HostPort.valid)")
+            throw Self.invalid(text, "expected \(HostPort.valid)")
         }
         guard hasPath || path.isEmpty || path == "/" else {
-            throw Self.invalid(text, "only ws:// and wss:// have a path")
+            throw Self.invalid(text, "only ws:// and wss:// addresses can have a path")
         }
         self.init(transport, host: place.host, port: place.port, path: hasPath && path.count > 1 ? path : nil)
     }
@@ -77,7 +77,7 @@ public struct ServerAddress: Hashable, Sendable, CustomStringConvertible, Expres
     }
 
     private static func invalid(_ text: String, _ why: String) -> MQTTError {
-        MQTTError(.invalidConfiguration, "\(text) is no address of a server: \(why)")
+        MQTTError(.invalidConfiguration, "\(text) is not a valid server address: \(why)")
     }
 
     private static func transport(named scheme: String) -> Transport? {

@@ -95,6 +95,6 @@ struct ClusterQuestions: Sendable {
             from: Data(line.readableBytesView)
         )
         if let body = answer?.body { return body }
-        throw ConsoleProblem(.notPossible, answer?.error ?? "the answer cannot be read")
+        throw ConsoleProblem(.notPossible, answer?.error ?? "The node's response could not be parsed.")
     }
 }

@@ -24,7 +24,7 @@ extension ConsoleAPI {
         case .message: return ConsoleResponse(json: try await self.deleteMessage(parameters))
         default:
             guard visitor.name != nil else {
-                throw ConsoleProblem(.loginNeeded, "Log in to stop a node, or run 'node drain' at its host.")
+                throw ConsoleProblem(.loginNeeded, "Log in to stop a node, or run 'node drain' on its host.")
             }
             return ConsoleResponse(json: try await self.questions.ask(DrainQuestion(), of: parameters["node"]))
         }

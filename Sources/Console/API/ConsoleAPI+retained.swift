@@ -54,7 +54,7 @@ extension ConsoleAPI {
     private static let limitDefault = 100
 
     private func cursor(_ parameters: RouteParameters) throws(ConsoleProblem) -> RetainedCursor {
-        try parameters.value("after", "what an answer before has as 'next'") {
+        try parameters.value("after", "the 'next' value from the previous page") {
             Base64.decodeForURLs($0).map { RetainedCursor(key: $0) }
         } ?? .start
     }
@@ -81,7 +81,7 @@ extension ConsoleAPI {
     func retained(_ parameters: RouteParameters) async throws(ConsoleProblem) -> ItemPage<RetainedMessage> {
         let filter = parameters["filter"] ?? "#"
         guard TopicFilter.isValid(filter, shared: false) else {
-            throw ConsoleProblem(.badParameter, "'filter' takes a topic filter such as plant/#.")
+            throw ConsoleProblem(.badParameter, "'filter' must be a topic filter such as plant/#.")
         }
         let (items, next) = await self.questions.node.broker.retainedPage(
             matching: filter,

@@ -43,7 +43,7 @@ struct ConsoleAPI: Sendable {
         case .retained: return ConsoleResponse(json: try await self.retained(parameters))
         case .message: return try await self.message(parameters)
         case .events, .log, .trace: return try await self.live(route, parameters, request)
-        case .session: throw ConsoleProblem(.notFound, "There is no such login.")
+        case .session: throw ConsoleProblem(.notFound, "Login session not found.")
         case .openAPI: return ConsoleResponse(type: "application/json", OpenAPI.document)
         }
     }
@@ -57,7 +57,7 @@ struct ConsoleAPI: Sendable {
         pages.search = parameters["search"]
         pages.state = try parameters.choice("state")
         pages.limit = try parameters.number("limit", in: ClientPages.limits) ?? ClientPages.limitDefault
-        pages.after = try parameters.value("after", "what an answer before has as 'next'") { PageCursor($0) }
+        pages.after = try parameters.value("after", "the 'next' value from the previous page") { PageCursor($0) }
         let names = try await self.names(parameters["node"])
         guard let sort = try parameters.choice("sort", ClientsQuestion.Sort.self) else {
             return try await pages.page(of: names) { question, name throws(ConsoleProblem) in
@@ -76,7 +76,7 @@ struct ConsoleAPI: Sendable {
         let names = await self.questions.names()
         guard let wanted else { return names }
         guard names.contains(wanted) else {
-            throw ConsoleProblem(.notFound, "There is no node \(wanted) in the cluster.")
+            throw ConsoleProblem(.notFound, "There is no node '\(wanted)' in the cluster.")
         }
         return [wanted]
     }
@@ -88,7 +88,7 @@ struct ConsoleAPI: Sendable {
         let known = answers.filter { $0.body.client != nil }
         let found = known.first { $0.body.client?.state == .connected } ?? known.first
         guard found != nil || !missing.isEmpty else {
-            throw ConsoleProblem(.notFound, "No node has a client '\(id)'.")
+            throw ConsoleProblem(.notFound, "Client '\(id)' was not found on any node.")
         }
         return FoundClient(
             client: found.flatMap { found in found.body.client.map { NodeItem(node: found.node, body: $0) } },
@@ -101,12 +101,18 @@ struct ConsoleAPI: Sendable {
         let id = try parameters.required("id", "the client identifier")
         let (topic, filter) = (parameters["publish"], parameters["subscribe"])
         guard (topic == nil) != (filter == nil) else {
-            throw ConsoleProblem(.badParameter, "Either 'publish' with a topic or 'subscribe' with a filter is needed.")
+            throw ConsoleProblem(
+                .badParameter,
+                "Specify either 'publish' with a topic or 'subscribe' with a topic filter."
+            )
         }
         let question = AccessQuestion(id: id, publish: topic, subscribe: filter)
         let (answers, _) = try await self.questions.askAll(question)
         guard let access = answers.compactMap(\.body.access).first else {
-            throw ConsoleProblem(.notFound, "No client '\(id)' is connected. Only then its rights are known.")
+            throw ConsoleProblem(
+                .notFound,
+                "Client '\(id)' is not connected. Permissions can be checked only for connected clients."
+            )
         }
         return ["access": access]
     }
@@ -118,7 +124,7 @@ struct ConsoleAPI: Sendable {
             if let filter = parameters["filter"] {
                 ReceiversQuestion(filter: filter)
             } else {
-                ReceiversQuestion(topic: try parameters.required("topic", "the topic of a message, or 'filter'"))
+                ReceiversQuestion(topic: try parameters.required("topic", "a topic name, or use 'filter' instead"))
             }
         let (answers, missing) = try await self.questions.askAll(question)
         return ItemPage(
@@ -161,7 +167,7 @@ struct ConsoleAPI: Sendable {
             name throws(ConsoleProblem) in try await self.questions.ask(question, of: name)
         }
         let last = request.headers.first(name: "Last-Event-ID").flatMap { LiveCursor($0) }
-        let after = try parameters.value("after", "what an answer before has as 'next'") { LiveCursor($0) }
+        let after = try parameters.value("after", "the 'next' value from the previous page") { LiveCursor($0) }
         let cursor = last ?? after ?? LiveCursor()
         guard request.wantsStream else {
             let part = try await reader.part(after: cursor)

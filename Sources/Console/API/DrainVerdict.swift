@@ -21,16 +21,16 @@ struct DrainVerdict: Encodable, Equatable, Sendable {
         self.clients = status.broker.clientsConnected
         self.away = status.broker.clientsDisconnected
         self.servers = others.filter { $0.node.acceptsClients == true }.map(\.node.name)
-        if self.servers.isEmpty { self.reasons.append("no other node takes clients") }
-        for other in missing { self.reasons.append("\(other) does not answer") }
+        if self.servers.isEmpty { self.reasons.append("no other node is accepting clients") }
+        for other in missing { self.reasons.append("\(other) is not responding") }
         for other in others where other.node.acceptsClients != true {
-            self.reasons.append("\(other.node.name) takes no clients: it is starting or stopping")
+            self.reasons.append("\(other.node.name) is starting or stopping and does not accept clients")
         }
         for peer in status.links?.peers ?? [] where !missing.contains(peer.name) {
             if peer.state != .connected {
                 self.reasons.append("there is no link between \(name) and \(peer.name)")
             } else if !peer.inStep {
-                self.reasons.append("\(peer.name) has not all subscriptions and messages of \(name) yet")
+                self.reasons.append("\(peer.name) and \(name) are not yet in sync")
             }
         }
         self.possible = self.reasons.isEmpty

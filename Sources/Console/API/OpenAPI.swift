@@ -6,17 +6,17 @@ enum OpenAPI {
           "info": {
             "title": "Dunlin",
             "version": "1",
-            "description": "Fields may be added. Events, log and trace go on where Accept asks for text/event-stream."
+            "description": "Responses may gain fields. To stream /events, /log or /trace, send Accept: text/event-stream."
           },
           "servers": [{"url": "."}],
           "security": [{"token": []}, {}],
           "paths": {
             "/nodes": {
               "get": {
-                "summary": "The figures of each node.",
+                "summary": "Get the status of every node.",
                 "responses": {
                   "200": {
-                    "description": "The answer.",
+                    "description": "Success.",
                     "content": {
                       "application/json": {
                         "schema": {
@@ -36,40 +36,40 @@ enum OpenAPI {
             },
             "/status": {
               "get": {
-                "summary": "The figures of one node: of the one that is asked, or of another.",
+                "summary": "Get the status of one node.",
                 "responses": {
                   "200": {
-                    "description": "The answer.",
+                    "description": "Success.",
                     "content": {"application/json": {"schema": {"$ref": "#/components/schemas/Status"}}}
                   },
                   "default": {"$ref": "#/components/responses/Problem"}
                 },
                 "parameters": [
-                  {"name": "node", "in": "query", "description": "The name of another node.", "schema": {"type": "string"}}
+                  {"name": "node", "in": "query", "description": "Node name (default: this node).", "schema": {"type": "string"}}
                 ]
               }
             },
             "/settings": {
               "get": {
-                "summary": "The settings of one node, and where each is from.",
+                "summary": "Get a node's settings and the source of each value.",
                 "responses": {
                   "200": {
-                    "description": "The answer.",
+                    "description": "Success.",
                     "content": {"application/json": {"schema": {"$ref": "#/components/schemas/Settings"}}}
                   },
                   "default": {"$ref": "#/components/responses/Problem"}
                 },
                 "parameters": [
-                  {"name": "node", "in": "query", "description": "The name of another node.", "schema": {"type": "string"}}
+                  {"name": "node", "in": "query", "description": "Node name (default: this node).", "schema": {"type": "string"}}
                 ]
               }
             },
             "/members": {
               "get": {
-                "summary": "Who is in the cluster, as this node sees it.",
+                "summary": "List the cluster members known to this node.",
                 "responses": {
                   "200": {
-                    "description": "The answer.",
+                    "description": "Success.",
                     "content": {"application/json": {"schema": {"$ref": "#/components/schemas/Members"}}}
                   },
                   "default": {"$ref": "#/components/responses/Problem"}
@@ -78,10 +78,10 @@ enum OpenAPI {
             },
             "/check": {
               "get": {
-                "summary": "Whether all nodes have the same data. Takes up to two seconds.",
+                "summary": "Check that all nodes have consistent data. Takes up to two seconds.",
                 "responses": {
                   "200": {
-                    "description": "The answer.",
+                    "description": "Success.",
                     "content": {"application/json": {"schema": {"$ref": "#/components/schemas/Check"}}}
                   },
                   "default": {"$ref": "#/components/responses/Problem"}
@@ -90,26 +90,26 @@ enum OpenAPI {
             },
             "/drain": {
               "get": {
-                "summary": "Whether a node may be stopped now, and what would happen to its clients.",
+                "summary": "Check whether a node can be stopped safely, and which nodes would accept its clients.",
                 "parameters": [
-                  {"name": "node", "in": "query", "description": "The name of another node.", "schema": {"type": "string"}}
+                  {"name": "node", "in": "query", "description": "Node name (default: this node).", "schema": {"type": "string"}}
                 ],
                 "responses": {
                   "200": {
-                    "description": "The answer.",
+                    "description": "Success.",
                     "content": {"application/json": {"schema": {"$ref": "#/components/schemas/DrainVerdict"}}}
                   },
                   "default": {"$ref": "#/components/responses/Problem"}
                 }
               },
               "post": {
-                "summary": "Has a node send its clients to others and stop.",
+                "summary": "Redirect a node's clients to other nodes and shut it down.",
                 "parameters": [
-                  {"name": "node", "in": "query", "description": "The name of another node.", "schema": {"type": "string"}}
+                  {"name": "node", "in": "query", "description": "Node name (default: this node).", "schema": {"type": "string"}}
                 ],
                 "responses": {
                   "200": {
-                    "description": "The answer.",
+                    "description": "Success.",
                     "content": {"application/json": {"schema": {"$ref": "#/components/schemas/Drain"}}}
                   },
                   "default": {"$ref": "#/components/responses/Problem"}
@@ -118,10 +118,10 @@ enum OpenAPI {
             },
             "/clients": {
               "get": {
-                "summary": "Clients, connected or with a kept session, node by node in the order of identifiers.",
+                "summary": "List connected clients and offline persistent sessions, ordered by node and client ID.",
                 "responses": {
                   "200": {
-                    "description": "The answer.",
+                    "description": "Success.",
                     "content": {
                       "application/json": {
                         "schema": {
@@ -142,32 +142,32 @@ enum OpenAPI {
                   {
                     "name": "search",
                     "in": "query",
-                    "description": "A part of the client identifier; with * or ? a pattern for the whole.",
+                    "description": "A substring of the client ID, or a pattern with * or ? that must match the whole ID.",
                     "schema": {"type": "string"}
                   },
                   {
                     "name": "state",
                     "in": "query",
-                    "description": "Only these.",
+                    "description": "Return only clients in this state.",
                     "schema": {"enum": ["connected", "disconnected"]}
                   },
                   {
                     "name": "sort",
                     "in": "query",
-                    "description": "The greatest first, without next.",
+                    "description": "Sort by this statistic in descending order. Sorted results are not paginated.",
                     "schema": {"enum": ["received", "sent", "queued", "dropped"]}
                   },
-                  {"name": "node", "in": "query", "description": "Ask only this node.", "schema": {"type": "string"}},
+                  {"name": "node", "in": "query", "description": "Query only this node.", "schema": {"type": "string"}},
                   {
                     "name": "limit",
                     "in": "query",
-                    "description": "The most clients in an answer.",
+                    "description": "Maximum number of clients to return.",
                     "schema": {"type": "integer", "minimum": 1, "maximum": 200, "default": 50}
                   },
                   {
                     "name": "after",
                     "in": "query",
-                    "description": "Go on behind an answer that had this as next.",
+                    "description": "Pagination cursor: the `next` value from the previous page.",
                     "schema": {"type": "string"}
                   }
                 ]
@@ -175,10 +175,10 @@ enum OpenAPI {
             },
             "/client": {
               "get": {
-                "summary": "One client: where it is connected, or else where its session is.",
+                "summary": "Get a client's details from the node that holds its connection or session.",
                 "responses": {
                   "200": {
-                    "description": "The answer.",
+                    "description": "Success.",
                     "content": {
                       "application/json": {
                         "schema": {
@@ -206,7 +206,7 @@ enum OpenAPI {
                 ]
               },
               "delete": {
-                "summary": "Disconnects a client.",
+                "summary": "Disconnect a client.",
                 "parameters": [
                   {
                     "name": "id",
@@ -218,19 +218,19 @@ enum OpenAPI {
                   {
                     "name": "keep-out",
                     "in": "query",
-                    "description": "Refuse it for so many seconds; 0 lets it in again.",
+                    "description": "Ban the client ID for this many seconds; 0 lifts the ban.",
                     "schema": {"type": "integer", "minimum": 0, "maximum": 86400}
                   },
                   {
                     "name": "session",
                     "in": "query",
-                    "description": "End its session too, with all that waits in it.",
+                    "description": "Also delete the client's session and queued messages.",
                     "schema": {"enum": ["end"]}
                   }
                 ],
                 "responses": {
                   "200": {
-                    "description": "The answer.",
+                    "description": "Success.",
                     "content": {
                       "application/json": {
                         "schema": {
@@ -250,7 +250,7 @@ enum OpenAPI {
             },
             "/access": {
               "get": {
-                "summary": "Whether a connected client may publish to a topic, or subscribe to a filter.",
+                "summary": "Check whether a connected client may publish to a topic or subscribe to a filter.",
                 "parameters": [
                   {
                     "name": "id",
@@ -264,7 +264,7 @@ enum OpenAPI {
                 ],
                 "responses": {
                   "200": {
-                    "description": "The answer.",
+                    "description": "Success.",
                     "content": {
                       "application/json": {
                         "schema": {
@@ -281,24 +281,24 @@ enum OpenAPI {
             },
             "/subscriptions": {
               "get": {
-                "summary": "Who gets a message, or has a filter. Takes one of the two.",
+                "summary": "List subscribers. Specify either topic or filter.",
                 "parameters": [
                   {
                     "name": "topic",
                     "in": "query",
-                    "description": "Who gets a message to this topic.",
+                    "description": "Return clients with a subscription that matches this topic.",
                     "schema": {"type": "string"}
                   },
                   {
                     "name": "filter",
                     "in": "query",
-                    "description": "Who has subscribed to this very filter.",
+                    "description": "Return clients subscribed to exactly this filter.",
                     "schema": {"type": "string"}
                   }
                 ],
                 "responses": {
                   "200": {
-                    "description": "The answer.",
+                    "description": "Success.",
                     "content": {
                       "application/json": {
                         "schema": {
@@ -318,30 +318,30 @@ enum OpenAPI {
             },
             "/topics": {
               "get": {
-                "summary": "The levels of topics with retained messages that are right below a topic.",
+                "summary": "List one level of the retained topic tree.",
                 "parameters": [
                   {
                     "name": "under",
                     "in": "query",
-                    "description": "The topic; nothing for the first levels.",
+                    "description": "Parent topic. Omit it to list the top level.",
                     "schema": {"type": "string"}
                   },
                   {
                     "name": "limit",
                     "in": "query",
-                    "description": "The most items in an answer.",
+                    "description": "Maximum number of items to return.",
                     "schema": {"type": "integer", "minimum": 1, "maximum": 1000, "default": 100}
                   },
                   {
                     "name": "after",
                     "in": "query",
-                    "description": "Go on behind an answer that had this as next.",
+                    "description": "Pagination cursor: the `next` value from the previous page.",
                     "schema": {"type": "string"}
                   }
                 ],
                 "responses": {
                   "200": {
-                    "description": "The answer.",
+                    "description": "Success.",
                     "content": {
                       "application/json": {
                         "schema": {
@@ -361,7 +361,7 @@ enum OpenAPI {
             },
             "/retained": {
               "get": {
-                "summary": "Retained messages, with the beginning of each payload.",
+                "summary": "List retained messages with the first 256 bytes of each payload.",
                 "parameters": [
                   {
                     "name": "filter",
@@ -372,19 +372,19 @@ enum OpenAPI {
                   {
                     "name": "limit",
                     "in": "query",
-                    "description": "The most items in an answer.",
+                    "description": "Maximum number of items to return.",
                     "schema": {"type": "integer", "minimum": 1, "maximum": 1000, "default": 100}
                   },
                   {
                     "name": "after",
                     "in": "query",
-                    "description": "Go on behind an answer that had this as next.",
+                    "description": "Pagination cursor: the `next` value from the previous page.",
                     "schema": {"type": "string"}
                   }
                 ],
                 "responses": {
                   "200": {
-                    "description": "The answer.",
+                    "description": "Success.",
                     "content": {
                       "application/json": {
                         "schema": {
@@ -404,7 +404,7 @@ enum OpenAPI {
             },
             "/message": {
               "get": {
-                "summary": "The payload of a retained message as it is.",
+                "summary": "Get the raw payload of a retained message.",
                 "parameters": [
                   {
                     "name": "topic",
@@ -420,7 +420,7 @@ enum OpenAPI {
                 }
               },
               "delete": {
-                "summary": "Deletes a retained message at all nodes.",
+                "summary": "Delete a retained message from all nodes.",
                 "parameters": [
                   {
                     "name": "topic",
@@ -432,7 +432,7 @@ enum OpenAPI {
                 ],
                 "responses": {
                   "200": {
-                    "description": "The answer.",
+                    "description": "Success.",
                     "content": {
                       "application/json": {
                         "schema": {
@@ -449,31 +449,31 @@ enum OpenAPI {
             },
             "/events": {
               "get": {
-                "summary": "Who has come and gone, who was refused, what was dropped, which nodes were lost.",
+                "summary": "List recent client and cluster membership events.",
                 "parameters": [
                   {
                     "name": "client",
                     "in": "query",
-                    "description": "Only of this client identifier.",
+                    "description": "Return only events for this client ID.",
                     "schema": {"type": "string"}
                   },
-                  {"name": "node", "in": "query", "description": "Ask only this node.", "schema": {"type": "string"}},
+                  {"name": "node", "in": "query", "description": "Query only this node.", "schema": {"type": "string"}},
                   {
                     "name": "limit",
                     "in": "query",
-                    "description": "The most items in an answer.",
+                    "description": "Maximum number of items to return.",
                     "schema": {"type": "integer", "minimum": 1, "maximum": 1000, "default": 100}
                   },
                   {
                     "name": "after",
                     "in": "query",
-                    "description": "Go on behind an answer that had this as next.",
+                    "description": "Pagination cursor: the `next` value from the previous page.",
                     "schema": {"type": "string"}
                   }
                 ],
                 "responses": {
                   "200": {
-                    "description": "The answer.",
+                    "description": "Success.",
                     "content": {
                       "application/json": {
                         "schema": {
@@ -494,31 +494,31 @@ enum OpenAPI {
             },
             "/log": {
               "get": {
-                "summary": "The last lines of the logs.",
+                "summary": "List recent log lines.",
                 "parameters": [
                   {
                     "name": "search",
                     "in": "query",
-                    "description": "Only lines with this in them.",
+                    "description": "Return only lines that contain this text.",
                     "schema": {"type": "string"}
                   },
-                  {"name": "node", "in": "query", "description": "Ask only this node.", "schema": {"type": "string"}},
+                  {"name": "node", "in": "query", "description": "Query only this node.", "schema": {"type": "string"}},
                   {
                     "name": "limit",
                     "in": "query",
-                    "description": "The most items in an answer.",
+                    "description": "Maximum number of items to return.",
                     "schema": {"type": "integer", "minimum": 1, "maximum": 1000, "default": 100}
                   },
                   {
                     "name": "after",
                     "in": "query",
-                    "description": "Go on behind an answer that had this as next.",
+                    "description": "Pagination cursor: the `next` value from the previous page.",
                     "schema": {"type": "string"}
                   }
                 ],
                 "responses": {
                   "200": {
-                    "description": "The answer.",
+                    "description": "Success.",
                     "content": {
                       "application/json": {
                         "schema": {
@@ -539,7 +539,7 @@ enum OpenAPI {
             },
             "/trace": {
               "get": {
-                "summary": "The packets between a client and its node since the last request. The first one begins the trace.",
+                "summary": "Trace a client's MQTT packets. The first request starts the trace.",
                 "parameters": [
                   {
                     "name": "id",
@@ -551,13 +551,13 @@ enum OpenAPI {
                   {
                     "name": "after",
                     "in": "query",
-                    "description": "Go on behind an answer that had this as next.",
+                    "description": "Pagination cursor: the `next` value from the previous page.",
                     "schema": {"type": "string"}
                   }
                 ],
                 "responses": {
                   "200": {
-                    "description": "The answer.",
+                    "description": "Success.",
                     "content": {
                       "application/json": {
                         "schema": {
@@ -578,17 +578,17 @@ enum OpenAPI {
             },
             "/session": {
               "get": {
-                "summary": "Who you are.",
+                "summary": "Get the caller's user name and permission.",
                 "responses": {
                   "200": {
-                    "description": "The answer.",
+                    "description": "Success.",
                     "content": {"application/json": {"schema": {"$ref": "#/components/schemas/Login"}}}
                   },
                   "default": {"$ref": "#/components/responses/Problem"}
                 }
               },
               "post": {
-                "summary": "Logs a user in. The token is to be sent as a bearer token.",
+                "summary": "Log in and obtain a bearer token.",
                 "requestBody": {
                   "required": true,
                   "content": {
@@ -603,25 +603,25 @@ enum OpenAPI {
                 },
                 "responses": {
                   "200": {
-                    "description": "The answer.",
+                    "description": "Success.",
                     "content": {"application/json": {"schema": {"$ref": "#/components/schemas/Login"}}}
                   },
                   "default": {"$ref": "#/components/responses/Problem"}
                 }
               },
               "delete": {
-                "summary": "Ends the login whose token is sent.",
+                "summary": "Log out, revoking the login token sent with this request.",
                 "responses": {
-                  "200": {"description": "The answer.", "content": {"application/json": {"schema": {"type": "object"}}}},
+                  "200": {"description": "Success.", "content": {"application/json": {"schema": {"type": "object"}}}},
                   "default": {"$ref": "#/components/responses/Problem"}
                 }
               }
             },
             "/openapi.json": {
               "get": {
-                "summary": "This document.",
+                "summary": "Get this OpenAPI document.",
                 "responses": {
-                  "200": {"description": "The answer.", "content": {"application/json": {"schema": {"type": "object"}}}},
+                  "200": {"description": "Success.", "content": {"application/json": {"schema": {"type": "object"}}}},
                   "default": {"$ref": "#/components/responses/Problem"}
                 }
               }
@@ -633,7 +633,7 @@ enum OpenAPI {
             },
             "responses": {
               "Problem": {
-                "description": "Why there is no answer (RFC 9457).",
+                "description": "Error details (RFC 9457).",
                 "content": {"application/problem+json": {"schema": {"$ref": "#/components/schemas/Problem"}}}
               }
             },
@@ -661,7 +661,7 @@ enum OpenAPI {
                 "properties": {"type": {"type": "string"}, "title": {"type": "string"}, "detail": {"type": "string"}}
               },
               "Missing": {
-                "description": "Nodes whose part is missing, and why.",
+                "description": "Nodes whose data is missing from the response, with the reason.",
                 "type": "array",
                 "items": {
                   "type": "object",
@@ -772,7 +772,7 @@ enum OpenAPI {
                   },
                   "replicas": {"type": "object"}
                 },
-                "description": "As `node status --json` prints it."
+                "description": "Same format as `node status --json`."
               },
               "Members": {
                 "type": "object",
@@ -796,7 +796,7 @@ enum OpenAPI {
                     }
                   }
                 },
-                "description": "As `node members --json` prints it."
+                "description": "Same format as `node members --json`."
               },
               "Check": {
                 "type": "object",
@@ -815,7 +815,7 @@ enum OpenAPI {
                     }
                   }
                 },
-                "description": "As `node check --json` prints it."
+                "description": "Same format as `node check --json`."
               },
               "Traffic": {
                 "type": "object",

@@ -74,11 +74,11 @@ struct RouteParameters: Sendable {
                 let names = known.sorted().joined(separator: ", ")
                 throw ConsoleProblem(
                     .badParameter,
-                    "There is no parameter '\(name)'; there are: \(names.isEmpty ? "none" : names)."
+                    "Unknown parameter '\(name)'. Valid parameters: \(names.isEmpty ? "none" : names)."
                 )
             }
             guard self.values.updateValue(value, forKey: name) == nil else {
-                throw ConsoleProblem(.badParameter, "'\(name)' is there twice.")
+                throw ConsoleProblem(.badParameter, "'\(name)' was specified more than once.")
             }
         }
     }
@@ -93,18 +93,20 @@ struct RouteParameters: Sendable {
 
     /// - Parameter what: what it is, for who has left it out.
     func required(_ name: String, _ what: String) throws(ConsoleProblem) -> String {
-        guard let text = self[name] else { throw ConsoleProblem(.badParameter, "'\(name)' is missing: \(what).") }
+        guard let text = self[name] else {
+            throw ConsoleProblem(.badParameter, "'\(name)' is missing: specify \(what).")
+        }
         return text
     }
 
     func value<Value>(_ name: String, _ what: String, _ read: (String) -> Value?) throws(ConsoleProblem) -> Value? {
         guard let text = self[name] else { return nil }
-        guard let value = read(text) else { throw ConsoleProblem(.badParameter, "'\(name)' takes \(what).") }
+        guard let value = read(text) else { throw ConsoleProblem(.badParameter, "'\(name)' must be \(what).") }
         return value
     }
 
     func number(_ name: String, in range: ClosedRange<Int>) throws(ConsoleProblem) -> Int? {
-        try self.value(name, "\(range.lowerBound) to \(range.upperBound)") { text in
+        try self.value(name, "an integer from \(range.lowerBound) to \(range.upperBound)") { text in
             Int(text).flatMap { range.contains($0) ? $0 : nil }
         }
     }

@@ -26,13 +26,13 @@ struct ConsoleAccess: Sendable {
         guard let token = request.bearerToken, let visitor = self.visitor(token, now) else {
             throw ConsoleProblem(
                 .loginNeeded,
-                "The token is unknown here, or its login is over. Log in again, or see the file of console-token-file."
+                "The token is unknown or has expired. Log in again, or check console-token-file."
             )
         }
         guard visitor.right >= right else {
             throw ConsoleProblem(
                 .notAllowed,
-                "It has the right '\(visitor.right.rawValue)', and '\(right.rawValue)' is needed."
+                "This request requires the '\(right.rawValue)' permission; you have '\(visitor.right.rawValue)'."
             )
         }
         return visitor
@@ -51,12 +51,15 @@ struct ConsoleAccess: Sendable {
         guard self.isTrusted(request.source), !Self.proxyHeaders.contains(where: request.headers.contains) else {
             throw ConsoleProblem(
                 .loginNeeded,
-                "Log in, or send a token of the file that is set with console-token-file."
+                "Log in, or send a bearer token listed in console-token-file."
             )
         }
         // A page from the internet may let its own name lead here. An address or a local name cannot be such a name.
         guard Self.isOwnName(request.headers.first(name: "Host")) else {
-            throw ConsoleProblem(.wrongHost, "Without a token use the node's address, or a name such as localhost.")
+            throw ConsoleProblem(
+                .wrongHost,
+                "Send a token, or use the node's IP address or a local name such as localhost."
+            )
         }
         return Visitor(right: .operate)
     }
@@ -82,7 +85,7 @@ struct ConsoleAccess: Sendable {
         guard let origin = request.headers.first(name: "Origin") else { return }
         let host = request.headers.first(name: "Host")?.lowercased() ?? ""
         guard !host.isEmpty, ["http://\(host)", "https://\(host)"].contains(origin.lowercased()) else {
-            throw ConsoleProblem(.notAllowed, "A page of another server may not do that.")
+            throw ConsoleProblem(.notAllowed, "Cross-origin requests are not allowed.")
         }
     }
 }

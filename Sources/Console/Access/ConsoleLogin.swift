@@ -24,7 +24,7 @@ struct ConsoleLogin: Decodable {
         guard let login = try? JSONDecoder().decode(ConsoleLogin.self, from: Data(body)),
             login.key != nil || login.user != nil && login.password != nil
         else {
-            throw ConsoleProblem(.badRequest, #"The body is JSON: {"user": "…", "password": "…"}."#)
+            throw ConsoleProblem(.badRequest, #"The request body must be JSON: {"user": "…", "password": "…"}."#)
         }
         return login
     }

@@ -24,14 +24,16 @@ struct ConsoleTokens: Sendable, Equatable {
             guard words.count == 2, let right = ConsoleRight(rawValue: String(first)) else {
                 throw ConsoleFileError(
                     line: index + 1,
-                    "takes \(ConsoleRight.allCases.map(\.rawValue).joined(separator: " or ")) and a token of "
-                        + "\(Self.lengthMin) characters or more, between them a space"
+                    """
+                    must contain a permission (\(ConsoleRight.allCases.map(\.rawValue).joined(separator: " or "))), \
+                    a space and a token of at least \(Self.lengthMin) characters
+                    """
                 )
             }
             guard words[1].utf8.count >= Self.lengthMin else {
                 throw ConsoleFileError(
                     line: index + 1,
-                    "has a token of less than \(Self.lengthMin) characters; \"node key generate\" makes one"
+                    "has a token shorter than \(Self.lengthMin) characters; create one with \"node key generate\""
                 )
             }
             let hash = SecretHash(words[1])

@@ -88,7 +88,7 @@ final class ConsoleConnection: ChannelInboundHandler, RemovableChannelHandler {
         self.close(after: self.times.answer)
         let body = Array(buffer: self.body)
         guard var request = ConsoleRequest(head, from: context.remoteAddress, body: body) else {
-            return self.write(ConsoleResponse(ConsoleProblem(.badRequest, "The address is no valid one.")), to: head)
+            return self.write(ConsoleResponse(ConsoleProblem(.badRequest, "The request URL is invalid.")), to: head)
         }
         request.isSecure = (try? context.pipeline.syncOperations.handler(type: NIOSSLServerHandler.self)) != nil
         let bound = NIOLoopBound(self, eventLoop: context.eventLoop)

@@ -101,16 +101,16 @@ struct ConsoleProblem: Error {
 
         var title: String {
             switch self {
-            case .badRequest: "The request cannot be read."
-            case .badParameter: "A parameter is wrong."
-            case .notPossible: "The node cannot answer that."
-            case .notAllowed: "That is not allowed."
-            case .nodeSilent: "Another node does not answer."
-            case .tooMany: "There are too many requests at a time."
-            case .loginNeeded: "A login or a token is needed."
-            case .notFound: "There is nothing at this address."
-            case .wrongMethod: "This address does not take that method."
-            case .wrongHost: "The node is not known by this name."
+            case .badRequest: "Malformed request."
+            case .badParameter: "Invalid parameter."
+            case .notPossible: "The node cannot fulfil the request."
+            case .notAllowed: "Permission denied."
+            case .nodeSilent: "A node did not respond."
+            case .tooMany: "Too many concurrent requests."
+            case .loginNeeded: "Authentication required."
+            case .notFound: "Not found."
+            case .wrongMethod: "Method not allowed."
+            case .wrongHost: "Host name not allowed."
             case .starting: "The node is starting."
             }
         }
@@ -140,9 +140,9 @@ struct ConsoleProblem: Error {
     init(_ missing: NodeNote) {
         let detail =
             switch missing.answer {
-            case .silent, .failed: "\(missing.name) does not answer."
-            case .unlinked: "There is no link with \(missing.name). Ask a node that has one."
-            case .old: "The release of \(missing.name) answers no questions of other nodes."
+            case .silent, .failed: "\(missing.name) did not respond."
+            case .unlinked: "This node has no link to \(missing.name). Send the request to a node that has one."
+            case .old: "\(missing.name) runs a version that does not support requests from other nodes. Upgrade it."
             }
         self.init(.nodeSilent, detail)
         self.missing = missing

@@ -2,7 +2,7 @@ import Cluster
 import DunlinControl
 import Gossip
 
-/// What a node says of itself to Prometheus. `docs/monitoring.md` lists it, and a test compares the two.
+/// What a node says of itself to Prometheus. `docs/operations/monitoring.md` lists it, and a test compares the two.
 struct NodeMetrics: Sendable {
     /// How many peers have series of their own, the first ones by name.
     static let peersMax = 64
@@ -28,11 +28,11 @@ struct NodeMetrics: Sendable {
     }
 
     private var ofProcess: [Metric] {
-        var info = Metric(.gauge, "dunlin_info", "The node and its release; always 1.", 1)
+        var info = Metric(.gauge, "dunlin_info", "Node name and version; always 1.", 1)
         info.series[0].labels = [
             .init(name: "node", value: self.status.node.name), .init(name: "version", value: self.status.node.release),
         ]
-        let delay = "The longest time that an event loop let this scrape wait."
+        let delay = "Longest event loop scheduling delay during this scrape."
         return [
             info,
             Metric(.gauge, "dunlin_ready", "Whether clients can connect: 1 or 0.", self.isReady ? 1 : 0),
@@ -40,14 +40,14 @@ struct NodeMetrics: Sendable {
             Metric(
                 .gauge,
                 "dunlin_certificate_expiry_timestamp_seconds",
-                "When a listener's certificate expires, since the Unix epoch.",
+                "Expiry time of a listener's certificate, in seconds since the Unix epoch.",
                 by: "listener",
                 self.certificateExpiry.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
             ),
             Metric(
                 .counter,
                 "dunlin_console_requests_total",
-                "HTTP requests answered, by status.",
+                "HTTP requests served, by status class.",
                 by: "code",
                 self.responses.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
             ),
@@ -63,7 +63,7 @@ struct NodeMetrics: Sendable {
             Metric(
                 .gauge,
                 "dunlin_clients",
-                "Clients that are connected, and absent ones with sessions.",
+                "Connected clients, and offline clients with persistent sessions.",
                 by: "state",
                 clients
             ),
@@ -78,13 +78,13 @@ struct NodeMetrics: Sendable {
             Metric(
                 .gauge,
                 "dunlin_queued_messages",
-                "QoS 1 and 2 messages that wait for clients.",
+                "QoS 1 and 2 messages queued for clients.",
                 broker.queuedMessages
             ),
-            Metric(.gauge, "dunlin_queued_bytes", "Size of the messages that wait for clients.", broker.queuedBytes),
+            Metric(.gauge, "dunlin_queued_bytes", "Size of the messages queued for clients.", broker.queuedBytes),
             Self.counter("connections_opened", "Network connections opened, MQTT or not.", broker.connectionsOpened),
             Self.counter("connects", "CONNECT packets received.", broker.connectsReceived),
-            Self.counter("sessions_expired", "Sessions whose client did not return in time.", broker.clientsExpired),
+            Self.counter("sessions_expired", "Persistent sessions that expired.", broker.clientsExpired),
             Self.counter("packets_received", "MQTT packets from clients.", broker.packetsReceived),
             Self.counter("packets_sent", "MQTT packets to clients.", broker.packetsSent),
             Self.counter("received_bytes", "Bytes from clients.", broker.bytesReceived),
@@ -100,29 +100,33 @@ struct NodeMetrics: Sendable {
             ),
             Self.counter(
                 "publishes_unconfirmed",
-                "Messages acknowledged although another node had not confirmed them in time.",
+                "Messages acknowledged to publishers after a peer acknowledgement timed out.",
                 broker.publishesUnconfirmed
             ),
             Self.counter(
                 "publishes_dropped",
-                "Messages that a client did not get because of a limit.",
+                "Messages not delivered to a client because a limit was reached.",
                 by: "reason",
                 broker.dropped
             ),
             Self.counter(
                 "client_errors",
-                "Connections ended because of the client's errors.",
+                "Connections closed because of a client error.",
                 by: "protocol",
                 broker.errors
             ),
-            Self.counter("refused", "What clients were refused.", by: "action", broker.refused),
+            Self.counter("refused", "Client requests refused, by action.", by: "action", broker.refused),
             Self.counter(
                 "limits_reached",
-                "How often limits were reached.",
+                "Number of times a limit was reached.",
                 by: "limit",
                 broker.limits.filter { $0.key != alarms }
             ),
-            Self.counter("memory_alarms", "How often memory rose above its mark.", broker.limits[alarms] ?? 0),
+            Self.counter(
+                "memory_alarms",
+                "Number of times memory use exceeded the high-water mark.",
+                broker.limits[alarms] ?? 0
+            ),
         ]
     }
 
@@ -132,22 +136,22 @@ struct NodeMetrics: Sendable {
             Metric(
                 .gauge,
                 "dunlin_storage_failing",
-                "Whether nothing can be stored at present: 1 or 0.",
+                "Whether storage writes are failing: 1 or 0.",
                 storage.failing ? 1 : 0
             ),
             Metric(
                 .gauge,
                 "dunlin_storage_damaged",
-                "Whether the database was damaged at the start: 1 or 0.",
+                "Whether the database was found corrupt at startup: 1 or 0.",
                 storage.damage == nil ? 0 : 1
             ),
             Self.counter("storage_writes", "Transactions written.", storage.writes),
-            Self.counter("storage_changes", "Changes in the transactions.", storage.changes),
+            Self.counter("storage_changes", "Changes written to storage.", storage.changes),
             Self.counter("storage_failures", "Transactions that failed.", storage.failures),
             Metric(
                 .counter,
                 "dunlin_storage_write_seconds_total",
-                "Time of the writes.",
+                "Time spent writing to storage.",
                 seconds: storage.writeSeconds
             ),
         ]
@@ -166,11 +170,16 @@ struct NodeMetrics: Sendable {
             Metric(
                 .gauge,
                 "dunlin_gossip_health_score",
-                "How late this node is itself; 0 is healthy.",
+                "Local gossip health score; 0 is healthy, and higher values mean that this node is slow.",
                 gossip.healthScore
             ),
-        ] + gossip.activity.map { Self.counter("gossip_\(Self.name($0.name))", "Gossip: \($0.name).", $0.count) } + [
-            Self.counter("gossip_dropped", "Gossip that was not accepted.", by: "reason", Counters.json(gossip.dropped))
+        ] + gossip.activity.map { Self.gossipCounter($0.name, $0.count) } + [
+            Self.counter(
+                "gossip_dropped",
+                "Gossip traffic dropped or refused, by reason.",
+                by: "reason",
+                Counters.json(gossip.dropped)
+            )
         ]
     }
 
@@ -181,31 +190,36 @@ struct NodeMetrics: Sendable {
             Metric(
                 .gauge,
                 "dunlin_links",
-                "Members with links open both ways, and members without.",
+                "Peers by link state; connected means that both directions are up.",
                 by: "state",
                 states
             ),
             Metric(
                 .gauge,
                 "dunlin_links_congested",
-                "Members so far behind that publishers are held back.",
+                "Peers whose backlog is causing backpressure on publishers.",
                 links.congested
             ),
-            Metric(.gauge, "dunlin_links_queued_messages", "Messages that wait for members.", links.queuedMessages),
+            Metric(.gauge, "dunlin_links_queued_messages", "Messages queued for peers.", links.queuedMessages),
             Metric(
                 .gauge,
                 "dunlin_links_queued_bytes",
-                "Size of the messages that wait for members.",
+                "Size of the messages queued for peers.",
                 links.queuedBytes
             ),
-        ] + links.sums.counters.map { Self.counter("link_\(Self.name($0.name))", "Links: \($0.name).", $0.count) } + [
+        ] + links.sums.counters.map { Self.linkCounter($0.name, $0.count) } + [
             Self.counter(
                 "link_dropped",
-                "Messages that members did not get.",
+                "Messages for peers that were dropped, by reason.",
                 by: "reason",
                 Counters.json(links.sums.dropped)
             ),
-            Self.counter("link_failures", "Links that failed.", by: "reason", Counters.json(links.failures.counters)),
+            Self.counter(
+                "link_failures",
+                "Cluster link failures, by reason.",
+                by: "reason",
+                Counters.json(links.failures.counters)
+            ),
         ]
     }
 
@@ -213,20 +227,20 @@ struct NodeMetrics: Sendable {
         let peers = self.status.links?.peers.prefix(Self.peersMax) ?? []
         guard !peers.isEmpty else { return [] }
         let trips = peers.compactMap { peer in peer.roundTripMilliseconds.map { (peer.name, $0 / 1_000) } }
-        var roundTrip = Metric(.gauge, "dunlin_peer_round_trip_seconds", "The link's round trip.", seconds: 0)
+        var roundTrip = Metric(.gauge, "dunlin_peer_round_trip_seconds", "Round-trip time to a peer.", seconds: 0)
         roundTrip.series = trips.map { .init(labels: [.init(name: "peer", value: $0)], value: "\($1)") }
         return [
             Metric(
                 .gauge,
                 "dunlin_peer_linked",
-                "Whether links with a member are open both ways: 1 or 0.",
+                "Whether the links to and from a peer are both up: 1 or 0.",
                 by: "peer",
                 peers.map { ($0.name, $0.state == .connected ? 1 : 0) }
             ),
             Metric(
                 .gauge,
                 "dunlin_peer_queued_bytes",
-                "Size of the messages that wait for a member.",
+                "Size of the messages queued for a peer.",
                 by: "peer",
                 peers.map { ($0.name, $0.queuedBytes) }
             ),
@@ -238,22 +252,66 @@ struct NodeMetrics: Sendable {
         guard let replicas = self.status.replicas else { return [] }
         let backups = replicas.backups.count(where: \.inStep)
         return [
-            Metric(.gauge, "dunlin_replica_backups", "Backups that have all that this node has acknowledged.", backups),
+            Metric(.gauge, "dunlin_replica_backups", "In-sync replicas of this node's sessions.", backups),
             Metric(
                 .gauge,
                 "dunlin_replica_copies",
-                "Whole copies that this node keeps.",
+                "Complete replicas that this node holds for other nodes.",
                 replicas.copies.count(where: \.whole)
             ),
             Metric(
                 .gauge,
                 "dunlin_replica_stand_ins",
-                "Dead nodes whose sessions are served here.",
+                "Promoted replicas that this node serves for other nodes.",
                 replicas.standIns.count
             ),
-            Self.counter("replica_unsafe_messages", "Messages acknowledged without a backup.", replicas.unsafeMessages),
-            Self.counter("replica_alone_seconds", "For how long there was no backup.", replicas.aloneSeconds),
+            Self.counter(
+                "replica_unsafe_messages",
+                "Messages acknowledged without an in-sync replica.",
+                replicas.unsafeMessages
+            ),
+            Self.counter("replica_alone_seconds", "Time spent without an in-sync replica.", replicas.aloneSeconds),
         ]
+    }
+
+    /// Descriptions of the gossip counters, by `$SYS` topic name.
+    private static let gossipHelp: [String: String] = [
+        "packets-sent": "Gossip packets sent.",
+        "packets-received": "Gossip packets received.",
+        "bytes-sent": "Gossip bytes sent.",
+        "bytes-received": "Gossip bytes received.",
+        "probes": "Failure detection probes sent to other members.",
+        "probes-failed": "Failure detection probes that were not acknowledged.",
+        "refutations": "Number of times this node refuted a false report about itself.",
+        "exchanges": "Full membership state exchanges.",
+        "exchanges-failed": "Full membership state exchanges that failed.",
+        "streams-accepted": "Gossip TCP connections accepted.",
+        "starvations": "Number of times this process stalled long enough to postpone failure detection.",
+    ]
+
+    /// Descriptions of the link counters, by `$SYS` topic name.
+    private static let linkHelp: [String: String] = [
+        "connects": "Cluster link connections established.",
+        "bytes-sent": "Bytes sent to peers, after compression.",
+        "bytes-sent-raw": "Bytes sent to peers, before compression.",
+        "bytes-received": "Bytes received from peers, before decompression.",
+        "bytes-received-raw": "Bytes received from peers, after decompression.",
+        "messages-sent": "Messages sent to peers.",
+        "messages-resent": "QoS 1 and 2 messages retransmitted to peers after a reconnect.",
+        "messages-acknowledged": "Messages acknowledged by peers.",
+        "messages-received": "Messages received from peers.",
+        "retained-sent": "Retained messages sent to peers during synchronization.",
+        "retained-received": "Retained messages received from peers during synchronization.",
+        "snapshots-sent": "Complete subscription tables sent to peers.",
+        "duplicates-dropped": "Duplicate QoS 1 and 2 messages from peers that were discarded.",
+    ]
+
+    private static func gossipCounter(_ topic: String, _ count: Int) -> Metric {
+        Self.counter("gossip_\(Self.name(topic))", Self.gossipHelp[topic] ?? topic, count)
+    }
+
+    private static func linkCounter(_ topic: String, _ count: UInt64) -> Metric {
+        Self.counter("link_\(Self.name(topic))", Self.linkHelp[topic] ?? topic, count)
     }
 
     private static func counter(_ name: String, _ help: String, _ value: some BinaryInteger) -> Metric {

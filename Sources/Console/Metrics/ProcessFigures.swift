@@ -50,16 +50,18 @@ struct ProcessFigures: Sendable {
     #endif
 
     var metrics: [Metric] {
-        let start = "When the process started, since the Unix epoch."
+        let start = "Process start time, in seconds since the Unix epoch."
         var metrics = [
             Metric(.gauge, "process_start_time_seconds", start, self.startSeconds),
-            Metric(.counter, "process_cpu_seconds_total", "Processor time.", seconds: self.processorSeconds),
+            Metric(.counter, "process_cpu_seconds_total", "User and system CPU time.", seconds: self.processorSeconds),
         ]
         if let residentBytes {
             metrics.append(Metric(.gauge, "process_resident_memory_bytes", "Resident memory.", residentBytes))
         }
         if let openFiles { metrics.append(Metric(.gauge, "process_open_fds", "Open files and sockets.", openFiles)) }
-        if let openFilesMax { metrics.append(Metric(.gauge, "process_max_fds", "How many may be open.", openFilesMax)) }
+        if let openFilesMax {
+            metrics.append(Metric(.gauge, "process_max_fds", "Maximum number of open file descriptors.", openFilesMax))
+        }
         return metrics
     }
 }

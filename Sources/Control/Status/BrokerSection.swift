@@ -61,9 +61,9 @@ package struct BrokerSection: StatusSection {
         var rows = [
             (
                 "clients",
-                "\(self.clientsConnected) connected, \(self.clientsDisconnected) away with their sessions kept"
+                "\(self.clientsConnected) connected, \(self.clientsDisconnected) offline with persistent sessions"
             ),
-            ("subscriptions", "\(self.subscriptions), shared ones \(self.sharedSubscriptions)"),
+            ("subscriptions", "\(self.subscriptions), shared \(self.sharedSubscriptions)"),
             ("retained", "\(self.retainedMessages) (\(StatusText.bytes(self.retainedBytes)))"),
             ("queued", "\(self.queuedMessages) (\(StatusText.bytes(self.queuedBytes)))"),
         ]

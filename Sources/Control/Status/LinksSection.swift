@@ -81,7 +81,7 @@ package struct LinksSection: StatusSection {
 }
 
 extension LinksSection {
-    package static let linkPortIsOff = "it takes no links: its link-port is off"
+    package static let linkPortIsOff = "cluster links are disabled on that node (link-port is off)"
 
     /// - Parameter members: all of the ring. Nodes without links are shown too.
     package init(_ status: ClusterStatus, members: [Member]) {
@@ -112,7 +112,7 @@ extension LinksSection {
     package var text: String {
         let own = StatusText.section(
             "links",
-            [("own table", self.ownTable.text), ("failures", StatusText.counters(self.failures ?? [:]))]
+            [("local table", self.ownTable.text), ("failures", StatusText.counters(self.failures ?? [:]))]
         )
         guard !self.peers.isEmpty else { return own }
         let heading = ["peer", "state", "for", "round trip", "queue", "sent", "received", "table"]
@@ -180,7 +180,7 @@ extension LinksSection.Peer {
             self.roundTripMilliseconds.map { "\($0) ms" } ?? "-",
             self.queuedMessages == 0 ? "0" : "\(self.queuedMessages) (\(StatusText.bytes(self.queuedBytes)))",
             self.traffic("sent"), self.traffic("received"),
-            self.table.text + (self.inStep ? "" : ", not in step"),
+            self.table.text + (self.inStep ? "" : ", not in sync"),
         ].map(\.escaped)
     }
 
@@ -195,17 +195,17 @@ extension LinksSection.Peer {
         var remarks: [String] = []
         if let via = self.via {
             let reason = self.reason.map { ": \($0)" } ?? ""
-            remarks.append("\(self.name): is reached through \(via), not directly\(reason)")
+            remarks.append("\(self.name): outgoing link is relayed through \(via)\(reason)")
         } else if let reason = self.reason {
             remarks.append("\(self.name): \(reason)")
         }
-        if let via = self.incomingVia { remarks.append("\(self.name): reaches this node through \(via)") }
+        if let via = self.incomingVia { remarks.append("\(self.name): incoming link is relayed through \(via)") }
         if let lead = self.clockAheadMilliseconds, lead.magnitude > ClockReading.differenceMax {
             remarks.append(
-                "\(self.name): its clock is \(PeerClock.words(lead: lead)): one of the two nodes has a wrong clock"
+                "\(self.name): clock is \(PeerClock.words(lead: lead)); check time synchronization on both nodes"
             )
         }
-        if self.isCongested { remarks.append("\(self.name): is behind, publishers are held back") }
+        if self.isCongested { remarks.append("\(self.name): link is congested; applying backpressure to publishers") }
         if self.dropped.values.contains(where: { $0 > 0 }) {
             remarks.append("\(self.name): dropped \(StatusText.counters(self.dropped))")
         }

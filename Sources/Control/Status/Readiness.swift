@@ -7,9 +7,9 @@ package enum Readiness {
 
         fileprivate var words: String {
             switch self {
-            case .takesNoClients: "it takes no clients: it is starting or stopping"
-            case .storage: "it cannot store anything, see the log"
-            case .behind: "it has not what an earlier node has: no link is in step"
+            case .takesNoClients: "the node is starting or stopping and does not accept clients"
+            case .storage: "storage writes are failing; see the log"
+            case .behind: "the node is not in sync with any peer that started before it"
             }
         }
     }

@@ -52,22 +52,25 @@ package struct ReplicasSection: StatusSection {
     }
 
     package var text: String {
-        let backups = self.backups.map { "\($0.name) \($0.inStep ? "in step" : "filling")" }
+        let backups = self.backups.map { "\($0.name) \($0.inStep ? "in sync" : "syncing")" }
         let copies = self.copies.map { copy in
-            "\(copy.owner) \(copy.whole ? "whole" : "filling"), sessions \(copy.sessions), \(StatusText.bytes(copy.bytes))"
+            """
+            \(copy.owner) \(copy.whole ? "complete" : "syncing"), sessions \(copy.sessions), \
+            \(StatusText.bytes(copy.bytes))
+            """
         }
         let standIns = self.standIns.map { "\($0.owner), sessions \($0.sessions)" }
         let alone = StatusText.duration(seconds: Int(clamping: self.aloneSeconds))
         let section = StatusText.section(
             "replicas",
             [
-                ("backup", backups.isEmpty ? "none" : backups.joined(separator: ", ")),
-                ("alone", "\(alone), messages \(self.unsafeMessages)"),
-                ("copies kept", copies.isEmpty ? "none" : copies.joined(separator: "; ")),
-            ] + (standIns.isEmpty ? [] : [("stands in for", standIns.joined(separator: "; "))])
+                ("replicated to", backups.isEmpty ? "none" : backups.joined(separator: ", ")),
+                ("unreplicated", "\(alone), messages \(self.unsafeMessages)"),
+                ("replicas held", copies.isEmpty ? "none" : copies.joined(separator: "; ")),
+            ] + (standIns.isEmpty ? [] : [("promoted for", standIns.joined(separator: "; "))])
         )
         guard self.wanted > 0, !self.backups.contains(where: \.inStep) else { return section }
-        return section + "  no backup is in step: what is acknowledged now is on this node only\n"
+        return section + "  no replica is in sync; newly acknowledged messages exist only on this node\n"
     }
 }
 

@@ -14,7 +14,7 @@ package enum StatusText {
     /// Counters above 0, by name.
     package static func counters(_ counters: [String: UInt64]) -> String {
         let counted = counters.filter { $0.value > 0 }.sorted { $0.key < $1.key }
-        guard !counted.isEmpty else { return "nothing" }
+        guard !counted.isEmpty else { return "none" }
         return counted.map { "\($0.key.map { $0 == "_" ? " " : "\($0)" }.joined()) \($0.value)" }.joined(
             separator: ", "
         )

@@ -25,13 +25,13 @@ package struct StorageSection: StatusSection {
     package var text: String {
         let microseconds = self.writes == 0 ? 0 : Int(self.writeSeconds * 1_000_000) / Int(clamping: self.writes)
         var rows = [
-            ("state", self.failing ? "nothing can be stored, see the log" : "in order"),
-            ("writes", "\(self.writes) of \(self.changes) changes, \(microseconds) µs each"),
+            ("state", self.failing ? "writes are failing; see the log" : "ok"),
+            ("writes", "\(self.writes) (\(self.changes) changes), \(microseconds) µs per write"),
             ("failures", "\(self.failures)"),
         ]
         if let damage {
-            let kept = "\(damage.kept) values are kept, the rest is in \(damage.file)"
-            rows.append(("damage", "at the start: \(damage.reason); \(kept)"))
+            let kept = "\(damage.kept) records recovered; the corrupt database was moved to \(damage.file)"
+            rows.append(("corruption", "found at startup: \(damage.reason); \(kept)"))
         }
         return StatusText.section("storage", rows)
     }

@@ -14,67 +14,78 @@ struct ConnectionArguments: ParsableArguments {
     @Option(
         name: [.customShort("h"), .customLong("host")],
         parsing: .unconditional,
-        help: ArgumentHelp("The server's name or address.", valueName: "host")
+        help: ArgumentHelp("Host name or IP address of the broker.", valueName: "host")
     )
     var host = "localhost"
 
     @Option(
         name: [.customShort("p"), .customLong("port")],
         parsing: .unconditional,
-        help: "Its port. (default: 1883, with TLS 8883)"
+        help: "Port of the broker. (default: 1883, or 8883 with TLS)"
     )
     var port: Int?
 
     @Option(
         name: [.customShort("L"), .customLong("url")],
         parsing: .unconditional,
-        help: ArgumentHelp("All in one: mqtt[s]://[user[:password]@]host[:port]/topic, or ws[s]://…", valueName: "url")
+        help: ArgumentHelp(
+            "Broker, credentials and topic as a URL: mqtt[s]://[user[:password]@]host[:port]/topic, or ws[s]://…",
+            valueName: "url"
+        )
     )
     var url: MessageURL?
 
-    @Option(parsing: .unconditional, help: ArgumentHelp("The server's Unix socket.", valueName: "path"))
+    @Option(parsing: .unconditional, help: ArgumentHelp("Connect through this Unix socket.", valueName: "path"))
     var unix: String?
 
-    @Flag(help: "Use WebSocket, with the path /mqtt.")
+    @Flag(help: "Connect over WebSocket, using the path /mqtt.")
     var ws = false
 
     @Option(
         name: .customShort("A"),
         parsing: .unconditional,
-        help: ArgumentHelp("The address of this machine to connect from.", valueName: "address")
+        help: ArgumentHelp("Local address to connect from.", valueName: "address")
     )
     var localAddress: String?
 
-    @Option(name: [.customShort("u"), .customLong("username")], parsing: .unconditional, help: "The user.")
+    @Option(
+        name: [.customShort("u"), .customLong("username")],
+        parsing: .unconditional,
+        help: "User name for authentication."
+    )
     var userName: String?
 
-    @Option(name: [.customShort("P"), .customLong("pw")], parsing: .unconditional, help: "The password.")
+    @Option(
+        name: [.customShort("P"), .customLong("pw")],
+        parsing: .unconditional,
+        help: "Password for authentication."
+    )
     var password: String?
 
     @Option(
         name: [.customShort("i"), .customLong("id")],
         parsing: .unconditional,
-        help: "The client's identifier. (default: the server chooses one)"
+        help: "Client ID. (default: assigned by the broker)"
     )
     var id: String?
 
     @Option(
         name: [.customShort("I"), .customLong("id-prefix")],
         parsing: .unconditional,
-        help: ArgumentHelp("An identifier that begins like this and ends with the process's number.", valueName: "text")
+        help: ArgumentHelp("Use this prefix followed by the process ID as the client ID.", valueName: "text")
     )
     var idPrefix: String?
 
     @Option(
         name: [.customShort("V"), .customLong("protocol-version")],
         parsing: .unconditional,
-        help: "31, 311 or 5. (default: 311; for rr, and with -x and -D, 5)"
+        help: "MQTT version: 31, 311 or 5. (default: 311, or 5 for rr and with -x or -D)"
     )
     var version: MessageVersion?
 
     @Flag(
         name: [.customShort("c"), .customLong("disable-clean-session")],
-        help: "Keep the session, and go on with one that was kept. Needs -i."
+        help: "Use a persistent session, resuming it if it exists. Requires -i."
     )
     var keepsSession = false
 
@@ -82,7 +93,7 @@ struct ConnectionArguments: ParsableArguments {
         name: .customShort("x"),
         parsing: .unconditional,
         help: ArgumentHelp(
-            "How long the session is kept, in seconds; -1 for ever. (default: with -c -1)",
+            "Session expiry interval in seconds; -1 never expires. (default: 0, or -1 with -c)",
             valueName: "seconds"
         )
     )
@@ -91,7 +102,7 @@ struct ConnectionArguments: ParsableArguments {
     @Option(
         name: [.customShort("k"), .customLong("keepalive")],
         parsing: .unconditional,
-        help: ArgumentHelp("After so many silent seconds the connection is checked.", valueName: "seconds")
+        help: ArgumentHelp("Keep-alive interval in seconds.", valueName: "seconds")
     )
     var keepAlive = 60
 
@@ -105,28 +116,28 @@ struct ConnectionArguments: ParsableArguments {
     @Option(
         name: .customShort("M"),
         parsing: .unconditional,
-        help: ArgumentHelp("How many QoS 1 and 2 messages may be on their way.", valueName: "count")
+        help: ArgumentHelp("Maximum number of QoS 1 and 2 messages in flight.", valueName: "count")
     )
     var inflight = 1000
 
     @Option(
         name: [.customShort("D"), .customLong("property")],
         parsing: .unconditionalSingleValue,
-        help: ArgumentHelp("A property of MQTT 5: <packet> <property> <value>.", valueName: "property")
+        help: ArgumentHelp("Set an MQTT 5 property: <packet> <property> <value>.", valueName: "property")
     )
     var properties: [String] = []
 
-    @Flag(name: [.customShort("d"), .customLong("debug")], help: "Log what happens to standard error.")
+    @Flag(name: [.customShort("d"), .customLong("debug")], help: "Print debug messages to standard error.")
     var isDebugging = false
 
-    @Flag(name: .customLong("quiet"), help: "Print no errors.")
+    @Flag(name: .customLong("quiet"), help: "Do not print runtime errors.")
     var isQuiet = false
 
     @Flag(help: .hidden)
     var nodelay = false
 
     @OptionGroup(title: "TLS") var tls: MessageTLSArguments
-    @OptionGroup(title: "The will, which the server publishes if the client is lost") var will: WillArguments
+    @OptionGroup(title: "Will message") var will: WillArguments
 
     // MARK: What comes of them
 
@@ -134,14 +145,16 @@ struct ConnectionArguments: ParsableArguments {
     var topic: String? { self.url?.topic }
 
     func validate() throws {
-        if let port, !(0...65_535).contains(port) { throw ValidationError("-p takes a port up to 65535") }
-        guard (0...65_535).contains(self.keepAlive) else { throw ValidationError("-k takes 0 to 65535 seconds") }
-        guard (1...65_535).contains(self.inflight) else { throw ValidationError("-M takes 1 to 65535 messages") }
+        if let port, !(0...65_535).contains(port) { throw ValidationError("-p must be a port number from 0 to 65535") }
+        guard (0...65_535).contains(self.keepAlive) else {
+            throw ValidationError("-k must be between 0 and 65535 seconds")
+        }
+        guard (1...65_535).contains(self.inflight) else { throw ValidationError("-M must be between 1 and 65535") }
         if self.id != nil, self.idPrefix != nil {
-            throw ValidationError("-i and -I are two ways to say the same: use one")
+            throw ValidationError("-i and -I cannot be used together")
         }
         let isKept = self.keepsSession || (self.sessionExpiry?.seconds ?? 0) == .max
-        if isKept, self.id == nil { throw ValidationError("a session that is kept needs an identifier: -i") }
+        if isKept, self.id == nil { throw ValidationError("a persistent session requires a client ID; specify -i") }
         _ = try PropertyArguments(self.properties)
     }
 
@@ -150,7 +163,7 @@ struct ConnectionArguments: ParsableArguments {
         let properties = try PropertyArguments(self.properties)
         let needsNewest = self.sessionExpiry != nil || !properties.isEmpty
         let version = self.version ?? (needsNewest ? .v5 : standard)
-        if version != .v5, needsNewest { throw ValidationError("-x and -D need MQTT 5: -V 5") }
+        if version != .v5, needsNewest { throw ValidationError("-x and -D require MQTT 5; specify -V 5") }
         var id = self.id ?? self.idPrefix.map { "\($0)\(getpid())" } ?? ""
         // MQTT 3.1 has no servers that choose one.
         if id.isEmpty, version == .v31 { id = "dunlin-\(getpid())" }
@@ -161,7 +174,9 @@ struct ConnectionArguments: ParsableArguments {
         if seconds > 0 { configuration.session = .kept(seconds: seconds) }
         configuration.startsNewSession = !self.keepsSession
         let (userName, password) = (self.userName ?? self.url?.userName, self.password ?? self.url?.password)
-        if password != nil, userName == nil, version != .v5 { throw ValidationError("-P needs -u, or MQTT 5: -V 5") }
+        if password != nil, userName == nil, version != .v5 {
+            throw ValidationError("-P requires -u, except with MQTT 5 (-V 5)")
+        }
         if userName != nil || password != nil {
             configuration.credentials = .userName(userName, password: password.map { Array($0.utf8) })
         }
@@ -205,35 +220,40 @@ struct WillArguments: ParsableArguments {
     @Option(
         name: .customLong("will-topic"),
         parsing: .unconditional,
-        help: ArgumentHelp("Its topic.", valueName: "topic")
+        help: ArgumentHelp(
+            "Topic of the will, which the broker publishes if the client disconnects unexpectedly.",
+            valueName: "topic"
+        )
     )
     var topic: String?
 
     @Option(
         name: .customLong("will-payload"),
         parsing: .unconditional,
-        help: ArgumentHelp("Its text.", valueName: "text")
+        help: ArgumentHelp("Payload of the will message.", valueName: "text")
     )
     var payload: String?
 
     @Option(
         name: .customLong("will-qos"),
         parsing: .unconditional,
-        help: ArgumentHelp("Its quality of service.", valueName: "qos")
+        help: ArgumentHelp("QoS of the will message: 0, 1 or 2.", valueName: "qos")
     )
     var qos = MessageQoS.zero
 
-    @Flag(name: .customLong("will-retain"), help: "Retain it.")
+    @Flag(name: .customLong("will-retain"), help: "Retain the will message.")
     var retain = false
 
     func will(_ properties: Properties) throws -> Will? {
         guard let topic else {
             guard self.payload == nil, !self.retain, properties.isEmpty else {
-                throw ValidationError("a will needs a topic: --will-topic")
+                throw ValidationError("a will requires a topic; specify --will-topic")
             }
             return nil
         }
-        guard TopicName.isValid(topic) else { throw ValidationError("--will-topic takes a topic without + and #") }
+        guard TopicName.isValid(topic) else {
+            throw ValidationError("--will-topic must be a topic name without + or #")
+        }
         return Will(
             topic: topic,
             payload: Array((self.payload ?? "").utf8),
@@ -246,33 +266,45 @@ struct WillArguments: ParsableArguments {
 
 /// The certificates of a command.
 struct MessageTLSArguments: ParsableArguments {
-    @Option(parsing: .unconditional, help: ArgumentHelp("The authorities that are trusted, in PEM.", valueName: "file"))
+    @Option(
+        parsing: .unconditional,
+        help: ArgumentHelp("PEM file of trusted CA certificates. Enables TLS.", valueName: "file")
+    )
     var cafile: FilePath?
 
     @Option(
         parsing: .unconditional,
-        help: ArgumentHelp("A directory of such files, as c_rehash makes it.", valueName: "directory")
+        help: ArgumentHelp(
+            "Directory of trusted CA certificates, prepared with c_rehash. Enables TLS.",
+            valueName: "directory"
+        )
     )
     var capath: FilePath?
 
-    @Flag(help: "Trust the authorities of this system.")
+    @Flag(help: "Trust the operating system's CA certificates. Enables TLS.")
     var tlsUseOsCerts = false
 
-    @Option(parsing: .unconditional, help: ArgumentHelp("The client's certificate, in PEM.", valueName: "file"))
+    @Option(parsing: .unconditional, help: ArgumentHelp("Client certificate in PEM format.", valueName: "file"))
     var cert: FilePath?
 
-    @Option(parsing: .unconditional, help: ArgumentHelp("The certificate's private key, in PEM.", valueName: "file"))
+    @Option(
+        parsing: .unconditional,
+        help: ArgumentHelp("Private key of the client certificate, in PEM format.", valueName: "file")
+    )
     var key: FilePath?
 
-    @Flag(help: "Take a certificate with another name than the server's. Anybody may be there then.")
+    @Flag(help: "Skip hostname verification. This allows server impersonation.")
     var insecure = false
 
-    @Option(parsing: .unconditional, help: ArgumentHelp("The application protocol to name.", valueName: "protocol"))
+    @Option(
+        parsing: .unconditional,
+        help: ArgumentHelp("Protocol name to request with TLS ALPN.", valueName: "protocol")
+    )
     var tlsAlpn: String?
 
     @Option(
         parsing: .unconditional,
-        help: ArgumentHelp("The lowest version: tlsv1.2 or tlsv1.3.", valueName: "version")
+        help: ArgumentHelp("Minimum TLS version: tlsv1.2 or tlsv1.3.", valueName: "version")
     )
     var tlsVersion: MessageTLSVersion?
 
@@ -295,8 +327,10 @@ struct MessageTLSArguments: ParsableArguments {
             ("--tls-engine", self.tlsEngine), ("--tls-engine-kpass-sha1", self.engineKey),
             ("--keyform", self.keyform == "pem" ? nil : self.keyform),
         ]
-        for (flag, value) in refused where value != nil { throw ValidationError("\(flag) is not offered here") }
-        guard (self.cert == nil) == (self.key == nil) else { throw ValidationError("--cert and --key need each other") }
+        for (flag, value) in refused where value != nil { throw ValidationError("\(flag) is not supported") }
+        guard (self.cert == nil) == (self.key == nil) else {
+            throw ValidationError("--cert and --key must be used together")
+        }
     }
 
     var settings: ClientTLS {

@@ -34,7 +34,7 @@ struct MessageJSON {
         guard message.payload.readableBytes > 0 else { return "null" }
         guard self.isPayloadJSON else { return Self.quoted(message.text) }
         guard JSONSyntax.isValid(Array(buffer: message.payload)) else {
-            throw OutputFormat.Failure(description: "the payload is no JSON, on topic \(message.topic)")
+            throw OutputFormat.Failure(description: "the payload on topic \(message.topic) is not valid JSON")
         }
         // As it was written, but on one line: numbers keep their digits, and names their order.
         return Self.withoutBlanks(message.text)

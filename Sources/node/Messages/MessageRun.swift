@@ -48,7 +48,7 @@ struct MessageRun {
             throw self.status(error, wasConnected: client.map { $0.statistics.connections > 0 } ?? false)
         }
         if timer.isOver.load(ordering: .relaxed) {
-            self.report("the \(self.timeout ?? 0) s of -W are over")
+            self.report("timed out after \(self.timeout ?? 0) s (-W)")
             throw Self.timeoutStatus
         }
     }

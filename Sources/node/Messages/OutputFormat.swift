@@ -44,7 +44,10 @@ struct OutputFormat: Equatable {
             case "\\":
                 guard let name = rest.popFirst() else { throw Self.incomplete(character) }
                 guard let byte = Self.characters[name] else {
-                    throw Failure(description: "-F has no \\\(name): there are \\\\ \\0 \\a \\e \\n \\r \\t \\v")
+                    throw Failure(
+                        description:
+                            "unknown escape \\\(name) in -F; valid escapes are \\\\ \\0 \\a \\e \\n \\r \\t \\v"
+                    )
                 }
                 self.parts.append(.bytes([byte]))
             default: self.parts.append(.bytes(Array(String(character).utf8)))
@@ -53,7 +56,7 @@ struct OutputFormat: Equatable {
     }
 
     private static func incomplete(_ sign: Character) -> Failure {
-        Failure(description: "something must follow the last \(sign) of -F; write it twice to print it")
+        Failure(description: "-F ends with an incomplete \(sign) sequence; double the character to print it literally")
     }
 
     private static func field(_ rest: inout Substring) throws(Failure) -> Field {
@@ -74,7 +77,11 @@ struct OutputFormat: Equatable {
         guard let name = rest.popFirst() else { throw Self.incomplete("%") }
         guard Self.fields.contains(name) else {
             throw Failure(
-                description: "-F has no %\(name): there are \(Self.fields.map { "%\($0)" }.joined(separator: " "))"
+                description:
+                    """
+                    unknown field %\(name) in -F; valid fields are \
+                    \(Self.fields.map { "%\($0)" }.joined(separator: " "))
+                    """
             )
         }
         field.name = name

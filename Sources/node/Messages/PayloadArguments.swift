@@ -21,23 +21,23 @@ struct PayloadArguments: ParsableArguments {
     @Option(
         name: [.customShort("m"), .customLong("message")],
         parsing: .unconditional,
-        help: ArgumentHelp("This text.", valueName: "text")
+        help: ArgumentHelp("Send this text as the payload.", valueName: "text")
     )
     var message: String?
 
     @Option(
         name: [.customShort("f"), .customLong("file")],
         parsing: .unconditional,
-        help: ArgumentHelp("What a file holds.", valueName: "file")
+        help: ArgumentHelp("Send the contents of this file as the payload.", valueName: "file")
     )
     var file: FilePath?
 
-    @Flag(name: [.customShort("s"), .customLong("stdin-file")], help: "All of standard input, as one message.")
+    @Flag(name: [.customShort("s"), .customLong("stdin-file")], help: "Send all of standard input as one message.")
     var isWholeInput = false
 
     @Flag(
         name: [.customShort("n"), .customLong("null-message")],
-        help: "Nothing: with -r that deletes the retained message."
+        help: "Send an empty payload. With pub -r, this deletes the retained message."
     )
     var isEmpty = false
 
@@ -53,7 +53,7 @@ struct PayloadArguments: ParsableArguments {
             do {
                 return ByteBuffer(bytes: try Data(contentsOf: URL(fileURLWithPath: file.path)))
             } catch {
-                throw ValidationError("\(file.path) cannot be read: \(FileFailure.text(error))")
+                throw ValidationError("cannot read \(file.path): \(FileFailure.text(error))")
             }
         }
         guard self.isWholeInput else { return ByteBuffer() }

@@ -15,35 +15,37 @@ struct PrintingArguments: ParsableArguments {
     @Flag(name: [.customShort("v"), .customLong("verbose")], help: "Print the topic before the message.")
     var isVerbose = false
 
-    @Flag(name: .customShort("N"), help: "Print no end of a line after a message.")
+    @Flag(name: .customShort("N"), help: "Do not print a newline after each message.")
     var hasNoLineEnd = false
 
     @Option(
         name: .customShort("F"),
         parsing: .unconditional,
         help: ArgumentHelp(
-            "Print it in this form: %t topic, %p payload, %x in hexadecimal, %l length, %q QoS, %r retained, %j all as JSON, "
-                + "%I time, @H:@M:@S parts of it; docs/commands.md has all.",
+            """
+            Output format: %t topic, %p payload, %x hex payload, %l length, %q QoS, %r retain flag, %j message as \
+            JSON, %I timestamp, @H:@M:@S time fields. See docs/reference/client-commands.md for the full list.
+            """,
             valueName: "format"
         )
     )
     var format: String?
 
-    @Flag(help: "Print JSON over many lines.")
+    @Flag(help: "Pretty-print JSON output.")
     var pretty = false
 
     @Option(
         name: .customShort("W"),
         parsing: .unconditional,
-        help: ArgumentHelp("End after so long, with status 27.", valueName: "seconds")
+        help: ArgumentHelp("Exit with status 27 after this many seconds.", valueName: "seconds")
     )
     var timeout: Int?
 
-    @Flag(name: .customShort("R"), help: "Print no messages that were retained before.")
+    @Flag(name: .customShort("R"), help: "Do not print retained messages.")
     var skipsRetained = false
 
     func validate() throws {
-        if let timeout, timeout < 1 { throw ValidationError("-W takes 1 second or more") }
+        if let timeout, timeout < 1 { throw ValidationError("-W must be at least 1 second") }
         _ = try self.outputFormat
     }
 

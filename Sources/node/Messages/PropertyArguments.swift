@@ -44,7 +44,9 @@ struct PropertyArguments: Equatable {
         var rest = words[...]
         while let packet = rest.popFirst() {
             guard let name = rest.popFirst(), let value = rest.popFirst() else {
-                throw ValidationError("-D takes a packet, a property and its value, as in -D publish content-type json")
+                throw ValidationError(
+                    "-D requires a packet type, a property and a value, such as -D publish content-type json"
+                )
             }
             switch packet.lowercased() {
             case "connect": try Self.set(name, value, &rest, in: &self.connect, Self.ofConnect, packet)
@@ -52,7 +54,7 @@ struct PropertyArguments: Equatable {
             case "will":
                 try Self.set(name, value, &rest, in: &self.will, Self.ofMessage + ["will-delay-interval"], packet)
             default:
-                throw ValidationError("-D sets properties of connect, publish and will, not of \(packet.escaped)")
+                throw ValidationError("-D supports connect, publish and will properties, not \(packet.escaped)")
             }
         }
     }
@@ -77,11 +79,14 @@ struct PropertyArguments: Equatable {
     ) throws {
         func number<Value: FixedWidthInteger>(_ type: Value.Type) throws -> Value {
             if let number = Value(value) { return number }
-            throw ValidationError("-D \(packet) \(name) takes a number from 0 to \(Value.max)")
+            throw ValidationError("-D \(packet) \(name) must be a number from 0 to \(Value.max)")
         }
         guard names.contains(name) else {
             throw ValidationError(
-                "-D \(packet) has no property \(name.escaped): there are \(names.joined(separator: ", "))"
+                """
+                unknown property \(name.escaped) for -D \(packet); valid properties are \
+                \(names.joined(separator: ", "))
+                """
             )
         }
         switch name {
@@ -101,7 +106,7 @@ struct PropertyArguments: Equatable {
         case "will-delay-interval": properties.willDelayInterval = try number(UInt32.self)
         default:
             guard let text = rest.popFirst() else {
-                throw ValidationError("-D \(packet) user-property takes a name and a value")
+                throw ValidationError("-D \(packet) user-property requires a name and a value")
             }
             properties.userProperties.append(UserProperty(value, text))
         }

@@ -7,41 +7,47 @@ import Support
 struct PubCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "pub",
-        abstract: "Publish a message, or one for each line of standard input, as mosquitto_pub does.",
+        abstract: "Publish messages, like mosquitto_pub.",
         usage: "node pub [-h <host>] -t <topic> (-m <text> | -f <file> | -l | -s | -n) [options]",
         helpNames: .customLong("help")
     )
 
-    @Option(name: [.customShort("t"), .customLong("topic")], parsing: .unconditional, help: "The topic.")
+    @Option(name: [.customShort("t"), .customLong("topic")], parsing: .unconditional, help: "Topic to publish to.")
     var topic: String?
 
-    @OptionGroup(title: "What is published") var payload: PayloadArguments
+    @OptionGroup(title: "Payload") var payload: PayloadArguments
 
-    @Flag(name: [.customShort("l"), .customLong("stdin-line")], help: "A message for each line of standard input.")
+    @Flag(
+        name: [.customShort("l"), .customLong("stdin-line")],
+        help: "Send each line of standard input as a separate message."
+    )
     var isLines = false
 
-    @Flag(name: [.customShort("r"), .customLong("retain")], help: "Retain the message: later subscribers get it, too.")
+    @Flag(name: [.customShort("r"), .customLong("retain")], help: "Retain the message for future subscribers.")
     var retain = false
 
-    @Option(parsing: .unconditional, help: ArgumentHelp("How often to publish it.", valueName: "count"))
+    @Option(parsing: .unconditional, help: ArgumentHelp("Number of times to publish the message.", valueName: "count"))
     var `repeat` = 1
 
-    @Option(parsing: .unconditional, help: ArgumentHelp("How long to wait between two.", valueName: "seconds"))
+    @Option(
+        parsing: .unconditional,
+        help: ArgumentHelp("Delay between repeated messages, in seconds.", valueName: "seconds")
+    )
     var repeatDelay = 0.0
 
     @OptionGroup(title: "Connection") var connection: ConnectionArguments
 
     func validate() throws {
-        guard self.repeat > 0 else { throw ValidationError("--repeat takes 1 or more") }
+        guard self.repeat > 0 else { throw ValidationError("--repeat must be at least 1") }
         guard self.repeatDelay >= 0, self.repeatDelay <= 1e9 else {
-            throw ValidationError("--repeat-delay takes seconds")
+            throw ValidationError("--repeat-delay must be between 0 and 1000000000 seconds")
         }
         guard let topic = self.topic ?? self.connection.topic, self.payload.count + (self.isLines ? 1 : 0) > 0 else {
-            throw ValidationError("a topic (-t) and a message (-m, -f, -l, -s or -n) are needed")
+            throw ValidationError("a topic (-t) and a message (-m, -f, -l, -s or -n) are required")
         }
         guard TopicName.isValid(topic) else {
             throw ValidationError(
-                "\(topic.escaped) is no topic to publish to: it must not be empty, nor have + or # in it"
+                "'\(topic.escaped)' is not a valid topic name: it must not be empty or contain + or #"
             )
         }
         guard self.payload.count + (self.isLines ? 1 : 0) == 1 else {

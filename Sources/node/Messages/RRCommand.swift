@@ -7,32 +7,36 @@ import Support
 struct RRCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "rr",
-        abstract: "Publish a request and print the response, as mosquitto_rr does.",
+        abstract: "Publish a request and print the response, like mosquitto_rr.",
         usage: "node rr [-h <host>] -t <topic> -e <topic> (-m <text> | -f <file> | -s | -n) [options]",
         helpNames: .customLong("help")
     )
 
-    @Option(name: [.customShort("t"), .customLong("topic")], parsing: .unconditional, help: "The request's topic.")
+    @Option(
+        name: [.customShort("t"), .customLong("topic")],
+        parsing: .unconditional,
+        help: "Topic to publish the request to."
+    )
     var topic: String?
 
     @Option(
         name: .customShort("e"),
         parsing: .unconditional,
-        help: ArgumentHelp("The topic where the response comes.", valueName: "topic")
+        help: ArgumentHelp("Topic on which to wait for the response.", valueName: "topic")
     )
     var responseTopic: String
 
-    @OptionGroup(title: "What is published") var payload: PayloadArguments
+    @OptionGroup(title: "Payload") var payload: PayloadArguments
     @OptionGroup(title: "Output") var printing: PrintingArguments
     @OptionGroup(title: "Connection") var connection: ConnectionArguments
 
     func validate() throws {
         guard let topic = self.topic ?? self.connection.topic, self.payload.count > 0 else {
-            throw ValidationError("a topic (-t) and a message (-m, -f, -s or -n) are needed")
+            throw ValidationError("a topic (-t) and a message (-m, -f, -s or -n) are required")
         }
         for topic in [topic, self.responseTopic] where !TopicName.isValid(topic) {
             throw ValidationError(
-                "\(topic.escaped) is no topic to publish to: it must not be empty, nor have + or # in it"
+                "'\(topic.escaped)' is not a valid topic name: it must not be empty or contain + or #"
             )
         }
         guard self.payload.count == 1 else {

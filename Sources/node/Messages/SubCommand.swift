@@ -7,7 +7,7 @@ import Support
 struct SubCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "sub",
-        abstract: "Print the messages of topics, as mosquitto_sub does.",
+        abstract: "Subscribe to topics and print messages, like mosquitto_sub.",
         usage: "node sub [-h <host>] -t <filter> … [options]",
         helpNames: .customLong("help")
     )
@@ -28,7 +28,7 @@ struct SubCommand: AsyncParsableCommand {
         name: [.customShort("t"), .customLong("topic")],
         parsing: .unconditionalSingleValue,
         help: ArgumentHelp(
-            "A topic filter, with + for one level and # for all below. Can be repeated.",
+            "Topic filter to subscribe to; + matches one level and # all remaining levels. Can be repeated.",
             valueName: "filter"
         )
     )
@@ -37,37 +37,40 @@ struct SubCommand: AsyncParsableCommand {
     @Option(
         name: [.customShort("T"), .customLong("filter-out")],
         parsing: .unconditionalSingleValue,
-        help: ArgumentHelp("Leave out what matches this. Can be repeated.", valueName: "filter")
+        help: ArgumentHelp("Do not print messages that match this filter. Can be repeated.", valueName: "filter")
     )
     var withoutTopics: [String] = []
 
     @Option(
         name: [.customShort("U"), .customLong("unsubscribe")],
         parsing: .unconditionalSingleValue,
-        help: ArgumentHelp("End this subscription of a kept session. Can be repeated.", valueName: "filter")
+        help: ArgumentHelp("Remove this subscription from a persistent session. Can be repeated.", valueName: "filter")
     )
     var endedTopics: [String] = []
 
     @Option(
         name: .customShort("C"),
         parsing: .unconditional,
-        help: ArgumentHelp("End after so many messages.", valueName: "count")
+        help: ArgumentHelp("Exit after receiving this many messages.", valueName: "count")
     )
     var count: Int?
 
-    @Flag(name: .customShort("E"), help: "End when the server has granted the subscriptions.")
+    @Flag(name: .customShort("E"), help: "Exit once the broker has acknowledged the subscriptions.")
     var endsWhenGranted = false
 
-    @Flag(help: "Print retained messages only, and end at the first other one.")
+    @Flag(help: "Print only retained messages, and exit at the first non-retained message.")
     var retainedOnly = false
 
-    @Flag(help: "Delete the retained messages that come.")
+    @Flag(help: "Delete each received retained message from the broker.")
     var removeRetained = false
 
-    @Flag(help: "See which messages were published to be retained. (MQTT 5)")
+    @Flag(help: "Preserve the retain flag set by the publisher. (MQTT 5)")
     var retainAsPublished = false
 
-    @Option(parsing: .unconditional, help: "Whether retained messages come: always, new or never. (MQTT 5)")
+    @Option(
+        parsing: .unconditional,
+        help: "When the broker sends retained messages: always, new (new subscriptions only) or never. (MQTT 5)"
+    )
     var retainHandling: Retained?
 
     @OptionGroup(title: "Output") var printing: PrintingArguments
@@ -75,16 +78,19 @@ struct SubCommand: AsyncParsableCommand {
 
     func validate() throws {
         guard !self.filters.isEmpty || !self.endedTopics.isEmpty else {
-            throw ValidationError("a topic filter is needed: -t")
+            throw ValidationError("a topic filter is required; specify -t")
         }
         for filter in self.filters + self.withoutTopics + self.endedTopics where !TopicFilter.isValid(filter) {
             throw ValidationError(
-                "\(filter.escaped) is no topic filter: # stands alone and last, + alone between slashes"
+                """
+                '\(filter.escaped)' is not a valid topic filter: + and # must each occupy a whole level, and # must \
+                be last
+                """
             )
         }
-        if let count, count < 1 { throw ValidationError("-C takes 1 or more") }
+        if let count, count < 1 { throw ValidationError("-C must be at least 1") }
         if self.printing.skipsRetained, self.retainedOnly {
-            throw ValidationError("-R and --retained-only leave nothing")
+            throw ValidationError("-R and --retained-only cannot be used together")
         }
     }
 

@@ -26,12 +26,12 @@ extension ConfigCommand {
         if let target = self.write?.path {
             // It may have been edited since.
             guard access(target, F_OK) != 0 else {
-                try NodeCommandOptions.fail("\(target) is there already: delete it, or name another file")
+                try NodeCommandOptions.fail("\(target) already exists; delete it or choose another file")
             }
             do throws(TextFile.Failure) {
                 try AtomicFile.replace(target, with: translation.yaml)
             } catch {
-                try NodeCommandOptions.fail("\(target) cannot be written: \(error)")
+                try NodeCommandOptions.fail("cannot write \(target): \(error)")
             }
             said = translation.notes + ["Wrote \(target). Next: node config --check --config \(target)"]
         } else {
@@ -39,7 +39,10 @@ extension ConfigCommand {
         }
         if translation.closedCount > 0 {
             said.append(
-                "Warning: listeners that stay closed: \(translation.closedCount). Comments in the settings say why."
+                """
+                Warning: disabled listeners: \(translation.closedCount). See the comments in the generated \
+                configuration.
+                """
             )
         }
         Output.write(said.map { $0 + "\n" }.joined(), to: STDERR_FILENO)

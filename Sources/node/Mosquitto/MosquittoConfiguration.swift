@@ -44,23 +44,23 @@ struct MosquittoConfiguration {
         let hasDefault = listeners[0].lines.contains(where: Self.opensDefaultListener)
         self.isLocalOnly = !hasDefault && listeners.count == 1
         if !hasDefault, !self.isLocalOnly {
-            self.notes += listeners.removeFirst().lines.map { ($0, "it stands below no listener, so it has no effect") }
+            self.notes += listeners.removeFirst().lines.map { ($0, "ignored: it does not follow a listener line") }
         }
         self.listeners = listeners.map { [broker] in Section(lines: broker.lines + $0.lines) }
     }
 
     /// - Returns: what the line is about if it counts, and what there is to say of it.
     private static func judge(_ line: MosquittoLine, _ option: MosquittoOption?) -> (MosquittoOption.Scope?, String?) {
-        guard let option else { return (nil, "mosquitto 2.1 has no such option; is it misspelt?") }
-        guard !line.value.isEmpty else { return (nil, "it has no value, and is left out") }
+        guard let option else { return (nil, "not an option of mosquitto 2.1; check the spelling") }
+        guard !line.value.isEmpty else { return (nil, "ignored: the value is missing") }
         return switch option {
-        case .translated(_, .toggle) where line.isOn == nil: (nil, "it takes true or false, and is left out")
-        case .translated(_, .number) where Int(line.word) == nil: (nil, "it takes a number, and is left out")
+        case .translated(_, .toggle) where line.isOn == nil: (nil, "ignored: the value must be true or false")
+        case .translated(_, .number) where Int(line.word) == nil: (nil, "ignored: the value must be a number")
         case .translated(let scope, _): (scope, nil)
         case .dropped(let advice): (nil, advice)
-        case .droppedIfOn(let advice): (nil, line.isOn == false ? "not needed: it is always so" : advice)
+        case .droppedIfOn(let advice): (nil, line.isOn == false ? "not needed: Dunlin always behaves this way" : advice)
         case .guarding(let scope, let advice): (scope, advice)
-        case .detail(let owner): (nil, "it belongs to a \(owner)")
+        case .detail(let owner): (nil, "ignored: \(owner) options are not supported")
         }
     }
 

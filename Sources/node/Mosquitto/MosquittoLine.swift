@@ -1,4 +1,5 @@
 import Dunlin
+import Support
 
 /// An option in a configuration of mosquitto.
 struct MosquittoLine: Equatable {
@@ -42,7 +43,10 @@ struct MosquittoFiles {
             do {
                 names = try self.names(line.value)
             } catch {
-                throw Failure(description: "\(line.source): the folder \(line.value) cannot be read: \(error)")
+                throw Failure(
+                    description:
+                        "\(line.source): cannot read the directory \(line.value): \(plainDescription(of: error))"
+                )
             }
             for name in names.filter({ $0.hasSuffix(".conf") }).sorted(by: Self.precedes) {
                 lines += try self.ownLines(of: line.value.appendingPath(name))
@@ -62,7 +66,7 @@ struct MosquittoFiles {
             text = try self.text(path)
             try FileText.requireIntact(text, hasComments: true)
         } catch {
-            throw Failure(description: "\(path): \(error)")
+            throw Failure(description: "\(path): \(plainDescription(of: error))")
         }
         let rows = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
         return rows.enumerated().compactMap { index, row in

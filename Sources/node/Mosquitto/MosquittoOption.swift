@@ -1,4 +1,4 @@
-/// What is known of an option of mosquitto 1.6 to 2.1. `docs/from-mosquitto.md` has a row for each; a test compares the two.
+/// What is known of an option of mosquitto 1.6 to 2.1. `docs/guides/migrating-from-mosquitto.md` has a row for each; a test compares the two.
 enum MosquittoOption {
     /// What a line is about.
     enum Scope {
@@ -63,62 +63,85 @@ enum MosquittoOption {
     ]
 
     private static let plugins =
-        "there are no plugins; put users and rules into password-file and acl-file, or use tokens"
+        "plugins are not supported; use password-file and acl-file, or JSON Web Tokens"
 
     private static let others: [(String, MosquittoOption)] = [
         ("plugin", .guarding(.security, Self.plugins)),
         ("global_plugin", .guarding(.broker, Self.plugins)),
         ("plugin_use", .guarding(.listener, Self.plugins)),
         ("plugin_load auth_plugin_deny_special_chars", .detail(of: "plugin")),
-        ("psk_hint", .guarding(.listener, "TLS with pre-shared keys is not served; use a certificate and passwords")),
-        ("psk_file", .dropped("TLS with pre-shared keys is not served; give these clients passwords")),
-        ("bind_interface", .guarding(.listener, "listeners bind to addresses; set bind to that of the interface")),
-        ("clientid_prefixes", .guarding(.broker, "identifiers keep no client out here; use password-file")),
-        ("tls_engine", .guarding(.listener, "there are no OpenSSL engines; tls-key takes a file in PEM")),
-        ("tls_keyform tls_engine_kpass_sha1", .dropped("tls-key takes a file in PEM, without a passphrase")),
-        ("proxy_protocol_v2_require_tls", .droppedIfOn("that is not checked; have the proxy take TLS only")),
+        ("psk_hint", .guarding(.listener, "TLS-PSK is not supported; use a certificate and passwords")),
+        ("psk_file", .dropped("TLS-PSK is not supported; give these clients passwords")),
+        (
+            "bind_interface",
+            .guarding(.listener, "binding to an interface is not supported; set bind to the interface's address")
+        ),
+        (
+            "clientid_prefixes",
+            .guarding(.broker, "access control by client ID prefix is not supported; use password-file")
+        ),
+        ("tls_engine", .guarding(.listener, "OpenSSL engines are not supported; set tls-key to a PEM file")),
+        ("tls_keyform tls_engine_kpass_sha1", .dropped("tls-key must be a PEM file without a passphrase")),
+        ("proxy_protocol_v2_require_tls", .droppedIfOn("not supported; configure the proxy to accept only TLS")),
         ("disable_client_cert_date_checks", .droppedIfOn("expired certificates are refused; renew them")),
-        ("ciphers ciphers_tls1.3", .dropped("ciphers cannot be chosen; tls-min-version 1.3 leaves the strongest")),
-        ("dhparamfile", .dropped("not needed: keys are exchanged by elliptic curves")),
+        (
+            "ciphers ciphers_tls1.3",
+            .dropped("ciphers are not configurable; set tls-min-version to 1.3 to allow only the strongest")
+        ),
+        ("dhparamfile", .dropped("not needed: key exchange uses elliptic curves")),
         (
             "connection",
-            .dropped("a node opens no bridges; keep a mosquitto for this one, with a second bridge to the node")
+            .dropped(
+                """
+                outgoing bridges are not supported; keep mosquitto running for this bridge and add a second bridge \
+                to Dunlin
+                """
+            )
         ),
         ("address addresses topic cleansession clientid username password", .detail(of: "bridge")),
         ("local_cleansession local_clientid local_username local_password", .detail(of: "bridge")),
         ("remote_clientid remote_username remote_password idle_timeout keepalive_interval", .detail(of: "bridge")),
         ("notifications notifications_local_only notification_topic restart_timeout", .detail(of: "bridge")),
         ("round_robin start_type threshold try_private", .detail(of: "bridge")),
-        ("pid_file", .dropped("not needed: a node stays in the foreground, so systemd or Docker know its process")),
-        ("user", .dropped("a node runs as whoever starts it; its systemd unit has the user dunlin")),
-        ("include_dir", .dropped("mosquitto ignores it in a file that is included itself")),
-        ("autosave_interval autosave_on_changes", .dropped("not needed: changes are written as they come; see sync")),
-        ("persistence_file", .dropped("the database is always dunlin.db, in the folder of data")),
+        ("pid_file", .dropped("not needed: Dunlin runs in the foreground")),
+        ("user", .dropped("Dunlin does not switch users; its systemd unit runs it as the user dunlin")),
+        ("include_dir", .dropped("ignored inside an included file, as in mosquitto")),
+        (
+            "autosave_interval autosave_on_changes",
+            .dropped("not needed: changes are written continuously; see the sync setting")
+        ),
+        ("persistence_file", .dropped("the database is always dunlin.db in the data directory")),
         (
             "memory_limit",
-            .dropped("memory-mark limits the whole process, not its heap; by default to 80% of what there is")
+            .dropped("use memory-mark, which covers the whole process and defaults to 80% of available memory")
         ),
         (
             "max_inflight_bytes",
-            .dropped("max-inflight limits the number of these messages, max-queued-bytes all bytes")
+            .dropped("use max-inflight to limit messages in flight and max-queued-bytes to limit queue size")
         ),
-        ("global_max_clients", .dropped("max-sessions limits kept sessions, but refuses nobody; see max-connections")),
-        ("set_tcp_nodelay", .dropped("not needed: it is always on, and packets are collected before they are written")),
+        (
+            "global_max_clients",
+            .dropped("use max-connections; max-sessions limits persistent sessions but does not refuse clients")
+        ),
+        ("set_tcp_nodelay", .dropped("not needed: TCP_NODELAY is always on, and writes are batched")),
         (
             "upgrade_outgoing_qos",
-            .droppedIfOn("messages keep their QoS; queue-qos0 keeps those of QoS 0 for absent clients")
+            .droppedIfOn("QoS is never upgraded; use queue-qos0 to queue QoS 0 messages for offline clients")
         ),
-        ("allow_duplicate_messages", .droppedIfOn("a client gets a message once, however many of its filters match")),
+        (
+            "allow_duplicate_messages",
+            .droppedIfOn("a client receives one copy of a message even if several of its filters match")
+        ),
         ("retry_interval store_clean_interval retain_expiry_interval", .dropped("not needed")),
         (
             "connection_messages",
-            .droppedIfOn("the console and \"node clients\" show clients; log-level debug logs them")
+            .droppedIfOn("list clients with the web console or \"node clients\", or set log-level to debug")
         ),
-        ("log_timestamp log_timestamp_format", .dropped("each line of the log begins with the time, by ISO 8601")),
+        ("log_timestamp log_timestamp_format", .dropped("log lines always have an ISO 8601 timestamp")),
         ("log_facility", .dropped("set SyslogFacility= in the systemd unit")),
-        ("websockets_log_level", .dropped("log-level is for WebSocket too")),
-        ("websockets_headers_size packet_buffer_size", .dropped("not needed: buffers have no setting")),
-        ("http_dir", .dropped("a node serves no files; use a web server such as nginx")),
-        ("enable_control_api", .droppedIfOn("there are no $CONTROL topics; the HTTP API is at console-port")),
+        ("websockets_log_level", .dropped("log-level also applies to WebSocket connections")),
+        ("websockets_headers_size packet_buffer_size", .dropped("not needed: buffer sizes are not configurable")),
+        ("http_dir", .dropped("Dunlin does not serve static files; use a web server such as nginx")),
+        ("enable_control_api", .droppedIfOn("$CONTROL topics are not supported; use the HTTP API on console-port")),
     ]
 }

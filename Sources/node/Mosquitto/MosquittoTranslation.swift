@@ -20,7 +20,9 @@ struct MosquittoTranslation {
             lines.isEmpty
                 || lines.contains(where: { MosquittoOption(MosquittoOption.renamed[$0.option] ?? $0.option) != nil })
         else {
-            throw MosquittoFiles.Failure(description: "\(path) has no option of mosquitto; name its mosquitto.conf")
+            throw MosquittoFiles.Failure(
+                description: "\(path) contains no mosquitto options; specify a mosquitto.conf file"
+            )
         }
         let configuration = MosquittoConfiguration(lines)
         self.path = path
@@ -37,7 +39,7 @@ struct MosquittoTranslation {
                 catalogue
             )
         }
-        self.node.set("gossip-port", "off", because: "for a cluster delete this line, and set join")
+        self.node.set("gossip-port", "off", because: "to form a cluster, delete this line and set join")
         self.translatePasswords(passwords, files)
         self.translateRules(rules, files)
         self.translateStorage()
@@ -53,23 +55,24 @@ struct MosquittoTranslation {
             notes.filter { $0.line.source == line.source }.map { "\(line.source), \(line.option): \($0.text)".escaped }
         }.filter { seen.insert($0).inserted }
         let settings = try Settings(arguments: ["--config", "this file"], environment: [:]) { [yaml] _ in yaml }
-        self.notes += settings.problems.map { "To be mended before a node starts: \($0)".escaped }
+        self.notes += settings.problems.map { "Fix before starting the node: \($0)".escaped }
     }
 
     /// How many listeners are written as comments.
     var closedCount: Int { self.listeners.count { !$0.obstacles.isEmpty } }
 
     var yaml: String {
-        var lines = ["# Settings of a Dunlin node, made from \(self.path.escaped).", ""] + self.node.lines
+        var lines = ["# Dunlin configuration, generated from \(self.path.escaped).", ""] + self.node.lines
         let isEmpty = self.closedCount == self.listeners.count
-        lines += ["", ListedListener.key + (isEmpty ? ": []  # delete the brackets when you open one" : ":")]
+        lines += ["", ListedListener.key + (isEmpty ? ": []  # delete the brackets when you enable a listener" : ":")]
         for listener in self.listeners {
-            lines += listener.obstacles.map { "  # This listener stays closed: \($0.escaped)." }
+            lines += listener.obstacles.map { "  # This listener is disabled: \($0.escaped)." }
             let indent = listener.obstacles.isEmpty ? "  " : "  #"
             lines += listener.settings.lines.enumerated().map { indent + ($0 == 0 ? "- " : "  ") + $1 }
         }
         if !self.notes.isEmpty {
-            lines += ["", "# Not carried over, or not quite the same:"] + self.notes.map { "# \($0)" }
+            lines +=
+                ["", "# Options that were not converted or that behave differently:"] + self.notes.map { "# \($0)" }
         }
         return lines.joined(separator: "\n") + "\n"
     }
@@ -84,12 +87,12 @@ struct MosquittoTranslation {
     ) {
         guard let line else { return }
         if !line.value.hasPrefix("/") {
-            self.node.note(line, "the path counts from the folder in which the node is started")
+            self.node.note(line, "the path is relative to the node's working directory")
         }
         do {
             for warning in try warnings(files.text(line.value)) { self.node.note(line, warning) }
         } catch {
-            self.node.note(line, "\(line.value) cannot be used: \(error)")
+            self.node.note(line, "cannot load \(line.value): \(plainDescription(of: error))")
         }
     }
 
@@ -100,14 +103,14 @@ struct MosquittoTranslation {
 
     private mutating func translateRules(_ line: MosquittoLine?, _ files: MosquittoFiles) {
         let source = self.broker["check_retain_source"]
-        guard line != nil else { return self.node.note(source, "not needed without rules") }
+        guard line != nil else { return self.node.note(source, "not needed without an ACL file") }
         self.node.set("acl-file", from: line, \.value)
         // Its manual says that it is on by default, but it is not.
         self.node.setToggle("check-retain-source", from: source)
         let authenticates = self.listeners.contains(where: \.authenticates)
         self.check(line, files) { text in
             guard try ACLFile(text).namesUsers, !authenticates else { return [] }
-            return ["rules for users hold only for clients that prove their name; set password-file"]
+            return ["per-user ACL rules apply only to authenticated clients; set password-file"]
         }
     }
 
@@ -116,14 +119,16 @@ struct MosquittoTranslation {
     private mutating func translateStorage() {
         let (persistence, location) = (self.broker["persistence"], self.broker["persistence_location"])
         guard persistence?.isOn == true else {
-            for line in [persistence, location] { self.node.note(line, "not needed: without data nothing is stored") }
+            for line in [persistence, location] {
+                self.node.note(line, "not needed: persistence is off unless data is set")
+            }
             return
         }
         // Debian's folder belongs to the user mosquitto. Any other one may be the only place that outlives a container.
         let folder = location.flatMap { $0.value.hasPrefix("/var/lib/mosquitto") ? nil : $0.value }
         self.node.set("data", from: location ?? persistence) { _ in folder?.appendingPath("dunlin") ?? "/var/lib/dunlin"
         }
-        self.node.note(persistence, "mosquitto's database is not read; a bridge can bring its retained messages over")
+        self.node.note(persistence, "mosquitto's database is not imported; use a bridge to copy its retained messages")
     }
 
     private mutating func translateLimits() {
@@ -149,11 +154,11 @@ struct MosquittoTranslation {
         // The largest value is the default of some releases, and is meant as no limit.
         self.node.set("max-keep-alive", from: broker["max_keepalive"]) { $0.word == "\(UInt16.max)" ? nil : $0.limit }
         if self.node.has("max-keep-alive") {
-            self.node.set("max-keep-alive-mqtt3", "true", because: "as mosquitto does since 2.0.12")
+            self.node.set("max-keep-alive-mqtt3", "true", because: "matches mosquitto 2.0.12 and later")
         } else {
             self.node.note(broker["max_keepalive"], "without max-keep-alive there is no limit")
         }
-        self.node.note(broker["per_listener_settings"], "not needed: each listener says whom it serves")
+        self.node.note(broker["per_listener_settings"], "not needed: anonymous access is always set per listener")
     }
 
     private static let packetBytesMax = 268_435_455
@@ -169,7 +174,7 @@ struct MosquittoTranslation {
             return self.node.set(
                 "max-packet-size",
                 "\(Self.packetBytesMax)",
-                because: "as mosquitto 2.0; less is safer"
+                because: "the default of mosquitto 2.0; a lower limit is safer"
             )
         }
         self.node.set("max-packet-size", ["\(least.bytes)"], from: least.line)
@@ -199,7 +204,10 @@ struct MosquittoTranslation {
         for line in destinations where line != file {
             self.node.note(
                 line,
-                "the log goes to log-file, or else to standard error and so to the journal; the console shows it too"
+                """
+                logs go to log-file if set, otherwise to standard error (the journal under systemd); the web console \
+                also shows them
+                """
             )
         }
         let levels: [String: LogLevel] = [

@@ -21,10 +21,10 @@ struct TranslatedListener {
         self.translateClients()
         for line in section.lines {
             if case .guarding? = MosquittoOption(line.option) {
-                self.obstacles.append("\(line.option) has no counterpart")
+                self.obstacles.append("\(line.option) is not supported")
             }
         }
-        if self.settings.hasGap { self.obstacles.append("one of its values is not valid here") }
+        if self.settings.hasGap { self.obstacles.append("one of its values is not valid in Dunlin") }
     }
 
     private var isSecure: Bool { self.section["certfile"] != nil && self.section["keyfile"] != nil }
@@ -44,11 +44,16 @@ struct TranslatedListener {
         self.settings.set("transport", transport, because: self.section["protocol"]?.option)
         let origins = self.section.all("websockets_origin")
         if kind == "websockets" {
-            self.settings.note(self.section["protocol"], "clients must ask for / or /mqtt; ws-path sets another path")
+            self.settings.note(
+                self.section["protocol"],
+                "clients must use the path / or /mqtt; set ws-path for another path"
+            )
             if let line = origins.first { self.settings.set("ws-origin", origins.map(\.word), from: line) }
         } else {
-            self.settings.note(origins.first, "it has no effect without WebSocket")
-            if kind != "mqtt" { self.obstacles.append("the protocol \(kind) is not served; HTTP is at console-port") }
+            self.settings.note(origins.first, "ignored: this is not a WebSocket listener")
+            if kind != "mqtt" {
+                self.obstacles.append("the protocol \(kind) is not supported; the HTTP API is on console-port")
+            }
         }
         self.settings.set("proxy-protocol", from: self.section["enable_proxy_protocol"]) { _ in "true" }
     }
@@ -70,9 +75,13 @@ struct TranslatedListener {
                 host == "localhost" ? loopback : host
             }
         } else if isLocalOnly {
-            self.settings.set("bind", "127.0.0.1", because: "without a listener mosquitto 2 serves its own host only")
+            self.settings.set(
+                "bind",
+                "127.0.0.1",
+                because: "without a listener, mosquitto 2 accepts only local connections"
+            )
         } else if domain?.word == "ipv6" {
-            self.obstacles.append("with socket_domain ipv6 it needs an address in bind, or it serves IPv4 too")
+            self.obstacles.append("socket_domain ipv6 requires an IPv6 address in bind; otherwise IPv4 is accepted too")
         } else {
             self.settings.set("bind", from: domain) { _ in "0.0.0.0" }
         }
@@ -87,20 +96,25 @@ struct TranslatedListener {
             because: line?.option ?? "the default of mosquitto 2"
         )
         if !isOpen, !self.authenticates {
-            self.obstacles.append("it has no passwords and takes no anonymous clients; set password-file, or anonymous")
+            self.obstacles.append(
+                "it has no password file and refuses anonymous clients; set password-file or anonymous"
+            )
         }
         let name = (self.section["listener"] ?? self.section["port"])?.words.joined(separator: " ") ?? "1883"
         for file in files where self.section[file.option]?.value != file.value {
             if let own = self.section[file.option] {
                 self.settings.note(
                     own,
-                    "a node has one such file for all listeners; add this one's lines to \(file.value)"
+                    "all listeners share one file; merge this file into \(file.value)"
                 )
-                self.obstacles.append("it has another \(file.option)")
+                self.obstacles.append("it uses a different \(file.option)")
             } else if file.option == "acl_file" {
-                self.settings.note(file, "the rules hold for the listener \(name) too; add some for its clients")
+                self.settings.note(file, "this ACL also applies to listener \(name); add rules for its clients")
             } else if self.naming == nil {
-                self.settings.note(file, "clients of the listener \(name) that send a user name need its password too")
+                self.settings.note(
+                    file,
+                    "clients of listener \(name) that send a user name must now also send a valid password"
+                )
             }
         }
     }
@@ -115,10 +129,10 @@ struct TranslatedListener {
         ]
         guard self.isSecure else {
             for option in clientOptions + ["certfile", "keyfile", "tls_version"] {
-                self.settings.note(self.section[option], "it has no effect without both certfile and keyfile")
+                self.settings.note(self.section[option], "ignored unless both certfile and keyfile are set")
             }
             if asksForCertificates || self.section["certfile"] != nil || self.section["keyfile"] != nil {
-                self.obstacles.append("for TLS it lacks certfile or keyfile")
+                self.obstacles.append("TLS requires both certfile and keyfile")
             }
             return
         }
@@ -133,11 +147,14 @@ struct TranslatedListener {
         // OpenSSL completes the chain that it sends from this file, and many installations rely on that.
         self.settings.note(
             self.section["cafile"],
-            "if it has authorities between the root and the node's certificate, append them to tls-cert (certbot: fullchain.pem)"
+            """
+            if this file contains intermediate CA certificates for the server, append them to tls-cert (certbot: \
+            fullchain.pem)
+            """
         )
         guard asksForCertificates else {
             for option in clientOptions.dropFirst() {
-                self.settings.note(self.section[option], "not needed: clients are asked for no certificate")
+                self.settings.note(self.section[option], "not needed: client certificates are not requested")
             }
             return
         }
@@ -145,9 +162,9 @@ struct TranslatedListener {
         self.settings.set("tls-ca", from: self.section["cafile"], \.value)
         self.settings.note(
             self.section["capath"],
-            "tls-ca takes one file; put the folder's certificates into it, with cat"
+            "concatenate the directory's certificates into one file and set tls-ca to that file"
         )
-        if self.section["cafile"] == nil { self.obstacles.append("it needs tls-ca") }
+        if self.section["cafile"] == nil { self.obstacles.append("client certificates require tls-ca") }
         self.settings.set("tls-crl", from: self.section["crlfile"], \.value)
         self.settings.setToggle("tls-user-name", from: self.naming)
         if self.naming?.option == "use_subject_as_username" {

@@ -33,7 +33,7 @@ struct TranslatedSettings {
         guard let setting = self.catalogue[key] else { preconditionFailure("there is no setting \(key)") }
         if let problem = SettingEntry(key: key, values: values, source: .variable(key)).problem(setting) {
             self.hasGap = true
-            return self.note(line, "it is left out, as for \(problem)")
+            return self.note(line, "ignored: \(problem)")
         }
         let text = values.map(Self.scalar).joined(separator: ", ")
         self.rows.append((key, (setting.kind == .list ? "[\(text)]" : text) + "  # \(line.option)"))
