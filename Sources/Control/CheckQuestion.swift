@@ -124,44 +124,60 @@ extension CheckQuestion.Difference {
     fileprivate init(_ finding: CheckFinding, asked: String) {
         switch finding {
         case .silent(let name):
-            self.init(.silent, at: name, "\(name) did not respond")
+            self.init(.silent, at: name, "\(name.nodeDisplayName) did not respond")
         case .unlinked(let name, let reason):
             let why = reason.map { ": \($0)" } ?? ""
             self.init(
                 .unlinked,
                 at: name,
                 with: asked,
-                "\(name) cannot be checked because \(asked) has no link to it\(why)"
+                "\(name.nodeDisplayName) cannot be checked because \(asked) has no link to it\(why)"
             )
         case .stranger(let name, let holder):
             self.init(
                 .unknown,
                 at: asked,
                 with: name,
-                "member \(name) is known to \(holder) but not to \(asked)"
+                "member \(name.nodeDisplayName) is known to \(holder.nodeDisplayName) but not to \(asked)"
             )
         case .unknown(let name, let holder):
-            self.init(.unknown, at: holder, with: name, "member \(name) is not known to \(holder)")
+            self.init(
+                .unknown,
+                at: holder,
+                with: name,
+                "member \(name.nodeDisplayName) is not known to \(holder.nodeDisplayName)"
+            )
         case .otherEpoch(let name, let holder, let epoch):
-            let message = "\(holder) has a different boot epoch for \(name): \(epoch)"
+            let message = "\(holder.nodeDisplayName) has a different boot epoch for \(name.nodeDisplayName): \(epoch)"
             self.init(.unknown, at: holder, with: name, message)
         case .clock(let name, let lead, let other):
-            let message = "the clock of \(name) is \(PeerClock.words(lead: lead)), compared with \(other)"
+            let message =
+                """
+                the clock of \(name.nodeDisplayName) is \(PeerClock.words(lead: lead)), compared with \
+                \(other.nodeDisplayName)
+                """
             self.init(.clock, at: name, with: other, message)
         case .linkDown(let opener, let called, let reason):
             let why = reason.isEmpty ? "" : ": \(reason)"
-            self.init(.link, at: opener, with: called, "the link from \(opener) to \(called) is down\(why)")
+            self.init(
+                .link,
+                at: opener,
+                with: called,
+                "the link from \(opener.nodeDisplayName) to \(called.nodeDisplayName) is down\(why)"
+            )
         case .table(let owner, let holder, let replica, let own):
             self.init(replica, of: owner, at: holder, insteadOf: own)
         case .retained(let holder, let count, let buckets, let other, let otherCount):
             let message =
                 """
-                retained messages differ between \(holder) (\(count) messages) and \(other) (\(otherCount) messages) \
-                in \(buckets) of \(LinkProtocol.retainedBuckets) hash buckets
+                retained messages differ between \(holder.nodeDisplayName) (\(count) messages) and \
+                \(other.nodeDisplayName) (\(otherCount) messages) in \(buckets) of \(LinkProtocol.retainedBuckets) \
+                hash buckets
                 """
             self.init(.retained, at: holder, with: other, message)
         case .withoutBackup(let name):
-            let message = "\(name) has no in-sync replica; messages it acknowledges are stored only on that node"
+            let message =
+                "\(name.nodeDisplayName) has no in-sync replica; messages it acknowledges are stored only on that node"
             self.init(.backup, at: name, message)
         }
     }
@@ -173,7 +189,10 @@ extension CheckQuestion.Difference {
             kind,
             at: holder,
             with: owner,
-            "the replica of \(owner)'s subscription table on \(holder) has \(table.line); expected \(otherTable.line)"
+            """
+            the replica of \(owner.nodeDisplayName)'s subscription table on \(holder.nodeDisplayName) has \
+            \(table.line); expected \(otherTable.line)
+            """
         )
         self.table = table
         self.otherTable = otherTable

@@ -73,7 +73,7 @@ function showStatus({ node, broker, links }) {
       table(
         texts.links,
         [
-          [texts.peer, (peer) => h("a", { href: link("node", { name: peer.name }), "data-key": peer.name }, peer.name)],
+          [texts.peer, (peer) => h("a", { href: link("node", { name: peer.name }), "data-key": peer.name }, words.nodeName(peer.name))],
           [words.state, (peer) => [peer.state, peer.via && ` (${words.overview.relayed})`, peer.reason && `: ${peer.reason}`]],
           [texts.trip, (peer) => (peer.round_trip_ms === undefined ? "–" : `${peer.round_trip_ms} ${words.units.millisecond}`), "number"],
           [texts.waits, (peer) => count(peer.queued_messages), "number"],

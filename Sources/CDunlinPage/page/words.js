@@ -2,6 +2,9 @@
 
 const nodes = (number) => `${number} ${number === 1 ? "node" : "nodes"}`;
 
+/** Hides the suffix in the internal name of a promoted replica, like `String.nodeDisplayName` in Swift. */
+const nodeName = (name) => String(name).replace(/~[0-9a-z]{8,13}~[0-9a-z]{1,7}$/, " (promoted replica)");
+
 export const words = {
   /** Numbers and times of day follow it too. */
   language: "en-GB",
@@ -28,6 +31,7 @@ export const words = {
   search: "Search",
   all: "all",
   node: "Node",
+  nodeName,
   name: "Name",
   value: "Value",
   state: "State",
@@ -38,10 +42,10 @@ export const words = {
   stop: "Stop",
   incomplete: (name, reason) =>
     ({
-      silent: `${name} is not responding, so its data is not shown.`,
-      unlinked: `This node has no link to ${name}, so that node's data is not shown.`,
-      old: `${name} runs a version that does not support the web console, so its data is not shown.`,
-      failed: `The request to ${name} failed, so its data is not shown.`,
+      silent: `${nodeName(name)} is not responding, so its data is not shown.`,
+      unlinked: `This node has no link to ${nodeName(name)}, so that node's data is not shown.`,
+      old: `${nodeName(name)} runs a version that does not support the web console, so its data is not shown.`,
+      failed: `The request to ${nodeName(name)} failed, so its data is not shown.`,
     })[reason],
 
   login: {
@@ -90,17 +94,17 @@ export const words = {
     since: (count) => `${count} since this view was opened`,
     whoSends: "Top publishers",
     openNode: "Select a node to see whether it is safe to restart.",
-    silent: (name) => `${name} is not responding`,
+    silent: (name) => `${nodeName(name)} is not responding`,
     gone: (name, state) =>
       ({ dead: `${name} has failed`, suspect: `${name} may have failed`, left: `${name} has left` })[state],
     draining: (name) => `${name} is not accepting new clients`,
-    noLink: (name, peer) => `${name} has no link to ${peer}`,
-    behind: (name, peer) => `${name} is not yet in sync with ${peer}`,
-    congested: (name, peer) => `The link from ${name} to ${peer} is congested, which slows down publishers`,
+    noLink: (name, peer) => `${name} has no link to ${nodeName(peer)}`,
+    behind: (name, peer) => `${name} is not yet in sync with ${nodeName(peer)}`,
+    congested: (name, peer) => `The link from ${name} to ${nodeName(peer)} is congested, which slows down publishers`,
     noStorage: (name) => `${name} cannot write to its disk`,
     damaged: (name) => `${name} found a corrupt database at startup`,
     noBackup: (name) => `${name} has no in-sync replica`,
-    clockOff: (name, peer) => `The clocks of ${name} and ${peer} differ by more than a minute`,
+    clockOff: (name, peer) => `The clocks of ${name} and ${nodeName(peer)} differ by more than a minute`,
   },
 
   clientList: {

@@ -1,4 +1,5 @@
 import DunlinControl
+import Support
 
 /// Whether a node may be stopped now, and what would happen to its clients. A value without IO.
 struct DrainVerdict: Encodable, Equatable, Sendable {
@@ -22,15 +23,15 @@ struct DrainVerdict: Encodable, Equatable, Sendable {
         self.away = status.broker.clientsDisconnected
         self.servers = others.filter { $0.node.acceptsClients == true }.map(\.node.name)
         if self.servers.isEmpty { self.reasons.append("no other node is accepting clients") }
-        for other in missing { self.reasons.append("\(other) is not responding") }
+        for other in missing { self.reasons.append("\(other.nodeDisplayName) is not responding") }
         for other in others where other.node.acceptsClients != true {
             self.reasons.append("\(other.node.name) is starting or stopping and does not accept clients")
         }
         for peer in status.links?.peers ?? [] where !missing.contains(peer.name) {
             if peer.state != .connected {
-                self.reasons.append("there is no link between \(name) and \(peer.name)")
+                self.reasons.append("there is no link between \(name) and \(peer.name.nodeDisplayName)")
             } else if !peer.inStep {
-                self.reasons.append("\(peer.name) and \(name) are not yet in sync")
+                self.reasons.append("\(peer.name.nodeDisplayName) and \(name) are not yet in sync")
             }
         }
         self.possible = self.reasons.isEmpty

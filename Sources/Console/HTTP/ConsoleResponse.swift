@@ -1,5 +1,6 @@
 import NIOCore
 import NIOHTTP1
+import Support
 
 #if canImport(FoundationEssentials)
 import FoundationEssentials
@@ -140,9 +141,14 @@ struct ConsoleProblem: Error {
     init(_ missing: NodeNote) {
         let detail =
             switch missing.answer {
-            case .silent, .failed: "\(missing.name) did not respond."
-            case .unlinked: "This node has no link to \(missing.name). Send the request to a node that has one."
-            case .old: "\(missing.name) runs a version that does not support requests from other nodes. Upgrade it."
+            case .silent, .failed: "\(missing.name.nodeDisplayName) did not respond."
+            case .unlinked:
+                "This node has no link to \(missing.name.nodeDisplayName). Send the request to a node that has one."
+            case .old:
+                """
+                \(missing.name.nodeDisplayName) runs a version that does not support requests from other nodes. \
+                Upgrade it.
+                """
             }
         self.init(.nodeSilent, detail)
         self.missing = missing

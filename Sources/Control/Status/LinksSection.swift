@@ -176,7 +176,7 @@ extension LinksSection.Peer {
 
     fileprivate var row: [String] {
         [
-            self.name, self.state.rawValue, StatusText.duration(seconds: self.ageSeconds),
+            self.name.nodeDisplayName, self.state.rawValue, StatusText.duration(seconds: self.ageSeconds),
             self.roundTripMilliseconds.map { "\($0) ms" } ?? "-",
             self.queuedMessages == 0 ? "0" : "\(self.queuedMessages) (\(StatusText.bytes(self.queuedBytes)))",
             self.traffic("sent"), self.traffic("received"),
@@ -192,22 +192,23 @@ extension LinksSection.Peer {
     }
 
     fileprivate var remarks: [String] {
+        let name: String = self.name.nodeDisplayName
         var remarks: [String] = []
         if let via = self.via {
             let reason = self.reason.map { ": \($0)" } ?? ""
-            remarks.append("\(self.name): outgoing link is relayed through \(via)\(reason)")
+            remarks.append("\(name): outgoing link is relayed through \(via)\(reason)")
         } else if let reason = self.reason {
-            remarks.append("\(self.name): \(reason)")
+            remarks.append("\(name): \(reason)")
         }
-        if let via = self.incomingVia { remarks.append("\(self.name): incoming link is relayed through \(via)") }
+        if let via = self.incomingVia { remarks.append("\(name): incoming link is relayed through \(via)") }
         if let lead = self.clockAheadMilliseconds, lead.magnitude > ClockReading.differenceMax {
             remarks.append(
-                "\(self.name): clock is \(PeerClock.words(lead: lead)); check time synchronization on both nodes"
+                "\(name): clock is \(PeerClock.words(lead: lead)); check time synchronization on both nodes"
             )
         }
-        if self.isCongested { remarks.append("\(self.name): link is congested; applying backpressure to publishers") }
+        if self.isCongested { remarks.append("\(name): link is congested; applying backpressure to publishers") }
         if self.dropped.values.contains(where: { $0 > 0 }) {
-            remarks.append("\(self.name): dropped \(StatusText.counters(self.dropped))")
+            remarks.append("\(name): dropped \(StatusText.counters(self.dropped))")
         }
         return remarks
     }
