@@ -51,7 +51,7 @@ package enum ClusterError: Error, Hashable, Sendable, CustomStringConvertible {
         case .cannotListen(let host, let port, let reason):
             "cannot listen for links on \(host):\(port): \(reason)"
         case .invalidName(let name):
-            "\"\(name)\" is no node name: it must be 1 to 255 bytes long"
+            "invalid node name \"\(name)\": it must be 1 to 255 bytes long"
         }
     }
 }

@@ -49,7 +49,7 @@ final class ClusterKeyFile: Sendable {
                 return changed
             } catch let error as TextFile.Failure {
                 let name = self.path.split(separator: "/").last ?? ""
-                throw KeyRefusal("its file \(name) cannot be changed: \(error)")
+                throw KeyRefusal("cannot update the key file \(name): \(error)")
             }
         }
     }

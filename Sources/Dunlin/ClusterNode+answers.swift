@@ -40,13 +40,13 @@ extension ClusterNode {
         answers.add(CheckQuestion.self) { _ in
             guard let ring = status.ring else { throw ControlFailure.isAlone }
             guard let cluster = status.cluster else {
-                throw ControlFailure("the node has no links: it runs with link-port off")
+                throw ControlFailure("cluster links are disabled on this node (--link-port off)")
             }
             return CheckQuestion.Answer(node: identity.name, await cluster.check(), members: await ring.members())
         }
         answers.add(TraceQuestion.self) { question in
             guard let part = await broker.trace(question.id, after: question.after ?? 0) else {
-                throw ControlFailure("four clients are being traced: end a trace, and try again in 15 seconds")
+                throw ControlFailure("four clients are already being traced; stop a trace and try again in 15 seconds")
             }
             return TraceQuestion.Answer(part)
         }
@@ -89,7 +89,10 @@ extension ClusterNode {
 
     private static func refuseActions(in answers: inout ControlAnswers, of name: String) {
         let refusal = ControlFailure(
-            "\(name) takes no orders from other nodes, as the cluster has no --cluster-key-file: ask \(name) itself"
+            """
+            \(name) does not accept commands from other nodes because the cluster has no --cluster-key-file; send \
+            the command directly to \(name)
+            """
         )
         answers.add(DisconnectQuestion.self) { _ in throw refusal }
         answers.add(DrainQuestion.self) { _ in throw refusal }
@@ -110,5 +113,5 @@ extension ClusterNode {
 }
 
 extension ControlFailure {
-    package static let isAlone = ControlFailure("the node is alone: it runs with gossip-port off")
+    package static let isAlone = ControlFailure("clustering is disabled on this node (--gossip-port off)")
 }

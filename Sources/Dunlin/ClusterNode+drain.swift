@@ -25,7 +25,9 @@ extension ClusterNode {
         self.state.withLock { $0.isLeaving = true }
         let seconds = self.configuration.drainNoticeSeconds
         guard seconds > 0 else { return }
-        self.logger.notice("taking clients for another \(seconds) s, while /readyz says that the node goes\(hint)")
+        self.logger.notice(
+            "shutdown announced; /readyz returns 503, but clients are accepted for another \(seconds) s\(hint)"
+        )
         // Not for a condition: balancers must have the time to ask. It throws if nobody waits any longer.
         try? await Task.sleep(for: .seconds(seconds))
     }
@@ -42,9 +44,9 @@ extension ClusterNode {
         do {
             try await self.addTag(ClusterService.drainingTag, "1")
         } catch {
-            self.logger.warning("other nodes may send clients here while this one stops: \(error)")
+            self.logger.warning("cannot announce the shutdown; other nodes may still redirect clients here: \(error)")
         }
-        self.logger.notice("sending clients to other nodes, then stopping\(hint)")
+        self.logger.notice("draining clients to other nodes before stopping\(hint)")
         await self.broker.drainClients(over: .seconds(Int64(self.configuration.drainSeconds)), to: servers)
         // Leave out nodes that have begun to stop meanwhile.
         let others = Set(ClientServers.members(await ring.members()).filter { !$0.isLocal }.map(\.name))
@@ -53,7 +55,7 @@ extension ClusterNode {
         guard all > 0 || left > 0 else { return }
         self.logger.log(
             level: left == 0 ? .notice : .warning,
-            "other nodes have the sessions of clients that are away",
+            "finished migrating offline sessions to other nodes",
             metadata: ["offered": "\(all)", "left": "\(left)"]
         )
     }

@@ -5,6 +5,7 @@ import LocalBroker
 import Logging
 import NIOCore
 import ServiceLifecycle
+import Support
 
 /// A node joins the cluster before it serves clients.
 extension ClusterNode {
@@ -32,12 +33,12 @@ extension ClusterNode {
         let isAlone = await !ring.members().contains { !$0.isLocal && $0.isReachable }
         guard knowsOthers || !isAlone else { return }
         let seconds = Self.firstSyncTimeout.nanoseconds / 1_000_000_000
-        self.logger.notice("serving clients before other nodes are in step: none was within \(seconds) s")
+        self.logger.notice("not in sync with the cluster after \(seconds) s; accepting clients anyway")
         guard isAlone, !known.isEmpty else { return }
         var names = known.prefix(Self.namesOfLineMax).map { "\($0.name) at \(HostPortText.of($0.host, $0.port))" }
         if known.count > names.count { names.append("\(known.count - names.count) more") }
         self.logger.notice(
-            "no member that this node has met before answers; it goes on looking for them for an hour",
+            "no previously known member responds; retrying for one hour",
             metadata: ["members": "\(names.joined(separator: ", "))"]
         )
     }
@@ -54,12 +55,12 @@ extension ClusterNode {
             let gone = try await self.broker.loadSessions(taken: taken?.batch, isOld: taken?.isOld == true)
             if gone > 0 {
                 self.logger.notice(
-                    "another node has taken over the sessions that were stored here: they end here",
+                    "another node has taken over sessions stored here; discarding the local copies",
                     metadata: ["sessions": "\(gone)"]
                 )
             }
         } catch {
-            self.fate.fail(ClusterNodeError(.cannotLoadSessions, "\(error)"))
+            self.fate.fail(ClusterNodeError(.cannotLoadSessions, plainDescription(of: error)))
         }
         cluster.beginLinks()
     }

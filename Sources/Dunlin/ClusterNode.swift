@@ -159,7 +159,7 @@ public final class ClusterNode: Service {
         let addresses = self.addresses
         let listeners = self.configuration.broker.listeners.map { "\($0.name)=\(addresses[$0.name] ?? "off")" }
             .joined(separator: " ")
-        self.logger.info("Dunlin \(BrokerVersion.current), node \(self.name), serves clients: \(listeners)")
+        self.logger.info("Dunlin \(BrokerVersion.current), node \(self.name), accepting clients: \(listeners)")
         return true
     }
 

@@ -119,7 +119,7 @@ extension ClusterNodeConfiguration {
         guard let address = HostPort(argument: text) else {
             throw ClusterNodeError(
                 .invalidConfiguration,
-                "\(setting) takes \(HostPort.valid), and not '\(text.logged)'"
+                "invalid \(setting) '\(text.logged)'; expected \(HostPort.valid)"
             )
         }
         return address

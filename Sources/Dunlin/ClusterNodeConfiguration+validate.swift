@@ -11,12 +11,14 @@ extension ClusterNodeConfiguration {
         try self.validateNumbers()
         if self.gossipPort == nil || self.linkPort == nil {
             let port = self.gossipPort == nil ? "gossipPort" : "linkPort"
-            if !self.join.isEmpty { throw Self.wrong("join needs other nodes: set \(port), or leave join empty") }
-            if self.replicaCount > 0 { throw Self.wrong("replicas need other nodes: set \(port), or replicas to 0") }
+            if !self.join.isEmpty { throw Self.wrong("join requires clustering; set \(port), or leave join empty") }
+            if self.replicaCount > 0 {
+                throw Self.wrong("replicas require clustering; set \(port), or set replicas to 0")
+            }
         }
         if self.replicaCount > 0, case .custom = self.broker.storage {
             throw Self.wrong(
-                "replicas need a data directory or no storage: with a storage of your own set replicas to 0"
+                "replication does not support custom storage; set replicas to 0"
             )
         }
     }
@@ -27,17 +29,20 @@ extension ClusterNodeConfiguration {
             let isPlain = text.utf8.allSatisfy { (0x21...0x7e).contains($0) }
             guard !text.isEmpty, text.utf8.count <= bytesMax, isPlain else {
                 throw Self.wrong(
-                    "\(setting) takes up to \(bytesMax) printable ASCII characters without spaces, not '\(text.logged)'"
+                    """
+                    invalid \(setting) '\(text.logged)'; expected up to \(bytesMax) printable ASCII characters \
+                    without spaces
+                    """
                 )
             }
         }
         if let label = self.gossipLabel, !(1...255).contains(label.utf8.count) {
-            throw Self.wrong("gossipLabel takes 1 to 255 bytes")
+            throw Self.wrong("gossipLabel must be 1 to 255 bytes long")
         }
         // Other nodes learn a listener's port by a tag with its name.
         let reserved = Self.reservedTags
         for listener in self.broker.listeners where reserved.contains(listener.name) {
-            throw Self.wrong("a listener of a node cannot be named \(listener.name): choose another name")
+            throw Self.wrong("the listener name \(listener.name) is reserved; choose another name")
         }
     }
 
@@ -53,7 +58,7 @@ extension ClusterNodeConfiguration {
             ("replicas", self.replicas, 0...3),
         ]
         for case (let setting, let number?, let range) in numbers where !range.contains(number) {
-            throw Self.wrong("\(setting) takes \(range.lowerBound) to \(range.upperBound), not \(number)")
+            throw Self.wrong("\(setting) must be between \(range.lowerBound) and \(range.upperBound), but is \(number)")
         }
         let least = GossipConfiguration.packetBytesLeast(
             isEncrypted: self.clusterKeyFile != nil,
@@ -62,7 +67,10 @@ extension ClusterNodeConfiguration {
         let most = GossipConfiguration.packetBytesMost
         guard (least...most).contains(self.gossipPacketBytes) else {
             throw Self.wrong(
-                "gossipPacketBytes takes \(least) to \(most) with this key and label, not \(self.gossipPacketBytes)"
+                """
+                gossipPacketBytes must be between \(least) and \(most) with this key and label, but is \
+                \(self.gossipPacketBytes)
+                """
             )
         }
     }

@@ -37,7 +37,7 @@ extension ClusterNodeError {
     static func nameTaken(_ name: String, holder: String) -> ClusterNodeError {
         ClusterNodeError(
             .nameTaken,
-            "the cluster has a live node named \(name) at \(holder) already; start this one with another name"
+            "the cluster already has a live node named \(name) at \(holder); start this node with a different name"
         )
     }
 

@@ -2,6 +2,7 @@ import Cluster
 import Gossip
 import LocalBroker
 import Logging
+import Support
 
 #if canImport(FoundationEssentials)
 import FoundationEssentials
@@ -37,12 +38,12 @@ struct ClusterSecurity: Sendable {
         do {
             links = try self.links(keyRing)
         } catch {
-            throw ClusterNodeError(.cannotSecure, "links cannot be secured: \(error)")
+            throw ClusterNodeError(.cannotSecure, "cannot secure cluster links: \(plainDescription(of: error))")
         }
         if let files = self.certificates { Self.warnIfExpired(links, files, logger) }
         if let keyFile = self.keyFile, keyFile.isOpenToEveryone {
             logger.warning(
-                "every user of this host may read the cluster keys",
+                "the cluster key file is world-readable; restrict it with chmod o-r",
                 metadata: ["file": "\(keyFile.path)"]
             )
         }
@@ -81,7 +82,7 @@ struct ClusterSecurity: Sendable {
             }
         }
         if let files = self.certificates, let cluster {
-            broker.watchFiles("certificate of links", files.all) {
+            broker.watchFiles("link certificate", files.all) {
                 let credentials = try LinkCredentials(certificates: files)
                 Self.warnIfExpired(credentials, files, logger)
                 cluster.setCredentials(credentials)
@@ -96,6 +97,11 @@ struct ClusterSecurity: Sendable {
         _ logger: Logger
     ) {
         guard let expiry = credentials.expirySeconds, expiry <= Int(Date().timeIntervalSince1970) else { return }
-        logger.warning("the certificate in \(files.certificate) has expired: no node accepts it on a link")
+        logger.warning(
+            """
+            the certificate in \(files.certificate) has expired; other nodes will refuse links with this node; renew \
+            it
+            """
+        )
     }
 }

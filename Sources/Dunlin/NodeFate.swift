@@ -32,7 +32,7 @@ final class NodeFate: Sendable {
             return state.onError
         }
         guard let callbacks else { return }
-        self.logger.error("this node has to end: \(error)")
+        self.logger.error("fatal error; stopping this node: \(error)")
         for body in callbacks { body() }
         self.errors.continuation.finish()
     }

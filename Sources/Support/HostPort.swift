@@ -7,7 +7,7 @@ package struct HostPort: Sendable, Equatable {
 
     /// Describes the valid form.
     package static let valid =
-        "one host, with a port from 1 to 65535 or without, as in gateway1, gateway1:7946 or [fd00::1]:7946"
+        "a host with an optional port from 1 to 65535, such as gateway1, gateway1:7946 or [fd00::1]:7946"
 
     package init?(argument: String) {
         var host = Substring(argument)

@@ -58,4 +58,14 @@ struct PlainDescriptionTests {
     func otherError() {
         #expect(plainDescription(of: DescribedError()) == "line 3 is invalid")
     }
+
+    @Test("name a promoted replica after its primary")
+    func nodeNames() {
+        #expect("gw3~my6eifrp~71jwt9".nodeDisplayName == "gw3 (promoted replica)")
+        #expect("a~b~my6eifrp~71jwt9".nodeDisplayName == "a~b (promoted replica)")
+        let ordinaryNames: [String] = ["gw3", "", "~~", "site~rack~1", "site~building-2~1"]
+        for name in ordinaryNames {
+            #expect(name.nodeDisplayName == name)
+        }
+    }
 }

@@ -53,7 +53,9 @@ final class CheckGathering {
         guard let known = self.waiting[name], known.epoch == epoch else { return }
         var report = known.report ?? part
         if known.report != nil { report.peers += part.peers }
-        guard report.peers.count <= Self.peersMax else { throw LinkError(.tooLarge, "a report on too many peers") }
+        guard report.peers.count <= Self.peersMax else {
+            throw LinkError(.tooLarge, "check report lists too many peers")
+        }
         guard part.isLast else {
             self.waiting[name] = (epoch, report)
             return

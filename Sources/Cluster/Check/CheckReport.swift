@@ -93,7 +93,7 @@ package struct CheckReport: Hashable, Sendable {
     }
 }
 
-/// The body of its frame, as docs/bridge-protocol.md describes it.
+/// The body of its frame, as docs/internals/link-protocol.md describes it.
 extension CheckReport {
     func encode(into body: inout ByteBuffer) {
         body.writeLinkInteger(self.request)
@@ -135,7 +135,7 @@ extension CheckReport {
         self.states = []
         for _ in 0..<(try reader.count(bytesEach: 10)) { self.states.append(try Self.state(&reader)) }
         guard !self.states.isEmpty, self.states.count <= Self.statesMax else {
-            throw LinkError(.malformed, "a report with \(self.states.count) states of a table")
+            throw LinkError(.malformed, "check report has \(self.states.count) table states")
         }
         self.peers = []
         for _ in 0..<(try reader.count(bytesEach: 22)) {

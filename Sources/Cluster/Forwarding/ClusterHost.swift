@@ -1,6 +1,7 @@
 import LocalBroker
 import Logging
 import NIOCore
+import Support
 
 /// Gives the links what they need of the broker.
 ///
@@ -79,8 +80,8 @@ final class ClusterHost: LinkHost {
         }
         guard count < batch.count else { return areStored }
         self.logger.warning(
-            "messages of a peer cannot be read",
-            metadata: ["peer": "\(peer.name)", "count": "\(batch.count - count)"]
+            "cannot decode messages from a peer; dropping them",
+            metadata: ["peer": "\(peer.name.nodeDisplayName)", "count": "\(batch.count - count)"]
         )
         return areStored
     }
@@ -90,7 +91,10 @@ final class ClusterHost: LinkHost {
     }
 
     func confirmDead(name: String, epoch: UInt64) {
-        self.logger.notice("a member's process is dead", metadata: ["peer": "\(name)", "epoch": "\(epoch)"])
+        self.logger.notice(
+            "peer process has exited",
+            metadata: ["peer": "\(name.nodeDisplayName)", "epoch": "\(epoch)"]
+        )
         self.onDead(name, epoch)
     }
 
@@ -124,8 +128,8 @@ final class ClusterHost: LinkHost {
         }
         guard unreadable > 0 else { return }
         self.logger.warning(
-            "retained messages of a peer cannot be read",
-            metadata: ["peer": "\(peer)", "count": "\(unreadable)"]
+            "cannot decode retained messages from a peer; dropping them",
+            metadata: ["peer": "\(peer.nodeDisplayName)", "count": "\(unreadable)"]
         )
     }
 

@@ -40,7 +40,7 @@ package struct LinkError: Error, Hashable, Sendable, CustomStringConvertible {
         self.detail = detail
     }
 
-    package var description: String { "\(self.code.rawValue): \(self.detail)" }
+    package var description: String { "\(self.code.explanation): \(self.detail)" }
 }
 
 extension LinkHelloAnswer.Verdict {

@@ -53,7 +53,7 @@ final class PeerQuestion {
     func onPart(_ part: ByteBuffer, isLast: Bool, from name: String) throws(LinkError) {
         guard var answer = self.waiting[name] else { return }
         guard answer.readableBytes + part.readableBytes <= Self.answerBytesMax else {
-            throw LinkError(.tooLarge, "an answer of more than \(Self.answerBytesMax) bytes")
+            throw LinkError(.tooLarge, "response exceeds \(Self.answerBytesMax) bytes")
         }
         answer.writeImmutableBuffer(part)
         self.waiting[name] = isLast ? nil : answer

@@ -135,21 +135,21 @@ package struct BatchCopy: Hashable, Sendable {
         let flags = try reader.integer(as: UInt8.self)
         // Only a page can be the last one.
         guard [0, Flag.page, Flag.page | Flag.last, Flag.comparison].contains(flags & ~Flag.more) else {
-            throw LinkError(.malformed, "impossible flags of a copy")
+            throw LinkError(.malformed, "invalid replication flags")
         }
         if flags & Flag.page != 0 {
             self.page = Page(number: try reader.linkInteger(), isLast: flags & Flag.last != 0)
         }
         if flags & Flag.comparison != 0 {
             guard let comparison = Comparison(try reader.integer(as: UInt8.self)) else {
-                throw LinkError(.malformed, "a comparison of an unknown table")
+                throw LinkError(.malformed, "replica comparison names an unknown table")
             }
             self.comparison = comparison
         }
         self.hasMore = flags & Flag.more != 0
         self.changes = reader.rest()
         guard self.page?.number != 0, self.generation > 0 || self == Self.dismissal else {
-            throw LinkError(.malformed, "a copy without a number")
+            throw LinkError(.malformed, "replication batch has no number")
         }
     }
 }

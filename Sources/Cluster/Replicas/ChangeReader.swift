@@ -18,7 +18,7 @@ struct ChangeReader {
         let first = try self.body.integer(as: UInt8.self)
         let flags = first & 0xF0
         guard let kind = ChangeKind(rawValue: first & 0x0F), flags & ~kind.flags == 0 else {
-            throw LinkError(.malformed, "a change of the unknown kind \(first)")
+            throw LinkError(.malformed, "unknown change type \(first)")
         }
         switch kind {
         case .putSetting, .putSession, .putSubscription, .putMessage, .putDelivery, .putReceipt, .putWill:
@@ -96,7 +96,7 @@ struct ChangeReader {
 
     private mutating func number<Number: FixedWidthInteger>() throws(LinkError) -> Number {
         guard let number = Number(exactly: try self.body.linkInteger()) else {
-            throw LinkError(.malformed, "a number of a change is too large")
+            throw LinkError(.malformed, "integer in a change is too large")
         }
         return number
     }
@@ -108,7 +108,7 @@ struct ChangeReader {
 
     private mutating func text() throws(LinkError) -> String {
         guard let text = String(validating: try self.bytes(), as: UTF8.self) else {
-            throw LinkError(.malformed, "a text of a change is not UTF-8")
+            throw LinkError(.malformed, "string in a change is not valid UTF-8")
         }
         return text
     }

@@ -33,12 +33,12 @@ package struct CopyComparison: Hashable, Sendable {
         var keys: [StorageKey] = []
         for change in changes {
             guard case .delete(let key) = change, key.table == comparison.table else {
-                throw LinkError(.malformed, "a comparison has more than the keys of a table")
+                throw LinkError(.malformed, "replica comparison contains data other than the table's keys")
             }
             keys.append(key)
         }
         guard comparison.isFirst || !keys.isEmpty else {
-            throw LinkError(.malformed, "a comparison without a beginning")
+            throw LinkError(.malformed, "replica comparison has no starting key")
         }
         self.after = comparison.isFirst ? nil : keys.removeFirst()
         self.position = position

@@ -158,7 +158,7 @@ package struct ReplicaReceiver: Sendable {
         guard whole.batch == copy.batch, whole.page == copy.page, whole.comparison == copy.comparison,
             whole.generation == copy.generation
         else {
-            throw LinkError(.malformed, "a batch ends within its changes")
+            throw LinkError(.malformed, "truncated replication batch")
         }
         whole.changes.writeImmutableBuffer(copy.changes)
         whole.hasMore = copy.hasMore

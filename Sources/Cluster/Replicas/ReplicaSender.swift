@@ -198,7 +198,7 @@ package struct ReplicaSender: Sendable {
             // The backup may still have been busy with an earlier copy.
             guard position.generation >= self.generation else { return [] }
             guard position <= self.last else {
-                throw LinkError(.sequence, "a copy is confirmed that was not sent")
+                throw LinkError(.sequence, "the peer acknowledged a replication batch that was not sent")
             }
             self.confirm(position, now)
             self.waitingSince = self.unconfirmed.isEmpty ? nil : now

@@ -211,7 +211,10 @@ extension LinkHub {
         do throws(LinkError) {
             try self.orphaned[owner]?.sender?.enqueue(outlet.take().records)
         } catch {
-            self.logger.error("the broker's records cannot be read", metadata: ["error": "\(error)"])
+            self.logger.error(
+                "cannot decode messages queued for a peer; they may be lost; report this as a bug",
+                metadata: ["error": "\(error)"]
+            )
         }
     }
 
@@ -305,7 +308,10 @@ extension LinkHub {
         do throws(LinkError) {
             try self.gone[owner.name]?.sender?.enqueue(records)
         } catch {
-            self.logger.error("the broker's records cannot be read", metadata: ["error": "\(error)"])
+            self.logger.error(
+                "cannot decode messages queued for a peer; they may be lost; report this as a bug",
+                metadata: ["error": "\(error)"]
+            )
         }
     }
 

@@ -1,6 +1,7 @@
 import LocalBroker
 import Logging
 import NIOCore
+import Support
 
 /// Opens copies of dead nodes as `SuccessionCore` decides, and tells other nodes where the stand-ins are.
 ///
@@ -301,8 +302,8 @@ final class Succession {
                 } catch {
                     await copy.close()
                     logger.error(
-                        "the copy of a dead node's sessions cannot be opened",
-                        metadata: ["owner": "\(owner.name)", "reason": "\(error)"]
+                        "cannot promote the replica of a failed node; this node cannot serve its sessions",
+                        metadata: ["owner": "\(owner.name)", "reason": "\(plainDescription(of: error))"]
                     )
                     bound.eventLoop.execute { bound.value.onClosed(owner) }
                 }
@@ -317,7 +318,7 @@ final class Succession {
         }
         opened.standIn = standIn
         self.hub.logger.notice(
-            "a node is gone: its clients find their sessions here",
+            "replica promoted; this node now serves the sessions of an unavailable node",
             metadata: ["owner": "\(notice.owner.name)", "dead": "\(opened.isOwnerDead)"]
         )
         if self.hub.hasSeveralCopies(notice.owner.name) { self.hub.awaitCopies(of: notice.node.name) }

@@ -48,7 +48,9 @@ package struct PeerTable: Sendable {
     package mutating func onDelta(firstSequence: UInt64, _ changes: [TableChange]) throws(LinkError) -> Outcome {
         guard self.snapshot == nil else { throw LinkError(.unexpectedFrame, "a delta within a snapshot") }
         let (end, overflow) = firstSequence.addingReportingOverflow(UInt64(changes.count))
-        guard firstSequence > 0, !overflow else { throw LinkError(.sequence, "a delta numbered \(firstSequence)") }
+        guard firstSequence > 0, !overflow else {
+            throw LinkError(.sequence, "unexpected delta sequence number \(firstSequence)")
+        }
         guard end > self.sequence + 1 else { return .nothing }
         guard firstSequence <= self.sequence + 1 else { return self.wantSnapshot() }
         let fresh = Array(changes.dropFirst(Int(self.sequence + 1 - firstSequence)))
@@ -74,10 +76,10 @@ package struct PeerTable: Sendable {
 
     package mutating func onSnapshotEnd(digest: UInt64) throws(LinkError) -> Outcome {
         guard let snapshot = self.snapshot.take() else {
-            throw LinkError(.unexpectedFrame, "the end of a snapshot that did not begin")
+            throw LinkError(.unexpectedFrame, "snapshot end without a snapshot start")
         }
         guard UInt64(snapshot.entries.count) == snapshot.count, snapshot.entries.digest == digest else {
-            throw LinkError(.malformed, "a snapshot does not add up")
+            throw LinkError(.malformed, "snapshot does not match its entry count or digest")
         }
         self.entries = snapshot.entries
         self.sequence = snapshot.sequence

@@ -28,7 +28,7 @@ package struct NodeID: Hashable, Comparable, Sendable {
     }
 }
 
-/// What nodes tell each other about a client's session. `docs/bridge-protocol.md` describes every byte.
+/// What nodes tell each other about a client's session. `docs/internals/link-protocol.md` describes every byte.
 ///
 /// Each travels in a control frame, in order with the sender's messages and table changes, and is taken in once.
 package enum TakeoverMessage: Hashable, Sendable {
@@ -294,7 +294,7 @@ extension TakeoverMessage {
     package static func decode(_ body: ByteBuffer) throws(LinkError) -> TakeoverMessage {
         var reader = BodyReader(body)
         guard let kind = Kind(rawValue: try reader.integer()) else {
-            throw LinkError(.malformed, "a control message of an unknown kind")
+            throw LinkError(.malformed, "unknown control message type")
         }
         let claim = try reader.linkInteger()
         let message = try Self.decode(kind, claim, &reader)
@@ -323,7 +323,7 @@ extension TakeoverMessage {
             )
         case .answer:
             guard let verdict = Verdict(rawValue: try reader.integer()) else {
-                throw LinkError(.malformed, "an unknown answer to a claim")
+                throw LinkError(.malformed, "unknown response to a session claim")
             }
             return .answer(claim: claim, verdict, epoch: try reader.integer())
         case .subscriptions:
@@ -351,12 +351,12 @@ extension TakeoverMessage {
         case .rest:
             let straggler = try reader.node()
             let flags = try reader.integer(as: UInt8.self)
-            guard flags <= 3 else { throw LinkError(.malformed, "reserved flags of a session's rest are set") }
+            guard flags <= 3 else { throw LinkError(.malformed, "reserved flags of a session backlog are set") }
             let (isMarked, isLast) = (flags & 2 == 2, flags & 1 == 1)
             return .rest(claim: claim, straggler: straggler, isMarked: isMarked, isLast: isLast, reader.rest())
         case .owned:
             guard claim <= UInt64(reader.remaining / 9) else {
-                throw LinkError(.malformed, "more sessions than there are bytes for")
+                throw LinkError(.malformed, "session count exceeds the message length")
             }
             var sessions: [HeldSession] = []
             for _ in 0..<claim {
@@ -366,7 +366,7 @@ extension TakeoverMessage {
             return .owned(sessions)
         case .offer, .moved:
             guard claim <= UInt64(reader.remaining / 10) else {
-                throw LinkError(.malformed, "more sessions than there are bytes for")
+                throw LinkError(.malformed, "session count exceeds the message length")
             }
             var sessions: [OfferedSession] = []
             for _ in 0..<claim {
@@ -406,7 +406,7 @@ extension TakeoverMessage {
             return .barrierPassed(claim, wasStraggler: try reader.flag())
         case .successors:
             guard claim <= UInt64(reader.remaining / 11) else {
-                throw LinkError(.malformed, "more successors than there are bytes for")
+                throw LinkError(.malformed, "successor count exceeds the message length")
             }
             var successors: [String: LinkHello.Successor] = [:]
             for _ in 0..<claim {
@@ -460,14 +460,14 @@ extension BodyReader {
     fileprivate mutating func text() throws(LinkError) -> String {
         let length = try self.count(bytesEach: 1)
         guard let text = String(validating: try self.bytes(length), as: UTF8.self) else {
-            throw LinkError(.malformed, "a name that is not UTF-8")
+            throw LinkError(.malformed, "name is not valid UTF-8")
         }
         return text
     }
 
     fileprivate mutating func flag() throws(LinkError) -> Bool {
         let value = try self.integer(as: UInt8.self)
-        guard value <= 1 else { throw LinkError(.malformed, "a flag is neither set nor clear") }
+        guard value <= 1 else { throw LinkError(.malformed, "invalid boolean value") }
         return value == 1
     }
 }

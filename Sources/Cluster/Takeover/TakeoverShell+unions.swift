@@ -27,8 +27,8 @@ extension TakeoverShell {
             switch union {
             case .claim(let claim):
                 bound.value.logger.notice(
-                    "a client has two sessions, which become one",
-                    metadata: ["client": "\(session.clientID.logged)", "peer": "\(peer)"]
+                    "client has sessions on two nodes; merging them",
+                    metadata: ["client": "\(session.clientID.logged)", "peer": "\(peer.nodeDisplayName)"]
                 )
                 bound.value.unite(claim, peer)
             case .older(let own): bound.value.hub.send(control: TakeoverMessage.owned([own]).encode(), to: peer)

@@ -115,7 +115,10 @@ final class TakeoverShell: LinkObserver {
 
     func onControl(_ body: ByteBuffer, from peer: String) throws(LinkError) {
         let message = try TakeoverMessage.decode(body)
-        self.logger.trace("about sessions, from a peer", metadata: ["peer": "\(peer)", "message": "\(message)"])
+        self.logger.trace(
+            "received session control message",
+            metadata: ["peer": "\(peer.nodeDisplayName)", "message": "\(message)"]
+        )
         switch message {
         case .claim(let claim):
             if self.isInCopy(claim.clientID), self.heldClaims?.append((message, peer)) != nil { return }
@@ -204,7 +207,10 @@ final class TakeoverShell: LinkObserver {
         case .send(.copy, let peer) where !self.hub.knowsStandIns(peer): break
         case .send(.givenAway, let peer) where !self.hub.knowsStandIns(peer): break
         case .send(let message, let peer):
-            self.logger.trace("about sessions, to a peer", metadata: ["peer": "\(peer)", "message": "\(message)"])
+            self.logger.trace(
+                "sending session control message",
+                metadata: ["peer": "\(peer.nodeDisplayName)", "message": "\(message)"]
+            )
             self.hub.send(control: message.encode(), to: peer, isLasting: message.isLasting, flushes: !self.core.isBusy)
         case .observe(let epoch):
             self.broker.observeEpoch(epoch)
@@ -239,7 +245,10 @@ final class TakeoverShell: LinkObserver {
         case .forget(let key):
             self.departing.removeValue(forKey: key)?.forget()
         case .takeBack(let key):
-            self.logger.notice("a session stays here: its move came to nothing", metadata: ["peer": "\(key.newOwner)"])
+            self.logger.notice(
+                "session migration aborted; the session stays on this node",
+                metadata: ["peer": "\(key.newOwner.nodeDisplayName)"]
+            )
             self.departing.removeValue(forKey: key)?.takeBack()
         case .quiesce(let key, let oldOwner, let tableSequence):
             self.quiesce(Cut(key: key, oldOwner: oldOwner, tableSequence: tableSequence))
@@ -293,13 +302,13 @@ final class TakeoverShell: LinkObserver {
     private func noteSilence(of peer: String, isOver: Bool) {
         if isOver {
             self.logger.warning(
-                "a node does not answer: clients that may have their sessions there begin new ones",
-                metadata: ["peer": "\(peer)"]
+                "peer is still unresponsive; clients whose sessions may be on it start new sessions",
+                metadata: ["peer": "\(peer.nodeDisplayName)"]
             )
         } else {
             self.logger.notice(
-                "clients wait for a node that may have their sessions and does not answer",
-                metadata: ["peer": "\(peer)"]
+                "peer is unresponsive; delaying clients whose sessions may be on it",
+                metadata: ["peer": "\(peer.nodeDisplayName)"]
             )
         }
     }
@@ -426,8 +435,8 @@ final class TakeoverShell: LinkObserver {
             ?? self.broker.addRest(image, move: move.number, clientID: clientID, shift: shift)
         guard !isAdded else { return }
         self.logger.error(
-            "messages of a session that has moved cannot be read",
-            metadata: ["peer": "\(move.oldOwner)", "client": "\(clientID.logged)"]
+            "cannot decode the messages of a migrated session",
+            metadata: ["peer": "\(move.oldOwner.nodeDisplayName)", "client": "\(clientID.logged)"]
         )
     }
 
@@ -438,21 +447,22 @@ final class TakeoverShell: LinkObserver {
         let arrived = oldOwners.compactMap { self.arriving.removeValue(forKey: MoveKey(number: number, oldOwner: $0)) }
         if let late = self.core.late[number] {
             self.logger.debug(
-                "a client is not kept waiting for nodes that do not answer",
+                "accepting a client without waiting for unresponsive peers",
                 metadata: [
-                    "client": "\(claim.clientID.logged)", "peers": "\(late.awaited.sorted().joined(separator: ", "))",
+                    "client": "\(claim.clientID.logged)",
+                    "peers": "\(late.awaited.sorted().map { $0.nodeDisplayName }.joined(separator: ", "))",
                 ]
             )
         }
         for oldOwner in oldOwners {
             self.logger.debug(
-                "a session has come here",
-                metadata: ["client": "\(claim.clientID.logged)", "peer": "\(oldOwner)"]
+                "session migrated to this node",
+                metadata: ["client": "\(claim.clientID.logged)", "peer": "\(oldOwner.nodeDisplayName)"]
             )
         }
         for session in arrived where !session.isWhole {
             self.logger.warning(
-                "a session goes on without what waited in it: its node is gone",
+                "session resumed without its queued messages; its previous node is unavailable",
                 metadata: ["client": "\(claim.clientID.logged)"]
             )
         }

@@ -17,7 +17,7 @@ package enum TextFile {
         package var description: String {
             switch self {
             case .system(let reason): reason
-            case .tooLarge(let bytesMax): "it is larger than \(bytesMax) bytes"
+            case .tooLarge(let bytesMax): "the file is larger than \(bytesMax) bytes"
             case .notText: FileText.advice
             case .wrong(let error): error.description
             }

@@ -102,7 +102,8 @@ package struct GossipProfile: Sendable, Equatable {
     /// restart have found it by then, so that what its clients publish reaches them: see `Absentees`.
     package var callsAwaited: TimeAmount { self.callInterval.scaled(5) }
 
-    /// A silent member is declared dead within this time, in any ring of up to a thousand nodes (`docs/gossip.md`).
+    /// A silent member is declared dead within this time, in any ring of up to a thousand nodes
+    /// (`docs/internals/gossip.md`).
     package var verdictTimeout: TimeAmount { self.probeInterval * 22 }
 
     /// Members probed in one round: enough that in a ring of `allPeersMax` somebody probes each member in each round.

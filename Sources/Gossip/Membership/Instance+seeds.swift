@@ -71,7 +71,7 @@ extension Instance {
                 let isStranger = allowed.isEmpty && !addresses.isEmpty
                 if isStranger {
                     self.statistics.strangersDropped += 1
-                    self.seedFailed(index, "without a cluster key only private addresses are talked to")
+                    self.seedFailed(index, "public addresses require a cluster key; set --cluster-key-file")
                 } else {
                     self.settle(index)
                 }

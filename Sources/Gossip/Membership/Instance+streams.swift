@@ -57,7 +57,7 @@ extension Instance {
             self.merge(answer)
             self.onExchange(purpose)
         case (_, .success(.error(let text))): self.onExchangeFailed(purpose, .refused(text))
-        case (_, .success): self.onExchangeFailed(purpose, .refused("answered something else"))
+        case (_, .success): self.onExchangeFailed(purpose, .refused("unexpected response"))
         case (_, .failure(let failure)): self.onExchangeFailed(purpose, failure)
         }
         return self.finish()

@@ -34,7 +34,7 @@ package struct KeyAnswer: Equatable, Sendable {
 
     /// Reads the payload of a response.
     init(payload: [UInt8]) {
-        self.init(refusal: "its answer was not understood")
+        self.init(refusal: "malformed response")
         guard payload.first == SerfMessageType.keyResponse.rawValue else { return }
         var reader = MessagePackReader(payload, range: 1..<payload.count)
         if let answer = try? Self(&reader) { self = answer }
@@ -57,7 +57,7 @@ package struct KeyAnswer: Equatable, Sendable {
             default: try reader.skip(depth: limits.nestingDepth)
             }
         }
-        if isDone { self.remark = message } else { self.refusal = message.isEmpty ? "it gives no reason" : message }
+        if isDone { self.remark = message } else { self.refusal = message.isEmpty ? "no reason given" : message }
     }
 }
 

@@ -40,8 +40,8 @@ package enum KeyOperation: Equatable, Sendable {
         case "_serf_remove-key": make = KeyOperation.remove
         default: return nil
         }
-        guard let bytes = Self.keyBytes(query.payload) else { throw KeyRefusal("the request was not understood") }
-        guard let key = KeyRing.Key(bytes: bytes) else { throw KeyRefusal("a key has 16, 24 or 32 bytes") }
+        guard let bytes = Self.keyBytes(query.payload) else { throw KeyRefusal("malformed request") }
+        guard let key = KeyRing.Key(bytes: bytes) else { throw KeyRefusal("a key must be 16, 24 or 32 bytes long") }
         self = make(key)
     }
 

@@ -160,13 +160,13 @@ package enum GossipError: Error, Equatable, Sendable, CustomStringConvertible {
 
     package var description: String {
         switch self {
-        case .invalidName(let name): "the node name '\(name)' must have 1 to \(Instance.nameBytesMax) bytes"
-        case .invalidPort(let port): "\(port) is not a port"
+        case .invalidName(let name): "the node name '\(name)' must be 1 to \(Instance.nameBytesMax) bytes long"
+        case .invalidPort(let port): "\(port) is not a valid port"
         case .invalidPacketSize(let size, let least):
             "the packet size \(size) is not between \(least) and \(GossipConfiguration.packetBytesMost)"
-        case .invalidLabel(let label): "the label '\(label)' has more than \(Sealing.labelBytesMax) bytes"
-        case .startedWithoutKeys: "the node was started without keys; encryption begins with a restart"
-        case .tagsTooLarge(let bytes): "the tags take \(bytes) bytes; \(SerfTags.bytesMax) is the most"
+        case .invalidLabel(let label): "the label '\(label)' is longer than \(Sealing.labelBytesMax) bytes"
+        case .startedWithoutKeys: "the node was started without cluster keys; restart it to enable encryption"
+        case .tagsTooLarge(let bytes): "the tags are \(bytes) bytes long; the maximum is \(SerfTags.bytesMax)"
         case .unresolvable(let host, let reason): "cannot resolve '\(host)': \(reason)"
         case .portInUse(let transport, let address):
             "gossip port \(address)/\(transport) is in use; is another node running on this host?"

@@ -35,7 +35,7 @@ extension GossipShell {
         }
         guard operation != .list else { return self.loop.makeSucceededFuture(.success(ring)) }
         guard self.keyOperations < Self.operationsMax else {
-            return self.loop.makeSucceededFuture(.failure(KeyRefusal("too many changes of keys at a time")))
+            return self.loop.makeSucceededFuture(.failure(KeyRefusal("too many key changes in progress")))
         }
         self.keyOperations += 1
         let before = self.lastKeyOperation ?? self.loop.makeSucceededVoidFuture()
@@ -70,12 +70,12 @@ extension GossipShell {
         var metadata = operation.metadata(asker)
         switch result {
         case .success(let ring):
-            self.logger.notice("gossip: a query about keys was carried out", metadata: metadata)
+            self.logger.notice("gossip: key change applied", metadata: metadata)
             self.setKeyRing(ring)
             return .success(ring)
         case .failure(let error):
             metadata["reason"] = "\(error)"
-            self.logger.warning("gossip: a query about keys was refused", metadata: metadata)
+            self.logger.warning("gossip: key change refused", metadata: metadata)
             return .failure(KeyRefusal("\(error)"))
         }
     }
@@ -85,7 +85,7 @@ extension GossipShell {
         guard !self.isClosed else { return self.loop.makeFailedFuture(GossipError.closed) }
         guard let name = self.instance?.name else { return self.loop.makeFailedFuture(GossipError.closed) }
         guard self.keyQuery == nil else {
-            return self.loop.makeFailedFuture(KeyRefusal("another command about keys is underway; try again"))
+            return self.loop.makeFailedFuture(KeyRefusal("another key operation is in progress; try again"))
         }
         let promise = self.loop.makePromise(of: KeyReport.self)
         self.keyQuery = PendingKeyQuery(promise: promise)

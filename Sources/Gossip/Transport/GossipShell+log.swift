@@ -9,23 +9,23 @@ extension GossipShell {
         switch event {
         case .joined(let member): self.logger.notice("member joined", metadata: member.metadataWithTags)
         case .updated(let member): self.logger.debug("member updated", metadata: member.metadata)
-        case .suspected(let member): self.logger.info("member does not answer", metadata: member.metadata)
+        case .suspected(let member): self.logger.info("member is unresponsive", metadata: member.metadata)
         case .failed(let member): self.logger.warning("member failed", metadata: member.metadata)
         case .left(let member): self.logger.notice("member left", metadata: member.metadata)
         case .replaced(_, let new): self.logger.notice("member restarted", metadata: new.metadataWithTags)
         case .renumbered(let epoch):
             self.logger.info(
-                "this node was here before, with the clock ahead of what it is now; it goes on with a later boot epoch",
+                "an earlier run of this node had a later clock; continuing with a higher boot epoch",
                 metadata: ["epoch": "\(epoch)"]
             )
         case .nameConflict(let name, let holder, let claimant, true):
             self.logger.critical(
-                "the name of this node is taken by another live node; start it under another name",
+                "node name is in use by another live node; start this node with a different name",
                 metadata: ["name": "\(name)", "holder": "\(holder)", "own address": "\(claimant)"]
             )
         case .nameConflict(let name, let holder, let claimant, false):
             self.logger.error(
-                "two live nodes have one name; the later is refused",
+                "two live nodes have the same name; refusing the newer one",
                 metadata: ["name": "\(name)", "holder": "\(holder)", "claimant": "\(claimant)"]
             )
         }
@@ -37,40 +37,43 @@ extension GossipShell {
         switch notice {
         case .seedFailed(let index, let reason):
             self.logger.debug(
-                "a seed does not answer yet",
+                "seed has not responded yet",
                 metadata: ["seed": "\(self.describe(seed: index))", "reason": "\(reason)"]
             )
         case .seedSilent(let index, let attempts, let reason, let isAlone):
             self.logger.log(
                 level: isAlone ? .warning : .notice,
-                isAlone ? "cannot join through seed; trying on" : "a seed does not answer; trying on",
+                isAlone ? "cannot join through seed; retrying" : "seed is unresponsive; retrying",
                 metadata: ["seed": "\(self.describe(seed: index))", "reason": "\(reason)", "attempts": "\(attempts)"]
             )
         case .seedAnswered(let index):
             self.logger.info("joined through seed", metadata: ["seed": "\(self.describe(seed: index))"])
         case .answersOnlyStreams(let name, let address):
             self.logger.warning(
-                "member answers over TCP but not over UDP; is the UDP port open?",
+                "member responds over TCP but not UDP; check that the UDP gossip port is open",
                 metadata: ["name": "\(name)", "address": "\(address)"]
             )
         case .incompatible(let name):
-            self.logger.error("member table refused: protocol versions do not fit", metadata: ["from": "\(name)"])
+            self.logger.error(
+                "member list rejected: incompatible gossip protocol versions",
+                metadata: ["from": "\(name)"]
+            )
         case .addressRefused(let name, let address):
             self.logger.warning(
-                "member ignored: its address is not private, and there is no cluster key",
+                "member ignored: public addresses require a cluster key; set --cluster-key-file",
                 metadata: ["name": "\(name)", "address": "\(address)"]
             )
         case .memberLimit(let limit):
-            self.logger.error("member ignored: the table is full", metadata: ["limit": "\(limit)"])
+            self.logger.error("member ignored: member limit reached", metadata: ["limit": "\(limit)"])
         case .selfAccused(let accuser, let incarnation):
             self.logger.info(
-                "this node was accused of being dead; refuted",
+                "refuted a report that this node had failed",
                 metadata: ["from": "\(accuser)", "incarnation": "\(incarnation)"]
             )
         case .starved(let milliseconds):
             self.logger.log(
                 level: milliseconds >= 1_000 ? .warning : .debug,
-                "gossip was held up; judgement put off",
+                "gossip was stalled; postponing failure detection",
                 metadata: ["milliseconds": "\(milliseconds)"]
             )
         }
@@ -85,7 +88,7 @@ extension GossipShell {
     func logDropped(_ error: WireError, from source: String) {
         guard self.mayLog(kind: "\(error)") else { return }
         self.logger.warning(
-            "gossip: dropped what came from another node: \(error.reason)",
+            "gossip: dropped a message: \(error.reason)",
             metadata: ["source": "\(source)"]
         )
     }
@@ -93,7 +96,7 @@ extension GossipShell {
     func logRefusedStream(from source: NodeAddress) {
         guard self.mayLog(kind: "refusedStream") else { return }
         self.logger.warning(
-            "gossip: a connection was refused: as many are open as are allowed, of its address or at all",
+            "gossip: connection refused: total or per-address connection limit reached",
             metadata: ["source": "\(source)"]
         )
     }
@@ -123,8 +126,8 @@ extension GossipShell {
         guard let unsaid = self.memberLines.takeLine(.now()) else { return false }
         if unsaid > 0 {
             self.logger.warning(
-                "gossip: too much has changed to be told line by line",
-                metadata: ["unsaid": "\(unsaid)"]
+                "gossip: too many membership changes; log lines were suppressed",
+                metadata: ["suppressed": "\(unsaid)"]
             )
         }
         return true

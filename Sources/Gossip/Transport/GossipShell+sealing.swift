@@ -1,12 +1,13 @@
 internal import Logging
 internal import NIOCore
+import Support
 
 /// Adds label and encryption to everything that is sent, and removes them from everything that comes.
 extension GossipShell {
     func setKeyRing(_ ring: KeyRing) {
         guard self.sealing.ring != ring else { return }
         self.sealing.ring = ring
-        self.logger.notice("gossip: keys were changed", metadata: ["keys": "\(ring.keys.count)"])
+        self.logger.notice("gossip: cluster keys changed", metadata: ["keys": "\(ring.keys.count)"])
     }
 
     func seal(packet: [UInt8]) -> [UInt8] {
@@ -39,7 +40,7 @@ extension GossipShell {
     }
 
     func malformedStream(_ error: WireError, from remote: SocketAddress?) {
-        self.count(error, from: remote.map { "\($0)" } ?? "")
+        self.count(error, from: remote?.plainDescription ?? "")
     }
 
     private func count(_ error: WireError, from source: String) {
@@ -54,7 +55,10 @@ extension GossipShell {
         case .limitExceeded: self.counted.oversized += 1
         default:
             self.counted.malformed += 1
-            self.logger.debug("gossip: not understood", metadata: ["error": "\(error)", "source": "\(source)"])
+            self.logger.debug(
+                "gossip: dropped a malformed message",
+                metadata: ["error": "\(error.reason)", "source": "\(source)"]
+            )
             return
         }
         self.logDropped(error, from: source)
@@ -65,13 +69,25 @@ extension WireError {
     /// The reason in words, for whoever sets up the nodes.
     var reason: String {
         switch self {
-        case .encrypted: "it is encrypted, and this node has no key"
-        case .notEncrypted: "it is not encrypted, and this node has a key"
-        case .wrongKey: "it is encrypted with a key that this node does not have, or was changed on the way"
-        case .labelled: "it has a label, and this node has none"
-        case .wrongLabel: "it does not have the label of this node"
-        case .limitExceeded: "it is larger than is taken: \(self)"
-        default: "it was not understood: \(self)"
+        case .encrypted: "it is encrypted, but this node has no cluster key"
+        case .notEncrypted: "it is not encrypted, but this node has a cluster key"
+        case .wrongKey: "it is encrypted with an unknown key or was modified in transit"
+        case .labelled: "it has a gossip label, but this node has none"
+        case .wrongLabel: "its gossip label does not match this node's"
+        case .limitExceeded(.nestingDepth): "it is nested too deeply"
+        case .limitExceeded(.mapEntries): "it has too many map entries"
+        case .limitExceeded(.arrayElements): "it has too many array elements"
+        case .limitExceeded(.decompressedBytes): "it is too large after decompression"
+        case .limitExceeded(.messagesInPacket): "it has too many parts"
+        case .limitExceeded(.nodesInStream): "it lists too many nodes"
+        case .limitExceeded(.streamBytes): "it is too large"
+        case .truncated: "it is truncated"
+        case .unexpectedFormat(_, let offset): "it has an unexpected MessagePack type at byte \(offset)"
+        case .outOfRange(let offset): "it has an out-of-range number at byte \(offset)"
+        case .unknownMessageType(let number): "it has the unknown message type \(number)"
+        case .checksumMismatch: "its checksum does not match"
+        case .badCompression: "it cannot be decompressed"
+        case .replayed: "it was already received"
         }
     }
 

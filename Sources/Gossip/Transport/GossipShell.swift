@@ -187,7 +187,7 @@ final class GossipShell {
     }
 
     func datagramError(_ error: any Error) {
-        self.logger.debug("gossip: datagram socket", metadata: ["error": "\(Self.reason(error))"])
+        self.logger.debug("gossip: UDP socket error", metadata: ["error": "\(Self.reason(error))"])
     }
 
     func breakDatagrams() {
@@ -225,7 +225,7 @@ final class GossipShell {
         if !self.hasLoggedStranger {
             self.hasLoggedStranger = true
             self.logger.warning(
-                "gossip: dropped bytes from an address that is not private; a cluster key would admit it",
+                "gossip: dropped traffic from a public address; set --cluster-key-file to allow public addresses",
                 metadata: ["source": "\(source)"]
             )
         }
@@ -276,13 +276,13 @@ final class GossipShell {
         guard let target = self.reachable(address) else {
             // Put off, since the core must not be called while its directives are being carried out.
             self.loop.assumeIsolated().execute {
-                handler.end(.failure(.unreachable("no route to this kind of address")))
+                handler.end(.failure(.unreachable("no route to this address family")))
             }
             return
         }
         let bound = NIOLoopBound(handler, eventLoop: self.loop)
         let deadline = self.loop.assumeIsolated().scheduleTask(in: timeout) {
-            handler.end(.failure(.unreachable("no answer within \(timeout.nanoseconds / 1_000_000) ms")))
+            handler.end(.failure(.unreachable("no response within \(timeout.nanoseconds / 1_000_000) ms")))
         }
         ClientBootstrap(group: self.loop)
             .connectTimeout(timeout)
@@ -305,8 +305,8 @@ final class GossipShell {
 
     private static func reason(_ error: any Error) -> String {
         if let error = error as? IOError { return error.plainReason }
-        if case ChannelError.connectTimeout = error { return "no connection in time" }
-        return "\(error)"
+        if case ChannelError.connectTimeout = error { return "connection timed out" }
+        return plainDescription(of: error)
     }
 }
 

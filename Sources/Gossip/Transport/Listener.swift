@@ -1,5 +1,6 @@
 internal import NIOCore
 internal import NIOPosix
+import Support
 
 #if canImport(Glibc)
 internal import Glibc
@@ -120,7 +121,7 @@ struct Listener {
         if let error = error as? IOError, error.errnoCode == EADDRINUSE {
             return .portInUse(transport: transport, address: place)
         }
-        let reason = (error as? IOError)?.plainReason ?? "\(error)"
+        let reason = (error as? IOError)?.plainReason ?? plainDescription(of: error)
         return .cannotBind(transport: transport, address: place, reason: reason)
     }
 }
@@ -128,6 +129,7 @@ struct Listener {
 extension IOError {
     /// The system's text for the error, without the name of the call that failed.
     var plainReason: String {
-        self.errnoCode == EADDRNOTAVAIL ? "the address is not this host's" : String(cString: strerror(self.errnoCode))
+        self.errnoCode == EADDRNOTAVAIL
+            ? "the address does not belong to this host" : String(cString: strerror(self.errnoCode))
     }
 }

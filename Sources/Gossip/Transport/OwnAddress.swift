@@ -112,22 +112,22 @@ struct OwnAddress: Equatable, Sendable {
         case nil: break
         case .loopback:
             logger.notice(
-                "this host has no address but loopback, so nodes on others cannot reach it; --advertise would name one",
+                "only a loopback address was found; nodes on other hosts cannot reach this node; set --advertise",
                 metadata: metadata
             )
         case .publicWithoutKey:
             logger.warning(
                 """
-                the gossip address of this node is public, and without a key other nodes ignore it: set \
-                --cluster-key-file, or --advertise with a private address
+                this node's gossip address is public; other nodes ignore it without a cluster key; set \
+                --cluster-key-file, or set --advertise to a private address
                 """,
                 metadata: metadata
             )
         case .family:
             logger.warning(
                 """
-                the advertised gossip address is of a family that gossip is not bound to, so it cannot answer there: \
-                set --bind to an address of that family
+                the advertised and bound gossip addresses use different IP versions; this node is unreachable at the \
+                advertised address; set --bind to an address of the same IP version
                 """,
                 metadata: metadata
             )
@@ -149,7 +149,9 @@ extension NodeAddress {
             guard usable.isEmpty, !addresses.isEmpty else { return .success(usable) }
             let families = self.isIPv4 ? ("IPv6", "IPv4") : ("IPv4", "IPv6")
             return .failure(
-                .unreachable("it has \(families.0) addresses only, and gossip is bound to \(families.1): set --bind")
+                .unreachable(
+                    "the host has only \(families.0) addresses, but gossip is bound to \(families.1); set --bind"
+                )
             )
         }
     }

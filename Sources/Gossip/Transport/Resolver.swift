@@ -27,7 +27,7 @@ enum Resolver {
         // The first of answer and deadline counts; a promise ignores what comes after.
         let promise = loop.makePromise(of: Result<[NodeAddress], StreamFailure>.self)
         let deadline = loop.scheduleTask(in: timeout) {
-            promise.succeed(.failure(.unreachable("the name service does not answer")))
+            promise.succeed(.failure(.unreachable("DNS lookup timed out")))
         }
         NIOThreadPool.singleton.runIfActive(eventLoop: loop) { Self.lookUp(host, port: port) }
             .recover { .failure(.unreachable("\($0)")) }
@@ -44,7 +44,7 @@ enum Resolver {
     static func addresses(_ host: String, _ port: Int, _ loop: any EventLoop) async throws -> [NodeAddress] {
         switch try await Self.resolve(host, port: UInt16(clamping: port), on: loop).get() {
         case .success(let addresses) where !addresses.isEmpty: return addresses
-        case .success: throw GossipError.unresolvable(host: host, reason: "no address")
+        case .success: throw GossipError.unresolvable(host: host, reason: "no address found")
         case .failure(let failure): throw GossipError.unresolvable(host: host, reason: failure.text)
         }
     }
@@ -71,7 +71,7 @@ enum Resolver {
             }
             entry = info.ai_next
         }
-        return addresses.isEmpty ? .failure(.unreachable("no address")) : .success(addresses)
+        return addresses.isEmpty ? .failure(.unreachable("no address found")) : .success(addresses)
     }
 
     /// The source address this host would use towards another one. Connecting a UDP socket asks the routing table and

@@ -1,4 +1,5 @@
 internal import NIOCore
+import Support
 
 /// A stream that somebody else opened: reads one message, writes at most one answer, closes. Owned by the gossip event
 /// loop.
@@ -117,11 +118,11 @@ final class OutboundStreamHandler: ChannelInboundHandler {
     }
 
     func channelInactive(context: ChannelHandlerContext) {
-        self.end(.failure(.refused("closed without an answer")))
+        self.end(.failure(.refused("connection closed without a response")))
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        self.end(.failure(.unreachable((error as? IOError)?.plainReason ?? "\(error)")))
+        self.end(.failure(.unreachable((error as? IOError)?.plainReason ?? plainDescription(of: error))))
         context.close(promise: nil)
     }
 

@@ -81,12 +81,12 @@ package enum KeyRingError: Error, Equatable, Sendable, CustomStringConvertible {
     package var description: String {
         switch self {
         case .tooManyKeys: "more than \(KeyRing.countMax) keys"
-        case .unknownKey: "there is no such key"
-        case .primaryKey: "the key is the one that encrypts; make another the first before"
-        case .noKeys: "there is no key in it"
-        case .invalidLine(let line): "line \(line) is not the base64 of 16, 24 or 32 bytes"
-        case .invalidElement(let place): "key \(place) is not the base64 of 16, 24 or 32 bytes"
-        case .invalidJSON: "it begins like a JSON array and is no array of strings"
+        case .unknownKey: "the key is not installed"
+        case .primaryKey: "the primary key cannot be removed; switch to another key first"
+        case .noKeys: "the file contains no keys"
+        case .invalidLine(let line): "line \(line) is not a base64-encoded key of 16, 24 or 32 bytes"
+        case .invalidElement(let place): "key \(place) is not a base64-encoded key of 16, 24 or 32 bytes"
+        case .invalidJSON: "the file starts with '[' but is not a JSON array of strings"
         }
     }
 }

@@ -77,12 +77,12 @@ public struct ACLFile: Sendable {
         let (keyword, rest) = Self.firstWord(line)
         switch keyword {
         case "user", "clientid":
-            guard !rest.isEmpty else { throw AccessFileError("'\(keyword)' without a name") }
+            guard !rest.isEmpty else { throw AccessFileError("'\(keyword)' requires a name") }
             section = keyword == "user" ? .user(UserName(String(rest))) : .client(UserName(String(rest)))
         case "topic":
             let rule = try Self.rule(rest)
             guard TopicRules.isPlainFilter(rule.filter) else {
-                throw AccessFileError("not a topic filter: '\(String(decoding: rule.filter, as: UTF8.self))'")
+                throw AccessFileError("invalid topic filter '\(String(decoding: rule.filter, as: UTF8.self))'")
             }
             switch section {
             case .anonymous: self.anonymous.append(rule)
@@ -92,26 +92,31 @@ public struct ACLFile: Sendable {
         case "pattern":
             let rule = try Self.rule(rest)
             guard TopicPattern.isValid(rule.filter) else {
-                throw AccessFileError("not a topic filter: '\(String(decoding: rule.filter, as: UTF8.self))'")
+                throw AccessFileError("invalid topic filter '\(String(decoding: rule.filter, as: UTF8.self))'")
             }
             self.patterns.append(rule)
         default:
-            throw AccessFileError("'\(keyword)' is neither 'user', 'clientid', 'topic' nor 'pattern'")
+            throw AccessFileError("unknown keyword '\(keyword)'; expected 'user', 'clientid', 'topic' or 'pattern'")
         }
     }
 
     private static func rule(_ text: Substring) throws(AccessFileError) -> Rule {
         let (word, rest) = Self.firstWord(text)
-        guard !text.isEmpty else { throw AccessFileError("a rule without a topic filter") }
+        guard !text.isEmpty else { throw AccessFileError("the rule has no topic filter") }
         if let right = Right(rawValue: String(word)) {
-            guard !rest.isEmpty else { throw AccessFileError("'\(word)' without a topic filter") }
+            guard !rest.isEmpty else { throw AccessFileError("'\(word)' requires a topic filter") }
             return Rule(right: right, filter: Array(rest.utf8))
         }
         // A misspelt right must not become a part of the filter, and so allow what it should deny. Only these two
         // blanks are looked for: others may belong to the filter.
         guard !text.contains(where: { $0 == " " || $0 == "\t" }) else {
             let rights = Right.allCases.map { "'\($0.rawValue)'" }.joined(separator: ", ")
-            throw AccessFileError("'\(word)' is none of \(rights); a filter with spaces needs its right written out")
+            throw AccessFileError(
+                """
+                unknown permission '\(word)'; expected one of \(rights); a filter that contains spaces requires an \
+                explicit permission
+                """
+            )
         }
         return Rule(right: .readwrite, filter: Array(text.utf8))
     }

@@ -51,7 +51,7 @@ final class AccessControl: Sendable {
             }
         }
         if let jwt = access.jwt {
-            let tokens = try Self.read("keys for tokens", Self.files(of: jwt).joined(separator: ", ")) {
+            let tokens = try Self.read("JWT keys", Self.files(of: jwt).joined(separator: ", ")) {
                 _ throws(AccessFileError) in try JWTKeySet(jwt)
             }
             tokens.logOmissions(configuration.logger)
@@ -120,7 +120,7 @@ final class AccessControl: Sendable {
             }
         }
         if let jwt = self.configuration.jwt {
-            reloader.add("keys for tokens", files: Self.files(of: jwt)) {
+            reloader.add("JWT keys", files: Self.files(of: jwt)) {
                 let tokens = try JWTKeySet(jwt)
                 tokens.logOmissions(self.logger)
                 self.state.withLock { $0.tokens = tokens }
@@ -199,8 +199,7 @@ final class AccessControl: Sendable {
         guard !self.allowsPublicAddresses, !request.isFromPrivateAddress else { return .anonymous }
         return .refused(
             .notAuthorized,
-            "a client from a public address was refused: without authentication only loopback and private "
-                + "addresses are served (setting: --allow-public)"
+            "client refused: connections from public addresses require authentication (setting: --allow-public)"
         )
     }
 
@@ -211,15 +210,18 @@ final class AccessControl: Sendable {
         var setting: String {
             let name = request.listener
             let hasFlag = ["mqtt", "mqtts", "ws", "wss"].contains(name)
-            let own = hasFlag ? "--\(name)-anonymous for its listener" : "anonymous of the listener \(name)"
+            let own = hasFlag ? "--\(name)-anonymous for this listener" : "'anonymous' in listener \(name)"
             return "(setting: --anonymous, or \(own))"
         }
         switch policy {
         case .everyone: return .anonymous
         case .privateAddresses where request.isFromPrivateAddress: return .anonymous
         case .privateAddresses:
-            return .refused(.notAuthorized, "a client without credentials from a public address was refused \(setting)")
-        case .nobody: return .refused(.notAuthorized, "a client without credentials was refused \(setting)")
+            return .refused(
+                .notAuthorized,
+                "client refused: anonymous access from public addresses is not allowed \(setting)"
+            )
+        case .nobody: return .refused(.notAuthorized, "client refused: anonymous access is not allowed \(setting)")
         }
     }
 
@@ -242,7 +244,7 @@ final class AccessControl: Sendable {
         if let user = request.certificateUser { return .accepted(AcceptedClient(userName: user), .none) }
         if request.isAnonymous { return Self.anonymousVerdict(request, policy ?? .nobody) }
         guard let password = request.password else {
-            return .refused(.badUserNameOrPassword, "a client was refused: no password")
+            return .refused(.badUserNameOrPassword, "client refused: no password given")
         }
         if let jwt = self.configuration.jwt, JWTKeySet.looksLikeToken(password) {
             return await self.tokenVerdict(jwt, password, request, now: now)
@@ -259,7 +261,10 @@ final class AccessControl: Sendable {
         switch decision {
         case .accept(let client): return await self.explained(Self.accepted(client), request)
         case .refuse(let reason):
-            let verdict = LoginVerdict.refused(Self.connAckReason(reason), "the authenticator refused a client")
+            let verdict = LoginVerdict.refused(
+                Self.connAckReason(reason),
+                "client refused: rejected by the authenticator"
+            )
             return await self.explained(verdict, request)
         case .pass: return nil
         }
@@ -275,7 +280,10 @@ final class AccessControl: Sendable {
 
     static func accepted(_ client: AcceptedClient) -> LoginVerdict {
         if let wrong = client.grant?.invalidFilter {
-            return .refused(.notAuthorized, "a client was granted a wrong topic filter: '\(wrong)'")
+            return .refused(
+                .notAuthorized,
+                "client refused: its permissions contain the invalid topic filter '\(wrong)'"
+            )
         }
         return .accepted(client, .none)
     }
@@ -292,16 +300,16 @@ final class AccessControl: Sendable {
         now: UInt64
     ) async -> LoginVerdict {
         guard let keys = self.state.withLock({ $0.tokens }), let (claims, keyID) = await keys.verify(token) else {
-            return .refused(.badUserNameOrPassword, "a client was refused: its token is of no known key")
+            return .refused(.badUserNameOrPassword, "client refused: the token is not signed with a known key")
         }
         switch claims.check(jwt, userName: request.userName, now: now) {
         case .refused(let explanation):
-            let owner = claims.userName(jwt).map { " (it is of '\($0.logged)')" } ?? ""
-            return .refused(.badUserNameOrPassword, "a client was refused: \(explanation)\(owner)")
+            let owner = claims.userName(jwt).map { " (token user: '\($0.logged)')" } ?? ""
+            return .refused(.badUserNameOrPassword, "client refused: \(explanation)\(owner)")
         case .accepted(let client):
             // The keys may have been read again meanwhile.
             guard self.isInForce(.token(keyID: keyID), userName: client.userName) else {
-                return .refused(.badUserNameOrPassword, "a client was refused: its token's key is gone")
+                return .refused(.badUserNameOrPassword, "client refused: the token's signing key was removed")
             }
             return .accepted(client, .token(keyID: keyID))
         }
@@ -309,7 +317,7 @@ final class AccessControl: Sendable {
 
     private func passwordVerdict(_ request: AuthenticationRequest, _ password: [UInt8]) async -> LoginVerdict {
         let user = request.userName ?? ""
-        let refused = LoginVerdict.refused(.badUserNameOrPassword, "a client was refused: wrong user name or password")
+        let refused = LoginVerdict.refused(.badUserNameOrPassword, "client refused: wrong user name or password")
         let found = self.state.withLock { state in
             state.passwords.map { (hash: $0.hashes[UserName(user)], effort: $0.effort) }
         }
@@ -360,7 +368,7 @@ final class AccessControl: Sendable {
     func verdict(provedBy verifier: SCRAMVerifier, user: String) -> LoginVerdict {
         let hash = self.state.withLock { $0.passwords?.hashes[UserName(user)] }
         guard let hash, hash.scram == verifier else {
-            return .refused(.notAuthorized, "a client was refused: its password was changed")
+            return .refused(.notAuthorized, "client refused: the password has changed")
         }
         return .accepted(AcceptedClient(userName: user), .password(hash))
     }

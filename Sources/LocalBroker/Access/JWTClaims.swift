@@ -36,26 +36,26 @@ struct JWTClaims: JWTPayload {
     func check(_ configuration: JWTConfiguration, userName: String?, now: UInt64) -> Verdict {
         var expiresAt: UInt64?
         if let claim = self.values["exp"] {
-            guard let seconds = claim.seconds else { return .refused("the token's 'exp' is no time") }
+            guard let seconds = claim.seconds else { return .refused("the token's 'exp' claim is not a timestamp") }
             let end = min(seconds, .max - Self.leewaySeconds) + Self.leewaySeconds
             guard end > now else { return .refused("the token has expired") }
             expiresAt = end
         }
         if let claim = self.values["nbf"] {
-            guard let seconds = claim.seconds else { return .refused("the token's 'nbf' is no time") }
+            guard let seconds = claim.seconds else { return .refused("the token's 'nbf' claim is not a timestamp") }
             guard seconds <= now + Self.leewaySeconds else { return .refused("the token is not valid yet") }
         }
         if let audience = configuration.audience, self.values["aud"]?.strings?.contains(audience) != true {
-            return .refused("the token is for another audience")
+            return .refused("the token's audience does not match")
         }
         if let issuer = configuration.issuer, self.values["iss"] != .string(issuer) {
-            return .refused("the token is of another issuer")
+            return .refused("the token's issuer does not match")
         }
         guard let user = self.userName(configuration) else {
-            return .refused("the token has no claim '\(configuration.userClaim)'")
+            return .refused("the token has no '\(configuration.userClaim)' claim")
         }
         if let userName, !userName.isEmpty, !userName.utf8.elementsEqual(user.utf8) {
-            return .refused("the token is of another user than CONNECT says")
+            return .refused("the token's user does not match the user name in CONNECT")
         }
         let grant: TopicGrant?
         do throws(AccessFileError) {
@@ -81,7 +81,7 @@ struct JWTClaims: JWTPayload {
                 guard let value else { return [] }
                 isThere = true
                 guard case .array = value, let filters = value.strings else {
-                    throw AccessFileError("the token's '\(name)' is no list of topic filters")
+                    throw AccessFileError("the token's '\(name)' claim is not a list of topic filters")
                 }
                 return filters
             }
@@ -89,7 +89,7 @@ struct JWTClaims: JWTPayload {
             grant.subscribe = try filters("subs", self.values["subs"])
             if let acl = self.values["acl"] {
                 guard case .object(let lists) = acl else {
-                    throw AccessFileError("the token's 'acl' has no lists 'pub', 'sub' and 'all'")
+                    throw AccessFileError("the token's 'acl' claim must be an object with 'pub', 'sub' or 'all' lists")
                 }
                 isThere = true
                 let all = try filters("all", lists["all"])
@@ -97,7 +97,7 @@ struct JWTClaims: JWTPayload {
                 grant.subscribe += try filters("sub", lists["sub"]) + all
             }
             if let wrong = grant.invalidFilter {
-                throw AccessFileError("the token has a wrong topic filter: '\(wrong)'")
+                throw AccessFileError("the token contains the invalid topic filter '\(wrong)'")
             }
             return isThere ? grant : nil
         }

@@ -60,9 +60,9 @@ struct JWTKeySet: Sendable {
         }
         guard !self.keys.isEmpty else {
             let reasons = self.omissions.prefix(3).map { "; \($0)" }.joined()
-            throw AccessFileError("tokens are to be taken, but no file holds a key for them\(reasons)")
+            throw AccessFileError("JWT authentication is enabled, but no file contains a usable key\(reasons)")
         }
-        if self.keys.count > Self.keysMax { throw AccessFileError("more than \(Self.keysMax) keys for tokens") }
+        if self.keys.count > Self.keysMax { throw AccessFileError("too many JWT keys; the maximum is \(Self.keysMax)") }
     }
 
     /// The secret is the file's bytes. If these are text with a byte order mark, in UTF-16 or with blanks at the ends,
@@ -74,15 +74,15 @@ struct JWTKeySet: Sendable {
         let text = Self.text(of: bytes)
         guard max(secret.count, text?.count ?? 0) >= Self.secretBytesMin else {
             throw AccessFileError(
-                "a secret for tokens has at least \(Self.secretBytesMin) bytes, and not \(secret.count)"
+                "a JWT secret must be at least \(Self.secretBytesMin) bytes long, but this one has \(secret.count)"
             )
         }
         self.add(hmac: secret)
         guard let text, text != secret else { return }
         self.add(hmac: text)
         if text.count < Self.secretBytesMin {
-            let form = "without its byte order mark and the blanks at its ends the secret has \(text.count) bytes"
-            self.omissions.append("'\(path)': \(form), and at least \(Self.secretBytesMin) are needed")
+            let form = "the secret is \(text.count) bytes long without its byte order mark and surrounding whitespace"
+            self.omissions.append("'\(path)': \(form); the minimum is \(Self.secretBytesMin)")
         }
     }
 
@@ -95,11 +95,11 @@ struct JWTKeySet: Sendable {
         let key = isPublic ? nil : try? JSONDecoder().decode(WebKey.self, from: Data(text.utf8))
         guard isPublic || key != nil else { return nil }
         guard let key, key.kty == "oct", let secret = key.k.flatMap(Base64.decodeForURLs) else {
-            throw AccessFileError("it holds a public key and no secret (setting: --jwt-key-file)")
+            throw AccessFileError("the file contains a public key, not a secret; use --jwt-key-file for public keys")
         }
         guard secret.count >= Self.secretBytesMin else {
             throw AccessFileError(
-                "the secret in it has \(secret.count) bytes, and at least \(Self.secretBytesMin) are needed"
+                "the secret is \(secret.count) bytes long; the minimum is \(Self.secretBytesMin)"
             )
         }
         return secret
@@ -130,12 +130,14 @@ struct JWTKeySet: Sendable {
         guard blocks.isEmpty else { return }
         guard !file.blocks.isEmpty else {
             throw AccessFileError(
-                "neither a public key in PEM, which begins with '-----BEGIN PUBLIC KEY-----', nor a JSON Web Key Set"
+                "expected a PEM public key ('-----BEGIN PUBLIC KEY-----') or a JSON Web Key Set"
             )
         }
         // Takes no key from a certificate: a chain also has those of others.
         let command = file.labels.contains("PRIVATE KEY") ? "openssl pkey -pubout" : "openssl x509 -noout -pubkey"
-        throw AccessFileError("no public key but \(file.labels); the key of it is printed by '\(command) -in \(path)'")
+        throw AccessFileError(
+            "expected a public key but found \(file.labels); extract the public key with '\(command) -in \(path)'"
+        )
     }
 
     private mutating func add(publicKey block: PEMFile.Block) throws(AccessFileError) {
@@ -155,14 +157,14 @@ struct JWTKeySet: Sendable {
         } else {
             throw AccessFileError(
                 line: block.line,
-                "not a public key of a known kind: RSA of at least 2048 bits, P-256, P-384, P-521 or Ed25519"
+                "unsupported public key; use RSA (at least 2048 bits), P-256, P-384, P-521 or Ed25519"
             )
         }
     }
 
     /// Logs which keys of a set are left out.
     func logOmissions(_ logger: Logger) {
-        for omission in self.omissions { logger.warning("a key for tokens is not used: \(omission)") }
+        for omission in self.omissions { logger.warning("ignoring a JWT key: \(omission)") }
     }
 
     /// A key set, or what some programs write instead: a list of keys, or a single one.
@@ -218,44 +220,50 @@ struct JWTKeySet: Sendable {
         do {
             set = try decoder.decode(WebKeySet.self, from: Data(text.utf8))
         } catch DecodingError.keyNotFound {
-            throw AccessFileError("not a JSON Web Key Set: it has no 'keys'")
+            throw AccessFileError("not a JSON Web Key Set: 'keys' is missing")
         } catch DecodingError.dataCorrupted {
-            throw AccessFileError("not a JSON Web Key Set: it is not valid JSON, or a part of it is missing")
+            throw AccessFileError("not a JSON Web Key Set: the JSON is invalid or truncated")
         } catch {
-            throw AccessFileError("not a JSON Web Key Set: \(error)")
+            throw AccessFileError("not a JSON Web Key Set: expected an object with a 'keys' array")
         }
-        guard set.keys.count <= Self.keysMax else { throw AccessFileError("more than \(Self.keysMax) keys for tokens") }
+        guard set.keys.count <= Self.keysMax else {
+            throw AccessFileError("too many JWT keys; the maximum is \(Self.keysMax)")
+        }
         for (index, member) in set.keys.enumerated() {
             do {
-                guard let key = member.key else { throw AccessFileError("it is not a key") }
+                guard let key = member.key else { throw AccessFileError("not a JSON Web Key") }
                 try self.add(key)
             } catch {
                 let name = member.key?.kid.map { " ('\($0)')" } ?? ""
-                let reason = (error as? AccessFileError)?.reason ?? "\(error)"
+                let reason = (error as? AccessFileError)?.reason ?? "the key parameters are invalid or unsupported"
                 self.omissions.append("'\(path)', key \(index + 1)\(name): \(reason)")
             }
         }
     }
 
     private mutating func add(_ jwk: WebKey) throws {
-        if let use = jwk.use, use != "sig" { throw AccessFileError("its use is '\(use)'") }
+        if let use = jwk.use, use != "sig" { throw AccessFileError("'use' is '\(use)', not 'sig'") }
         let count = self.keys.count
         switch (jwk.kty, jwk.crv) {
         case ("RSA", _):
-            guard let modulus = jwk.n, let exponent = jwk.e else { throw AccessFileError("it is not a public key") }
+            guard let modulus = jwk.n, let exponent = jwk.e else {
+                throw AccessFileError("the public key parameters are missing")
+            }
             let key = try JWTKit.Insecure.RSA.PublicKey(modulus: modulus, exponent: exponent)
             self.add(rsa: key, kid: jwk.kid, only: jwk.alg, material: Array("\(modulus).\(exponent)".utf8))
         case ("EC", let curve?):
-            guard let x = jwk.x, let y = jwk.y else { throw AccessFileError("it is not a public key") }
+            guard let x = jwk.x, let y = jwk.y else { throw AccessFileError("the public key parameters are missing") }
             try self.add(curve: curve, x, y, jwk)
         case ("OKP", "Ed25519"):
-            guard let x = jwk.x else { throw AccessFileError("it is not a public key") }
+            guard let x = jwk.x else { throw AccessFileError("the public key parameters are missing") }
             let key = try EdDSA.PublicKey(x: x, curve: .ed25519)
             let material = Array("Ed25519.\(x).\(jwk.y ?? "")".utf8)
             self.add("EdDSA", jwk.kid, only: jwk.alg, material: material) { await $0.add(eddsa: key) }
-        default: throw AccessFileError("its kind is not known: \(jwk.kty) \(jwk.crv ?? "")")
+        default: throw AccessFileError("unsupported key type \(jwk.kty) \(jwk.crv ?? "")")
         }
-        if self.keys.count == count { throw AccessFileError("it is for '\(jwk.alg ?? "")'") }
+        if self.keys.count == count {
+            throw AccessFileError("algorithm '\(jwk.alg ?? "")' is not supported for this key")
+        }
     }
 
     private mutating func add(curve: String, _ x: String, _ y: String, _ jwk: WebKey) throws {
@@ -270,7 +278,7 @@ struct JWTKeySet: Sendable {
         case "P-521":
             let key = try ES512PublicKey(parameters: (x, y))
             self.add("ES512", jwk.kid, only: jwk.alg, material: material) { await $0.add(ecdsa: key) }
-        default: throw AccessFileError("the curve '\(curve)' is not known")
+        default: throw AccessFileError("unsupported curve '\(curve)'")
         }
     }
 

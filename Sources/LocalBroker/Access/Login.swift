@@ -77,8 +77,8 @@ final class EnhancedExchange {
             return access.logins.decide(
                 for: origin,
                 on: loop,
-                busy: Outcome.decided(.refused(.serverBusy, "too many clients are being authenticated"), data: nil),
-                late: { .decided(.refused(.notAuthorized, "the authenticator did not decide in time"), data: nil) },
+                busy: Outcome.decided(.refused(.serverBusy, "too many authentication requests in progress"), data: nil),
+                late: { .decided(.refused(.notAuthorized, "the authenticator timed out"), data: nil) },
                 work: {
                     Self.outcome(await PasswordTurns.$origin.withValue(origin) { await exchange.onData(data) })
                 },
@@ -95,11 +95,14 @@ final class EnhancedExchange {
         switch step {
         // Too long for a property.
         case .challenge(let data?) where data.count > UInt16.max, .accept(_, let data?) where data.count > UInt16.max:
-            .decided(.refused(.implementationSpecificError, "an authenticator sent more than fits"), data: nil)
+            .decided(.refused(.implementationSpecificError, "the authenticator's response is too large"), data: nil)
         case .challenge(let data): .challenge(data)
         case .accept(let client, let data): .decided(AccessControl.accepted(client), data: data)
         case .refuse(let reason):
-            .decided(.refused(AccessControl.connAckReason(reason), "the authenticator refused a client"), data: nil)
+            .decided(
+                .refused(AccessControl.connAckReason(reason), "client refused: rejected by the authenticator"),
+                data: nil
+            )
         }
     }
 
@@ -115,7 +118,7 @@ final class EnhancedExchange {
         switch step {
         case .challenge(let data): return .challenge(data)
         case .failure(let explanation):
-            return .decided(.refused(.notAuthorized, "a client was refused: \(explanation)"), data: nil)
+            return .decided(.refused(.notAuthorized, "client refused: \(explanation)"), data: nil)
         case .success(let user, let serverFinal):
             guard let verifier = self.verifier else { preconditionFailure("SCRAM succeeded without a verifier") }
             return .decided(access.verdict(provedBy: verifier, user: user), data: serverFinal)

@@ -11,13 +11,15 @@ extension PasswordFile {
 
     /// The same as sentences.
     package func warnings(_ path: String) -> [String] {
-        guard !self.users.isEmpty else { return ["\(path) has no users: nobody can log in with a password"] }
+        guard !self.users.isEmpty else { return ["\(path) contains no users; all password logins will fail"] }
         let named = self.lockedOut.prefix(Self.toldMax).map { entry in
-            "\(path) line \(entry.line): the user '\(entry.user)' cannot log in, as \(entry.reason); "
-                + "set a password with: node passwd \(Self.word(path)) \(Self.word(entry.user))"
+            """
+            \(path) line \(entry.line): user '\(entry.user)' cannot log in because \(entry.reason); set a password \
+            with: node passwd \(Self.word(path)) \(Self.word(entry.user))
+            """
         }
         let rest = self.lockedOut.count - Self.toldMax
-        return named + (rest > 0 ? ["\(path): \(rest) more users cannot log in for such reasons"] : [])
+        return named + (rest > 0 ? ["\(path): \(rest) more users cannot log in for similar reasons"] : [])
     }
 
     /// A word, quoted for a shell.

@@ -52,7 +52,7 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
             do throws(AccessFileError) {
                 try Self.check(user: user)
                 guard self.places.updateValue(self.lines.count, forKey: UserName(user)) == nil else {
-                    throw AccessFileError("the user '\(user)' was there before")
+                    throw AccessFileError("duplicate user '\(user)'")
                 }
             } catch {
                 throw AccessFileError(line: index + 1, error.reason)
@@ -142,8 +142,8 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
         guard !user.isEmpty else { throw AccessFileError("empty user name") }
         guard !user.hasPrefix("#"), !user.utf8.contains(where: { $0 == UInt8(ascii: ":") || $0 < 0x20 || $0 == 0x7f }),
             !user.contains(where: \.isNewline)
-        else { throw AccessFileError("a user name has no colon, no control character, and no '#' at its beginning") }
-        guard user.utf8.count <= 65_535 else { throw AccessFileError("a user name has at most 65535 bytes") }
+        else { throw AccessFileError("a user name must not contain colons or control characters, or start with '#'") }
+        guard user.utf8.count <= 65_535 else { throw AccessFileError("a user name must not exceed 65535 bytes") }
     }
 }
 

@@ -72,19 +72,26 @@ public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
             let parts = text.dropFirst(3).split(separator: "$", omittingEmptySubsequences: false)
             guard parts.count == 3, let rounds = Int(parts[0]), Self.mosquittoIterationsRange.contains(rounds),
                 let salt = Base64.decode(parts[1]), let key = Base64.decode(parts[2]), !salt.isEmpty, key.count == 64
-            else { throw AccessFileError("a '$7$' hash is '$7$<iterations>$<salt>$<key of 64 bytes>' in base64") }
+            else {
+                throw AccessFileError(
+                    """
+                    a '$7$' hash must have the form '$7$<iterations>$<salt>$<64-byte key>', with salt and key in \
+                    base64
+                    """
+                )
+            }
             self.init(form: .mosquitto(iterations: rounds, salt: salt, key: key), text: text)
         } else if text.hasPrefix("$6$") {
             let parts = text.dropFirst(3).split(separator: "$", omittingEmptySubsequences: false)
             // Those of Unix begin alike, and have 86 characters at the end.
             guard parts.count == 2, parts[1].count == 88, let salt = Base64.decode(parts[0]), !salt.isEmpty,
                 let digest = Base64.decode(parts[1]), digest.count == 64
-            else { throw AccessFileError("of hashes that begin with '$6$' only mosquitto's are known here") }
+            else { throw AccessFileError("'$6$' hashes are supported only in mosquitto's format") }
             self.init(form: .saltedSHA512(salt: salt, digest: digest), text: text)
         } else if let kind = Self.foreignKinds.first(where: text.hasPrefix) {
-            throw AccessFileError("hashes that begin with '\(kind)' are not known here")
+            throw AccessFileError("'\(kind)' hashes are not supported")
         } else {
-            throw AccessFileError(text.isEmpty ? "there is no hash" : "what stands there is no hash")
+            throw AccessFileError(text.isEmpty ? "the password hash is missing" : "the value is not a password hash")
         }
     }
 
@@ -185,10 +192,15 @@ struct SCRAMVerifier: Hashable, Sendable, CustomStringConvertible {
             let storedKey = Base64.decode(second[0]), storedKey.count == 32,
             let serverKey = Base64.decode(second[1]), serverKey.count == 32
         else {
-            throw AccessFileError("a hash is 'SCRAM-SHA-256$<iterations>:<salt>$<StoredKey>:<ServerKey>' in base64")
+            throw AccessFileError(
+                """
+                a hash must have the form 'SCRAM-SHA-256$<iterations>:<salt>$<StoredKey>:<ServerKey>', with salt and \
+                keys in base64
+                """
+            )
         }
         guard PasswordHash.iterationsRange.contains(rounds) else {
-            throw AccessFileError("a hash has from 4096 to 10000000 iterations")
+            throw AccessFileError("the iteration count must be between 4096 and 10000000")
         }
         self.salt = salt
         self.iterations = rounds

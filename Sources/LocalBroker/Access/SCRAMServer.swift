@@ -59,20 +59,20 @@ struct SCRAMServer: Sendable {
     /// `n,,n=user,r=nonce`
     private mutating func onFirst(_ message: [UInt8], _ verifier: (String) -> SCRAMVerifier) -> Step {
         let parts = message.split(separator: UInt8(ascii: ","), maxSplits: 2, omittingEmptySubsequences: false)
-        guard parts.count == 3 else { return .failure("the first SCRAM message is not one") }
+        guard parts.count == 3 else { return .failure("malformed SCRAM client-first message") }
         // "y" means that the client supports channel binding and believes that the server does not, which is right.
         guard parts[0].elementsEqual("n".utf8) || parts[0].elementsEqual("y".utf8) else {
-            return .failure("SCRAM channel binding is not offered")
+            return .failure("SCRAM channel binding is not supported")
         }
         let bare = parts[2]
         let fields = bare.split(separator: UInt8(ascii: ","), omittingEmptySubsequences: false)
         guard fields.count >= 2, let name = Self.value("n", of: fields[0]).flatMap(Self.userName),
             let nonce = Self.value("r", of: fields[1]), !nonce.isEmpty, nonce.allSatisfy(Self.isPrintable),
             fields.dropFirst(2).allSatisfy(Self.isExtension)
-        else { return .failure("the first SCRAM message is not one, or has an extension that is not known") }
+        else { return .failure("the SCRAM client-first message is malformed or has an unsupported extension") }
         if !parts[1].isEmpty {
             guard Self.value("a", of: parts[1]).flatMap(Self.userName) == name else {
-                return .failure("SCRAM for another identity than the user's own")
+                return .failure("the SCRAM authorization identity does not match the user name")
             }
         }
         let found = verifier(name)
@@ -100,10 +100,10 @@ struct SCRAMServer: Sendable {
             fields[2..<(fields.count - 1)].allSatisfy(Self.isExtension),
             let proof = Self.value("p", of: fields[fields.count - 1])
                 .flatMap({ Base64.decode(String(decoding: $0, as: UTF8.self)) }), proof.count == 32
-        else { return .failure("the last SCRAM message is not one") }
+        else { return .failure("malformed SCRAM client-final message") }
         guard Base64.decode(String(decoding: header, as: UTF8.self)) == challenge.header,
             nonce.elementsEqual(challenge.nonce)
-        else { return .failure("the last SCRAM message belongs to another exchange") }
+        else { return .failure("the SCRAM client-final message does not match this exchange") }
         let withoutProof = message.dropLast(fields[fields.count - 1].count + 1)
         let transcript = challenge.transcript + withoutProof
         let signature = HMACSHA256.code(of: transcript, key: challenge.verifier.storedKey)

@@ -2,6 +2,7 @@ import Logging
 import NIOConcurrencyHelpers
 public import NIOCore
 import NIOPosix
+import Support
 import Synchronization
 
 /// One node's MQTT broker. An application can embed it alone. It links to no other node, but can be told of peers: it
@@ -355,7 +356,7 @@ public final class Broker: Sendable {
         do {
             try await self.group.shutdownGracefully()
         } catch {
-            self.shared.configuration.logger.error("the event loops did not shut down: \(error)")
+            self.shared.configuration.logger.error("cannot shut down the event loops: \(plainDescription(of: error))")
         }
     }
 
@@ -396,7 +397,7 @@ public enum BrokerError: Error, CustomStringConvertible {
         case .cannotUse(let what, let reason): "cannot use the \(what): \(reason)"
         case .cannotStore(let reason): reason
         case .cannotSecure(let listener, let reason):
-            "cannot secure the listener \(listener): \(reason)"
+            "cannot set up TLS for listener \(listener): \(reason)"
         }
     }
 }

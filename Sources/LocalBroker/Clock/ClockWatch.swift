@@ -59,7 +59,7 @@ extension Shard {
         let outcome = self.clockWatch.look(wallMilliseconds: reading.wallMilliseconds, steadyMilliseconds: steady)
         if let step = outcome.step {
             self.logger.notice(
-                "the clock of this machine was set: messages and sessions keep the time that is left to them",
+                "system clock changed; remaining message and session lifetimes are not affected",
                 metadata: ["by": "\(step / 1_000) s"]
             )
         }

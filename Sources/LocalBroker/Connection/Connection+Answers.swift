@@ -19,7 +19,7 @@ extension Connection {
     }
 
     private func onAnswerTooLarge() {
-        self.log(.info, "client does not take packets as large as its answers")
+        self.log(.info, "disconnecting client: a response exceeds the client's maximum packet size")
         self.shard.statistics.droppedTooLarge += 1
         self.disconnect(.packetTooLarge)
     }

@@ -14,7 +14,7 @@ extension Connection {
         if let tls = self.listener.configuration.tls, tls.userNameFromCertificate, tls.clientCertificates == .required,
             self.peerCommonName == nil
         {
-            self.refuse(.badUserNameOrPassword, "a client was refused: its certificate names no user")
+            self.refuse(.badUserNameOrPassword, "client refused: its certificate contains no user name")
             return
         }
         if let method {
@@ -22,7 +22,7 @@ extension Connection {
             guard let exchange = self.access.beginExchange(method, login.request) else {
                 self.refuse(
                     .badAuthenticationMethod,
-                    "a client was refused: its method of authentication is not offered"
+                    "client refused: unsupported authentication method"
                 )
                 return
             }
@@ -65,8 +65,8 @@ extension Connection {
         login.task = self.access.logins.decide(
             for: login.request.origin,
             on: self.shard.eventLoop,
-            busy: .refused(.serverBusy, "a client was refused: too many are being authenticated"),
-            late: { .refused(.serverBusy, "a client was refused: its credentials were not judged in time") },
+            busy: .refused(.serverBusy, "client refused: too many authentication requests in progress"),
+            late: { .refused(.serverBusy, "client refused: authentication timed out") },
             work: work,
             then: { verdict in
                 let (connection, login, then) = bound.value
@@ -123,7 +123,7 @@ extension Connection {
     private func onAccepted(_ client: AcceptedClient, _ proof: ClientProof, _ login: Login) {
         // The files may have been read again in the meantime.
         guard self.access.isInForce(proof, userName: client.userName) else {
-            self.refuse(.notAuthorized, "a client was refused: its credentials are not in force any more")
+            self.refuse(.notAuthorized, "client refused: its credentials are no longer valid")
             return
         }
         if self.listener.configuration.usesUserNameAsClientID, !self.takeUserNameAsClientID(client, login) { return }
@@ -150,7 +150,7 @@ extension Connection {
         login.exchange = nil
         self.authorizeWill(login.will) { connection, isAllowed in
             guard isAllowed || connection.goesOnWithoutWill() else {
-                connection.refuse(.notAuthorized, "a client was refused: it may not publish to its will's topic")
+                connection.refuse(.notAuthorized, "client refused: not authorized to publish to its will topic")
                 return
             }
             var request = login.session
@@ -194,7 +194,7 @@ extension Connection {
         guard let will = self.will, will.isConnectionState else { return false }
         self.will = nil
         let topic = String(decoding: will.topic, as: UTF8.self).logged
-        self.log(.notice, "a client's will is left out: it may not publish to '\(topic)'")
+        self.log(.notice, "will discarded: client is not authorized to publish to '\(topic)'")
         return true
     }
 
@@ -227,7 +227,10 @@ extension Connection {
             client.userName.map({ UserName($0) }) != UserName(asked)
         else { return verdict }
         let place = request.certificateUser == nil ? "CONNECT" : "its certificate"
-        return .refused(.notAuthorized, "a client was refused: \(place) names another user than it proved to be")
+        return .refused(
+            .notAuthorized,
+            "client refused: the user name in \(place) does not match the authenticated user"
+        )
     }
 
     func onAuth(_ auth: Auth) throws(ProtocolError) {
@@ -249,10 +252,10 @@ extension Connection {
 
     private static func check(_ auth: Auth, _ reason: ReasonCode, _ method: String) throws(ProtocolError) {
         guard auth.reason == reason else {
-            throw Self.wrongAuth("MQTT-4.12.0-3", "AUTH with another reason than was due")
+            throw Self.wrongAuth("MQTT-4.12.0-3", "AUTH with an unexpected reason code")
         }
         guard let named = auth.properties.authenticationMethod, named.utf8.elementsEqual(method.utf8) else {
-            throw Self.wrongAuth("MQTT-4.12.0-5", "AUTH with another method than CONNECT")
+            throw Self.wrongAuth("MQTT-4.12.0-5", "the authentication method in AUTH differs from that in CONNECT")
         }
     }
 
@@ -265,7 +268,7 @@ extension Connection {
         let exchange: EnhancedExchange
         if let going = access.exchange {
             try Self.check(auth, .continueAuthentication, method)
-            guard going.isAwaitingClient else { throw Self.wrongAuth("MQTT-4.12.0-3", "AUTH before it was asked for") }
+            guard going.isAwaitingClient else { throw Self.wrongAuth("MQTT-4.12.0-3", "unsolicited AUTH") }
             exchange = going
         } else {
             try Self.check(auth, .reAuthenticate, method)
@@ -282,7 +285,7 @@ extension Connection {
                 connect: access.proof.info?.connect
             )
             guard let begun = self.access.beginExchange(method, request) else {
-                self.endForAccess(.notAuthorized, "its method of authentication is not offered any more")
+                self.endForAccess(.notAuthorized, "its authentication method is no longer available")
                 return
             }
             exchange = begun
@@ -310,7 +313,7 @@ extension Connection {
             self.endForAccess(isAllowed ? reason : .notAuthorized, explanation)
         case .decided(.accepted(let client, let proof), let data):
             guard client.userName.map({ UserName($0) }) == access.userName.map({ UserName($0) }) else {
-                self.endForAccess(.notAuthorized, "it authenticated again as another user")
+                self.endForAccess(.notAuthorized, "it re-authenticated as a different user")
                 return
             }
             access.exchange = nil
@@ -339,7 +342,7 @@ extension Connection {
 
     /// Disconnects a client that has lost the right to be connected.
     func endForAccess(_ reason: ReasonCode, _ explanation: String) {
-        self.shard.logger.notice("disconnecting a client: \(explanation)", metadata: self.metadata)
+        self.shard.logger.notice("disconnecting client: \(explanation)", metadata: self.metadata)
         self.disconnect(reason)
     }
 }

@@ -57,7 +57,7 @@ extension Connection {
         self.shard.statistics.publishesDenied += 1
         guard self.shard.now.seconds >= access.nextDenialLog else { return }
         access.nextDenialLog = self.shard.now.seconds + 60
-        self.log(.warning, "a client may not publish to '\(String(decoding: topic, as: UTF8.self).logged)'")
+        self.log(.warning, "client is not authorized to publish to '\(String(decoding: topic, as: UTF8.self).logged)'")
     }
 
     /// Whether a SUBSCRIBE must wait until the authorizer has answered.
@@ -79,7 +79,7 @@ extension Connection {
         if coverage == .part { self.beginFiltering() }
         guard coverage == .nothing else { return true }
         self.shard.statistics.subscriptionsDenied += 1
-        self.log(.info, "a client may not subscribe to '\(String(decoding: filter, as: UTF8.self).logged)'")
+        self.log(.info, "client is not authorized to subscribe to '\(String(decoding: filter, as: UTF8.self).logged)'")
         return false
     }
 
@@ -162,9 +162,9 @@ extension Connection {
         let control = self.shard.shared.access
         guard control.isInForce(access.proof, userName: access.userName) else {
             if self.core.phase == .connected {
-                self.endForAccess(.notAuthorized, "its credentials are not in force any more")
+                self.endForAccess(.notAuthorized, "its credentials are no longer valid")
             } else {
-                self.refuse(.notAuthorized, "a client was refused: its credentials are not in force any more")
+                self.refuse(.notAuthorized, "client refused: its credentials are no longer valid")
             }
             return
         }
@@ -182,7 +182,10 @@ extension Connection {
         guard let rules = self.clientAccess?.rules else { return }
         if let will = self.will, !will.topic.withUnsafeBytes({ rules.allowsPublish(to: $0) }) {
             self.will = nil
-            self.shard.logger.notice("removed a client's will, which the rules do not allow", metadata: self.metadata)
+            self.shard.logger.notice(
+                "will discarded: client is no longer authorized to publish to its topic",
+                metadata: self.metadata
+            )
         }
         guard let session = self.session else { return }
         self.shard.removeSubscriptions(of: session, metadata: self.metadata) { rules.coverage(of: $0) == .nothing }
@@ -227,7 +230,10 @@ extension Shard {
                 session.state.shares.release(filter)
             }
             let name = String(decoding: filter, as: UTF8.self).logged
-            self.logger.notice("removed a subscription that is not allowed: '\(name)'", metadata: metadata)
+            self.logger.notice(
+                "subscription removed: client is not authorized to subscribe to '\(name)'",
+                metadata: metadata
+            )
         }
         session.state.retained.removeAll { session.state.subscriptions[FilterKey($0.filter)] == nil }
         self.shared.routes.apply(removed.map { .unsubscribe(filter: $0, session.subscriberID) })

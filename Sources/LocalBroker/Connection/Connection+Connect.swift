@@ -13,11 +13,11 @@ extension Connection {
         self.inboundPacketSizeMax = self.shard.shared.configuration.maximumPacketSize
         let configuration = self.shard.shared.configuration
         guard self.shard.shared.takesClients.load(ordering: .relaxed) else {
-            self.refuse(.serverUnavailable, "a client was refused: the application takes no new ones now", of: connect)
+            self.refuse(.serverUnavailable, "client refused: the broker is not accepting new clients", of: connect)
             return
         }
         if let (reason, text) = self.refusal(of: connect) {
-            return self.refuse(reason, "a client was refused: \(text)", of: connect)
+            return self.refuse(reason, "client refused: \(text)", of: connect)
         }
         if let limit = self.limitReached(by: connect) {
             self.refuse(limit, of: connect)
@@ -87,8 +87,10 @@ extension Connection {
         guard !stored.withMessage(expiry: 0, { $0.isClosed(to: ClientID(text: clientID)) }) else {
             self.refuse(
                 .notAuthorized,
-                "a client was refused: the topic of its will belongs to the broker, of whose topics it may write only "
-                    + "'$SYS/broker/connection/\(clientID.logged)/state'",
+                """
+                client refused: its will topic is reserved; the only $SYS topic it may publish to is \
+                '$SYS/broker/connection/\(clientID.logged)/state'
+                """,
                 of: connect
             )
             return false
@@ -178,7 +180,7 @@ extension Connection {
             // No DISCONNECT may come before CONNACK.
             self.shard.statistics.connectionsRefused += 1
             self.noteRefused(.packetTooLarge)
-            self.log(.info, "client takes no packets as large as CONNACK")
+            self.log(.info, "disconnecting client: CONNACK exceeds the client's maximum packet size")
             self.will = nil
             self.ending = .ended(.packetTooLarge)
             _ = self.appendIfTaken {

@@ -66,12 +66,12 @@ extension Connection {
 
     private func changed(_ subscription: Subscription) -> SubscriptionRequest {
         let request = SubscriptionRequest(subscription)
-        if request.answer != nil { self.noteHookFailure("subscriptions", "it made the filter invalid") }
+        if request.answer != nil { self.noteHookFailure("subscriptions", "it produced an invalid topic filter") }
         return request
     }
 
     private func disconnect(_ reason: ReasonCode, becauseOf cause: String) {
-        self.log(.info, "a hook ends a client's connection because of a \(cause)")
+        self.log(.info, "disconnecting client: requested by the \(cause) hook")
         self.disconnect(Self.reason(reason, in: .disconnect))
     }
 

@@ -41,7 +41,7 @@ struct HeldAnswers {
 
 /// Acknowledgements that must wait for the storage or for peers.
 extension Connection {
-    static let storageFails = "nothing can be stored at the moment"
+    static let storageFails = "storage is temporarily unavailable"
 
     /// Acknowledges a message as soon as it is safe: stored and with the peers, if it must be. All earlier
     /// acknowledgements go first.
@@ -82,7 +82,7 @@ extension Connection {
         let isTooMany = held.count > HeldAnswers.countMax
         self.held = held
         if isTooMany {
-            self.log(.info, "client uses packet identifiers again that are not acknowledged")
+            self.log(.info, "disconnecting client: it reused packet identifiers that are still in flight")
             self.disconnect(.receiveMaximumExceeded)
         }
     }

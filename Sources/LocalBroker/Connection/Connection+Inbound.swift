@@ -22,7 +22,7 @@ extension Connection {
                 reason: reason,
                 requirement: requirement,
                 offset: frame.start,
-                message: "\(String(describing: type).uppercased()) is not allowed now"
+                message: "unexpected \(String(describing: type).uppercased()) packet"
             )
         }
         switch type {
@@ -103,7 +103,7 @@ extension Connection {
         if message.isClosed(to: session.clientID) {
             guard !self.waitsForHook() else { return false }
             self.countReceived(message)
-            self.refuse(PublishedPacket(publish), .notAuthorized, "topics below $SYS belong to the broker")
+            self.refuse(PublishedPacket(publish), .notAuthorized, "$SYS topics are reserved for the broker")
             return true
         }
         return try self.take(publish, message, session)
@@ -129,7 +129,7 @@ extension Connection {
             guard !self.waitsForHook() else { return false }
             self.countReceived(message)
             self.shard.note(.topic, self.metadata)
-            self.refuse(packet, .topicNameInvalid, "the topic has too many levels or bytes")
+            self.refuse(packet, .topicNameInvalid, "the topic is too long or has too many levels")
             return true
         }
         if !self.isJudgedByTopicOnly || self.delivery.hookTopics.contains(message.topic), let access = self.clientAccess
@@ -161,7 +161,7 @@ extension Connection {
             reason: .receiveMaximumExceeded,
             requirement: "MQTT-3.3.4-7",
             offset: publish.topicStart,
-            message: "more QoS 2 messages than the receive maximum are not released"
+            message: "unreleased QoS 2 messages exceed the receive maximum"
         )
     }
 
@@ -223,7 +223,7 @@ extension Connection {
         self.acknowledge(.pubRec, packetID, after: awaits)
     }
 
-    private static let retainedStoreIsFull = "no more retained messages can be kept"
+    private static let retainedStoreIsFull = "the retained message store is full"
 
     /// Gives a message the topic that its alias stands for.
     private func resolveAlias(of publish: PublishView, in message: inout MessageView) throws(ProtocolError) {
@@ -338,7 +338,7 @@ extension Connection {
             reason: .protocolError,
             requirement: due == .pubAck ? "MQTT-4.3.2-4" : due == .pubRec ? "MQTT-4.3.3-8" : "MQTT-4.3.3-11",
             offset: 0,
-            message: "\("\(ack.kind)".uppercased()) for a message that waits for \("\(due)".uppercased())"
+            message: "received \("\(ack.kind)".uppercased()) but expected \("\(due)".uppercased())"
         )
     }
 
@@ -369,7 +369,7 @@ extension Connection {
                     reason: .protocolError,
                     requirement: "MQTT 3.14.2.2.2",
                     offset: 0,
-                    message: "the session expiry interval was 0 in CONNECT"
+                    message: "DISCONNECT cannot set a session expiry interval if it was 0 in CONNECT"
                 )
             }
             session.state.expirySeconds = min(expiry, self.shard.shared.configuration.maximumSessionExpiry)

@@ -75,7 +75,7 @@ extension Connection {
         }
         self.shard.statistics.droppedSlowConsumer += 1
         self.noteDropped(.slow)
-        self.logDrop("more bytes wait for it than are allowed")
+        self.logDrop("its send buffer is full (setting: --max-queued-bytes)")
         return false
     }
 
@@ -103,7 +103,7 @@ extension Connection {
         guard count > 0 else { return }
         self.shard.statistics.droppedSlowConsumer += UInt64(count)
         self.noteDropped(.slow, count)
-        self.logDrop("more bytes wait for it than are allowed")
+        self.logDrop("its send buffer is full (setting: --max-queued-bytes)")
     }
 }
 

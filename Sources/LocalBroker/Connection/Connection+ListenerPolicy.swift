@@ -6,10 +6,10 @@ extension Connection {
     /// Why a correct CONNECT is not served, with the words for the log; nil if it is.
     func refusal(of connect: Connect) -> (reason: ReasonCode, text: String)? {
         if !self.listener.configuration.protocolVersions.contains(connect.version) {
-            return (.unsupportedProtocolVersion, "its version of MQTT is not served (setting: --protocol-version)")
+            return (.unsupportedProtocolVersion, "its MQTT version is not allowed (setting: --protocol-version)")
         }
         if connect.clientIdentifier.isEmpty, !self.listener.configuration.allowsEmptyClientID {
-            return (.clientIdentifierNotValid, "it has no identifier (setting: --empty-client-id)")
+            return (.clientIdentifierNotValid, "empty client IDs are not allowed (setting: --empty-client-id)")
         }
         if connect.version != .v5, self.shard.shared.configuration.limitsMQTT3KeepAlive,
             let most = self.shard.shared.configuration.maximumKeepAlive,
@@ -20,15 +20,15 @@ extension Connection {
         }
         guard self.checksMessages, let will = connect.will else { return nil }
         // [MQTT-3.2.2-12], [MQTT-3.2.2-13]
-        return self.refusal(qos: will.qos, retain: will.retain).map { ($0.reason, "for its will \($0.text)") }
+        return self.refusal(qos: will.qos, retain: will.retain).map { ($0.reason, "invalid will: \($0.text)") }
     }
 
     private func refusal(qos: QoS, retain: Bool) -> (reason: ReasonCode, text: String)? {
         if qos > self.listener.configuration.maximumQoS {
-            return (.qosNotSupported, "QoS \(qos.rawValue) is not served (setting: --max-qos)")
+            return (.qosNotSupported, "QoS \(qos.rawValue) is not allowed (setting: --max-qos)")
         }
         guard retain, !self.shard.shared.configuration.allowsRetained else { return nil }
-        return (.retainNotSupported, "retained messages are not served (setting: --retain)")
+        return (.retainNotSupported, "retained messages are disabled (setting: --retain)")
     }
 
     /// Checks that a message is of a kind that is served, and puts the mount point in front of its topic.
@@ -68,7 +68,7 @@ extension Connection {
         // Where nothing authenticates clients they choose their identifiers freely anyway.
         let claimed = self.shard.shared.access.configuration.authenticates ? nil : login.request.userName
         guard let name = client.userName ?? claimed, !name.isEmpty else {
-            self.refuse(.notAuthorized, "a client without a user name was refused (setting: --user-name-as-client-id)")
+            self.refuse(.notAuthorized, "client refused: a user name is required (setting: --user-name-as-client-id)")
             return false
         }
         login.request.clientID = name

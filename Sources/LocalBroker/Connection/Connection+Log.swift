@@ -17,14 +17,14 @@ extension Connection {
             let unsaid = self.shard.limits[keyPath: allowance].takeLine(self.shard.now)
         else { return }
         var metadata = self.metadata
-        if unsaid > 0 { metadata["unsaid"] = "\(unsaid)" }
+        if unsaid > 0 { metadata["suppressed"] = "\(unsaid)" }
         self.shard.logger.log(level: level, "\(text())", metadata: metadata)
     }
 
     /// The client's identifier, address and user.
     var metadata: Logger.Metadata {
         var metadata: Logger.Metadata = [
-            "client": "\(self.clientID.logged)", "address": "\(self.remoteAddress.map { "\($0)" } ?? "unknown")",
+            "client": "\(self.clientID.logged)", "address": "\(self.remoteAddress?.plainDescription ?? "unknown")",
         ]
         if let user = self.clientAccess?.userName ?? self.login?.userName, !user.isEmpty {
             metadata["user"] = "\(user.logged)"
@@ -41,14 +41,14 @@ extension Connection {
     /// Logs that the client broke a rule. If a packet was too large, a setting may be the cause, and is named.
     func logMistake(_ error: ProtocolError) {
         guard error.reason == .packetTooLarge else {
-            self.log(.info, "closing a client for a protocol error: \(error)")
+            self.log(.info, "disconnecting client: protocol error: \(error)")
             return
         }
         let configuration = self.shard.shared.configuration
         let isConnect =
             self.core.phase == .awaitingConnect && configuration.maximumConnectSize < configuration.maximumPacketSize
         let setting = isConnect ? "--max-connect-size" : "--max-packet-size"
-        self.log(.warning, "closing a client: it sends \(error.message) (setting: \(setting))")
+        self.log(.warning, "disconnecting client: \(error.message) (setting: \(setting))")
     }
 
     func logConnected() {

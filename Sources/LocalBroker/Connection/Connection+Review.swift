@@ -180,7 +180,7 @@ extension Connection {
         case .failure(let failure):
             self.noteHookFailure("messages", failure.reason)
             if self.version == .v5 || packet.qos == .atMostOnce {
-                self.refuse(packet, .implementationSpecificError, "the message could not be judged")
+                self.refuse(packet, .implementationSpecificError, "the message could not be validated")
             } else {
                 // Without an acknowledgement the client sends the message again when it is back.
                 self.disconnect(.implementationSpecificError)
@@ -193,7 +193,7 @@ extension Connection {
         case .accept:
             judgement.record.withUnsafeReadableBytes { record in
                 guard let message = self.publishable(record, session.clientID) else {
-                    self.noteHookFailure("messages", "it made the topic one that clients may not publish to")
+                    self.noteHookFailure("messages", "it produced a topic that clients may not publish to")
                     return self.refuse(packet, .topicNameInvalid)
                 }
                 self.deliver(message, packet, session)
@@ -203,7 +203,7 @@ extension Connection {
             self.shard.statistics.publishesDenied += 1
             self.refuse(packet, Self.reason(reason, in: .pubAck))
         case .disconnect(let reason):
-            self.log(.info, "a hook ends a client's connection because of a message")
+            self.log(.info, "disconnecting client: requested by the message hook")
             self.disconnect(Self.reason(reason, in: .disconnect))
         }
     }

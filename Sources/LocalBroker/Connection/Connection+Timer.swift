@@ -37,7 +37,7 @@ extension Connection {
         case .isAllowed: self.scheduleSilenceCheck()
         case .isDoubtful: self.check(at: now)
         case .isTooLong:
-            self.log(.info, "client was silent beyond its keep-alive")
+            self.log(.info, "disconnecting client: keep alive timeout")
             self.disconnect(.keepAliveTimeout)
         }
     }

@@ -34,7 +34,10 @@ extension Connection {
         else { return }
         self.shard.beginTick()
         self.shard.statistics.tlsFailures += 1
-        self.log(.warning, "closing a client: the certificate of '\((self.peerCommonName ?? "").logged)' is revoked")
+        self.log(
+            .warning,
+            "disconnecting client: the certificate of '\((self.peerCommonName ?? "").logged)' is revoked"
+        )
         self.disconnect(.notAuthorized)
     }
 
@@ -47,7 +50,7 @@ extension Connection {
         guard self.isOpen else { return }
         self.shard.beginTick()
         self.shard.statistics[keyPath: reason.counter] += 1
-        self.log(reason.level, "closing a client: \(reason.text)")
+        self.log(reason.level, "disconnecting client: \(reason.text)")
         self.ending = .broken
         self.close()
     }

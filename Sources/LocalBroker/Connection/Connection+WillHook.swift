@@ -62,7 +62,7 @@ extension Connection {
         switch outcome {
         case .failure(let failure):
             self.noteHookFailure("wills", failure.reason)
-            self.refuse(.implementationSpecificError, "a client was refused: its will could not be judged")
+            self.refuse(.implementationSpecificError, "client refused: its will could not be validated")
             return nil
         case .success(let judged):
             switch judged.verdict {
@@ -73,7 +73,7 @@ extension Connection {
             case .refuse(let reason), .disconnect(let reason):
                 // A bridge connects without the report that its will would be.
                 if self.will?.isConnectionState == true { return false }
-                self.refuse(Self.reason(reason, in: .connAck), "a client was refused: a hook refused its will")
+                self.refuse(Self.reason(reason, in: .connAck), "client refused: a hook rejected its will")
                 return nil
             }
         }
@@ -87,8 +87,8 @@ extension Connection {
         guard isValid, let will = try? StoredWill(Will(message)),
             !will.withMessage(expiry: 0, { $0.isClosed(to: ClientID(text: self.clientID)) })
         else {
-            self.noteHookFailure("wills", "it made the topic or a property invalid")
-            self.refuse(.topicNameInvalid, "a client was refused: a hook made its will invalid")
+            self.noteHookFailure("wills", "it produced an invalid topic or property")
+            self.refuse(.topicNameInvalid, "client refused: a hook produced an invalid will")
             return nil
         }
         self.will = will

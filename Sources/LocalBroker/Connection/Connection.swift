@@ -201,7 +201,7 @@ final class Connection: ChannelInboundHandler {
     private func checkBacklog() {
         let limit = self.shard.shared.configuration.maximumQueuedBytes + Self.maximumAnswerBytes
         guard self.backlog > limit, self.isOpen else { return }
-        self.log(.info, "client does not read what it asks for")
+        self.log(.info, "disconnecting client: it is not reading responses, and its send buffer is full")
         self.disconnect(.quotaExceeded)
     }
 
@@ -365,7 +365,7 @@ final class Connection: ChannelInboundHandler {
     /// - Parameter continues: the session outlives this connection, so a will with a delay is never published.
     ///   [MQTT-3.1.3-9]
     func onTakenOver(_ session: Session, continues: Bool, by newcomer: Newcomer) {
-        self.log(.info, "a client's session was taken over: it has connected again \(newcomer)", in: \.takeoverLines)
+        self.log(.info, "session taken over: the same client ID connected \(newcomer)", in: \.takeoverLines)
         self.giveUp(session, continues: continues, Farewell(.sessionTakenOver))
     }
 
@@ -401,7 +401,7 @@ final class Connection: ChannelInboundHandler {
         self.isFailing = true
         self.shard.statistics.protocolErrors += 1
         self.shard.statistics.connectionsRefused += 1
-        self.log(.info, "closing a client: \(foreign.advice(for: self.listener.configuration))")
+        self.log(.info, "disconnecting client: \(foreign.advice(for: self.listener.configuration))")
         self.closeAfterFlush()
     }
 

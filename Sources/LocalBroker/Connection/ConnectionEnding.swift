@@ -23,10 +23,10 @@ public enum ConnectionEnding: Hashable, Sendable, CustomStringConvertible {
     /// The reason in words, for a log.
     public var description: String {
         switch self {
-        case .lost: "the connection was lost, and no DISCONNECT had come"
+        case .lost: "connection lost without DISCONNECT"
         case .goodbye(let reason): "by the client, \(reason) \(reason.words)"
         case .ended(let reason): "by the broker, \(reason) \(reason.words)"
-        case .broken: "by the broker, as what came was no right TLS or WebSocket"
+        case .broken: "by the broker, after a TLS or WebSocket error"
         }
     }
 }
@@ -44,8 +44,8 @@ enum Newcomer: Sendable, CustomStringConvertible {
 
     var description: String {
         switch self {
-        case .client(let address): "from \(address.map { "\($0)" } ?? "an unknown address")"
-        case .node(let name): "to node \(name.logged)"
+        case .client(let address): "from \(address?.plainDescription ?? "an unknown address")"
+        case .node(let name): "to node \(name.nodeDisplayName.logged)"
         case .earlier: "to another node"
         case .application: "nowhere"
         }
@@ -57,7 +57,7 @@ extension ReasonCode {
     fileprivate var words: String {
         switch self {
         case .normalDisconnection: "normal disconnection"
-        case .disconnectWithWillMessage: "with its will"
+        case .disconnectWithWillMessage: "disconnect with will message"
         case .unspecifiedError: "unspecified error"
         case .malformedPacket: "malformed packet"
         case .protocolError: "protocol error"
@@ -78,7 +78,7 @@ extension ReasonCode {
         case .payloadFormatInvalid: "payload format invalid"
         case .useAnotherServer: "use another server"
         case .serverMoved: "server moved"
-        default: "another reason"
+        default: "other reason"
         }
     }
 }

@@ -20,7 +20,7 @@ struct InboundAliases {
                 reason: .topicAliasInvalid,
                 requirement: "MQTT-3.3.2-9",
                 offset: publish.topicStart,
-                message: "a topic alias above the topic alias maximum"
+                message: "topic alias exceeds the topic alias maximum"
             )
         }
         let index = Int(publish.topicAlias) - 1
@@ -34,7 +34,7 @@ struct InboundAliases {
                 reason: .protocolError,
                 requirement: "MQTT 3.3.2.3.4",
                 offset: publish.topicStart,
-                message: "a topic alias that was given no topic on this connection"
+                message: "topic alias is not defined on this connection"
             )
         }
         return self.topics[index]

@@ -15,7 +15,7 @@ package import Protocol
 /// ```
 ///
 /// A record does not contain its own length. Queues have no origin, and retained messages only their `RetainedPublisher`.
-/// `docs/bridge-protocol.md` describes the format.
+/// `docs/internals/link-protocol.md` describes the format.
 package enum MessageRecord {
     private static let retainFlag: UInt8 = 0x04
     private static let propertiesFlag: UInt8 = 0x08

@@ -33,5 +33,16 @@ public struct DroppedMessages: Hashable, Sendable {
 
 extension DroppedMessages: CustomStringConvertible {
     /// One line for a log.
-    public var description: String { "\(self.count) for \(self.clientID.logged), \(self.cause)" }
+    public var description: String { "\(self.count) for \(self.clientID.logged), \(self.cause.explanation)" }
+}
+
+extension DroppedMessages.Cause {
+    fileprivate var explanation: String {
+        switch self {
+        case .slow: "slow client"
+        case .queueFull: "queue full"
+        case .tooLarge: "too large"
+        case .expired: "expired"
+        }
+    }
 }

@@ -15,9 +15,9 @@ public enum SessionEnding: Hashable, Sendable, CustomStringConvertible {
     /// Some words for a log.
     public var description: String {
         switch self {
-        case .disconnected: "with its connection"
-        case .expired: "its client has not come back in time"
-        case .cleanStart: "its client has begun a new one"
+        case .disconnected: "connection closed"
+        case .expired: "expired"
+        case .cleanStart: "replaced by a clean start"
         case .deleted: "deleted by the application"
         }
     }

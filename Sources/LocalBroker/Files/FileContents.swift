@@ -40,11 +40,11 @@ package enum FileContents {
             let code = errno
             if count > 0 {
                 bytes += chunk[..<count]
-                if bytes.count > bytesMax { throw AccessFileError("it is larger than \(bytesMax) bytes") }
+                if bytes.count > bytesMax { throw AccessFileError("the file is larger than \(bytesMax) bytes") }
             } else if count == 0 {
                 guard isPipe, bytes.isEmpty else { return bytes }
                 guard !hasWaited else {
-                    throw AccessFileError("nothing came out of this pipe, which can be read only once: name a file")
+                    throw AccessFileError("the pipe is empty and can be read only once; use a regular file")
                 }
                 // The writer may still come.
                 hasWaited = true
@@ -52,7 +52,7 @@ package enum FileContents {
             } else if code == EAGAIN {
                 // Somebody has the pipe open and has not written yet.
                 guard Self.wait(for: descriptor, milliseconds: Self.silenceMaxMilliseconds) else {
-                    throw AccessFileError("nothing has come out of this pipe for five minutes: name a file")
+                    throw AccessFileError("no data from the pipe for five minutes; use a regular file")
                 }
             } else if code != EINTR {
                 throw Self.failure(code)
@@ -72,7 +72,7 @@ package enum FileContents {
     private static func failure(_ code: Int32) -> AccessFileError {
         let reason = String(cString: strerror(code))
         return AccessFileError(
-            code == EACCES ? "\(reason): the user who runs the node must be able to read it" : reason
+            code == EACCES ? "\(reason); make the file readable by the user that runs the node" : reason
         )
     }
 }

@@ -5,7 +5,7 @@
 /// a comment is written back as it was.
 package enum FileText {
     /// What to do about damaged text.
-    package static let advice = "it is not UTF-8 text: save the file as UTF-8"
+    package static let advice = "the text is not valid UTF-8; save the file as UTF-8"
 
     /// Private-use characters that stand for damaged bytes.
     private static let damage: ClosedRange<UInt32> = 0x10_F700...0x10_F7FF

@@ -33,7 +33,7 @@ struct PEMFile {
             guard let body else {
                 throw AccessFileError(
                     line: self.line,
-                    "the PEM block \(self.label) that begins here has no END line: a part of the file is missing"
+                    "the PEM block \(self.label) has no END line; the file is truncated"
                 )
             }
             // Blocks from a variable or from JSON have line ends written as \n.
@@ -45,7 +45,7 @@ struct PEMFile {
         var damaged: AccessFileError {
             AccessFileError(
                 line: self.line,
-                "the PEM block \(self.label) that begins here is damaged, or of a kind that is not known"
+                "the PEM block \(self.label) is corrupt or of an unsupported type"
             )
         }
     }

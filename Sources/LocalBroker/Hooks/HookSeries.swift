@@ -215,7 +215,7 @@ final class HookSeries<Answer: Sendable>: Sendable {
             if !state.isCalling, self.pool.hooks.endedCount != ended { return .wait(self.timeout) }
             let failed = state.isCalling ? 1 : self.count - state.answered
             let failure = HookFailure(
-                reason: state.isCalling ? "it took too long" : "no earlier call of a hook has ended"
+                reason: state.isCalling ? "it timed out" : "it timed out waiting for earlier hook calls to finish"
             )
             state.outcomes.append(contentsOf: repeatElement(.failure(failure), count: failed))
             state.answered += failed

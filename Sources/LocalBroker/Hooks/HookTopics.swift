@@ -14,7 +14,7 @@ struct HookTopics: Sendable {
         for topic in topics {
             precondition(
                 TopicFilter.isValid(topic) && !topic.utf8.starts(with: "$share/".utf8),
-                "a hook cannot be asked about '\(topic)', which is no topic filter"
+                "invalid hook topic filter '\(topic)'"
             )
             filters.append(contentsOf: topic.utf8)
             ends.append(filters.count)

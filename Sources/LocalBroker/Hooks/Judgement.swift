@@ -46,7 +46,7 @@ extension Judgement {
     static func accept(_ message: Message, arrival: UInt64, bytesMax: Int) -> Judgement {
         let topic = Array(message.topic.utf8)
         guard topic.withUnsafeBytes({ TopicName.isValid($0) }) else {
-            return Judgement(verdict: .refuse(.topicNameInvalid), mistake: "it made the topic invalid")
+            return Judgement(verdict: .refuse(.topicNameInvalid), mistake: "it produced an invalid topic")
         }
         var properties = message.properties
         let interval = properties.messageExpiryInterval.take()
@@ -56,13 +56,13 @@ extension Judgement {
         } catch {
             return Judgement(
                 verdict: .refuse(.implementationSpecificError),
-                mistake: "it set a wrong property: \(error)"
+                mistake: "it set an invalid property: \(error)"
             )
         }
         guard topic.count + propertyBytes.readableBytes + message.payload.readableBytes <= bytesMax else {
             return Judgement(
                 verdict: .refuse(.quotaExceeded),
-                mistake: "it made the message larger than a packet may be"
+                mistake: "it produced a message that exceeds the maximum packet size"
             )
         }
         var judgement = Judgement(verdict: .accept)

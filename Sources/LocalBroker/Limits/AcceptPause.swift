@@ -81,16 +81,17 @@ enum AcceptShortage: Equatable {
 
     /// The text for the log, with advice.
     var text: String {
-        let consequence = "who connects now waits until some are closed"
+        let consequence = "new connections wait until others close"
         return switch self {
         case .filesOfProcess:
             """
-            the process has as many files and connections open as it may, \(FileDescriptors.limit.map(String.init) ?? "all"): \
-            \(consequence); raise the limit (ulimit -n, LimitNOFILE= of a systemd unit, --ulimit nofile= of a container)
+            process open file limit reached (\(FileDescriptors.limit.map(String.init) ?? "unknown")); \
+            \(consequence); raise the limit (ulimit -n, LimitNOFILE= in a systemd unit, --ulimit nofile= for a \
+            container)
             """
         case .filesOfSystem:
-            "the system has as many files open as it may: \(consequence); raise the limit (sysctl fs.file-max)"
-        case .memory: "the system has no memory for more connections: who connects now waits"
+            "system open file limit reached; \(consequence); raise the limit (sysctl fs.file-max)"
+        case .memory: "not enough system memory to accept connections; new connections wait"
         }
     }
 

@@ -41,20 +41,28 @@ enum Limit: Int, CaseIterable {
     /// The text for the log.
     var text: String {
         switch self {
-        case .accept: "a connection was closed unheard: too many are over the limit"
-        case .connections: "a client was refused: there are as many connections as are allowed"
-        case .listenerConnections: "a client was refused: its listener has as many connections as are allowed"
-        case .addressConnections: "a client was refused: its address has as many connections as are allowed"
-        case .connectRate: "clients connect faster than is allowed: some wait to be accepted"
-        case .connectTime: "client did not complete CONNECT in time"
-        case .memory: "a client was refused: the broker is short of memory"
-        case .flapping: "a client was refused: it has connected too often"
-        case .sessions: "a client's session will not outlive its connection: as many are kept as are allowed"
-        case .topic: "a topic was refused: it has too many levels or bytes"
-        case .subscriptions: "a subscription was refused: the client has as many as are allowed"
-        case .retained: "a retained message was not kept: the store is full"
-        case .queue: "a client was disconnected: its queue is full"
-        case .messageRate: "a client sends more than is allowed: it is read from more slowly"
+        case .accept: "connection closed without CONNACK: too many connections over the limit"
+        case .connections: "client refused: connection limit reached (setting: --max-connections)"
+        case .listenerConnections: "client refused: listener connection limit reached"
+        case .addressConnections:
+            "client refused: per-address connection limit reached (setting: --max-connections-per-address)"
+        case .connectRate: "connection rate limit reached; delaying new connections (setting: --connect-rate)"
+        case .connectTime: "disconnecting client: CONNECT timed out (setting: --connect-timeout)"
+        case .memory: "client or subscription refused: memory is above the high-water mark (setting: --memory-mark)"
+        case .flapping: "client refused: reconnecting too often (setting: --flap-connects)"
+        case .sessions:
+            "persistent session limit reached; this session will end on disconnect (setting: --max-sessions)"
+        case .topic: "topic refused: too long or too many levels (settings: --max-topic-length, --max-topic-levels)"
+        case .subscriptions:
+            "subscription refused: per-client limit reached (settings: --max-subscriptions, --max-subscription-bytes)"
+        case .retained:
+            """
+            message not retained: the retained message store is full (settings: --max-retained-messages, \
+            --max-retained-bytes)
+            """
+        case .queue: "disconnecting client: its queue is full (settings: --max-queued-messages, --max-queued-bytes)"
+        case .messageRate:
+            "client rate limit reached; throttling the client (settings: --client-message-rate, --client-byte-rate)"
         }
     }
 

@@ -40,10 +40,13 @@ final class MemoryWatch {
         case .entered:
             self.shared.memoryAlarms.add(1, ordering: .relaxed)
             logger.error(
-                "memory is above its mark: clients are refused and less may wait for slow ones",
+                """
+                memory is above the high-water mark; refusing new clients and reducing queue limits (setting: \
+                --memory-mark)
+                """,
                 metadata: metadata
             )
-        case .left: logger.notice("memory is no longer short", metadata: metadata)
+        case .left: logger.notice("memory is below the high-water mark again", metadata: metadata)
         case .none: break
         }
         if directive.trims {

@@ -22,7 +22,7 @@ extension Shard {
     /// Whether an authenticated client may have a session now. If not, it has been refused.
     func allowsConnect(of connection: Connection, _ request: SessionRequest) -> Bool {
         guard !self.shared.keptOut.withLock({ $0.contains(request.clientID, now: self.now) }) else {
-            connection.refuse(.banned, "a client was refused: it is kept out for a while", .info)
+            connection.refuse(.banned, "client refused: temporarily banned", .info)
             return false
         }
         let client = FlapDetector.Client(id: request.clientID, userName: request.userName.map { UserName($0) })

@@ -154,12 +154,12 @@ extension BrokerConfiguration.Listener {
 
     func validate() throws(BrokerError) {
         if let text = self.mountPoint, MountPoint(text) == nil {
-            throw .cannotUse(what: "mount point \(text)", reason: "it takes \(MountPoint.valid)")
+            throw .cannotUse(what: "mount point \(text)", reason: "expected \(MountPoint.valid)")
         }
         guard Self.isClientIDPrefix(self.assignedClientIDPrefix) else {
             throw .cannotUse(
-                what: "prefix for client identifiers",
-                reason: "it takes up to \(Self.prefixBytesMax) printable ASCII characters without spaces"
+                what: "client ID prefix",
+                reason: "expected up to \(Self.prefixBytesMax) printable ASCII characters without spaces"
             )
         }
     }

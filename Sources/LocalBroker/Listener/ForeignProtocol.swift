@@ -59,28 +59,36 @@ enum ForeignProtocol: Equatable {
         let isSecure = listener.tls != nil
         let isWeb = listener.webSocket != nil
         switch self {
-        case .tls where isSecure: return "it looks like TLS within TLS: does a proxy encrypt what is encrypted already?"
+        case .tls where isSecure:
+            return "received TLS inside TLS; check whether a proxy encrypts the connection a second time"
         case .tls:
-            return "it looks like TLS, and the listener \(listener.name) is plain: TLS has a port of its own "
-                + "(setting: --mqtts-port)"
+            return """
+                received TLS on the plaintext listener \(listener.name); connect to the TLS port (setting: \
+                --mqtts-port)
+                """
         case .http where isWeb:
-            return "it looks like HTTP without TLS, and the listener \(listener.name) is for TLS: ask it for wss://"
+            return "received plain HTTP on the TLS listener \(listener.name); connect with wss://"
         case .http:
-            return "it looks like HTTP, and the listener \(listener.name) is for MQTT: WebSocket has a port of its own "
-                + "(setting: \(isSecure ? "--wss-port" : "--ws-port"))"
-        case .ssh: return "it looks like SSH, and the listener \(listener.name) is for MQTT"
+            return """
+                received HTTP on the MQTT listener \(listener.name); connect to the WebSocket port (setting: \
+                \(isSecure ? "--wss-port" : "--ws-port"))
+                """
+        case .ssh: return "received SSH on the MQTT listener \(listener.name)"
         case .proxyHeader:
-            return "it looks like the header of a proxy, which the listener \(listener.name) does not expect "
-                + "(setting: --\(listener.name)-proxy-protocol)"
+            return """
+                received an unexpected PROXY protocol header on listener \(listener.name) (setting: \
+                --\(listener.name)-proxy-protocol)
+                """
         case .plain:
             let (name, setting) = isWeb ? ("WebSocket", "--ws-port") : ("MQTT", "--mqtt-port")
-            return
-                "it does not look like TLS, which the listener \(listener.name) is for: plain \(name) has a port of its "
-                + "own (setting: \(setting)), and a proxy's header must be expected "
-                + "(setting: --\(listener.name)-proxy-protocol)"
-        case .text(let text): return "it does not begin with MQTT's CONNECT, but with the text '\(text)'"
+            return """
+                received non-TLS data on the TLS listener \(listener.name); connect to the plain \(name) port \
+                (setting: \(setting)), or enable the PROXY protocol if a proxy sends its header (setting: \
+                --\(listener.name)-proxy-protocol)
+                """
+        case .text(let text): return "expected an MQTT CONNECT packet but received the text '\(text)'"
         case .other(let byte):
-            return "it does not begin with MQTT's CONNECT, but with the byte 0x\(byte < 16 ? "0" : "")"
+            return "expected an MQTT CONNECT packet but received the byte 0x\(byte < 16 ? "0" : "")"
                 + String(byte, radix: 16)
         }
     }

@@ -1,5 +1,6 @@
 import NIOCore
 import NIOPosix
+import Support
 
 #if canImport(Glibc)
 import Glibc
@@ -24,12 +25,12 @@ package enum ListenFailure {
     }
 
     package static func reason(_ error: any Error) -> String {
-        if let error = error as? SocketAddressError.UnknownHost { return "there is no host named \(error.host)" }
-        guard let error = error as? IOError else { return "\(error)" }
+        if let error = error as? SocketAddressError.UnknownHost { return "cannot resolve host name \(error.host)" }
+        guard let error = error as? IOError else { return plainDescription(of: error) }
         return switch error.errnoCode {
         case EADDRINUSE: "the address is in use; is another node or broker running on this host?"
-        case EADDRNOTAVAIL: "the address is not this host's"
-        case EACCES: "not permitted; ports below 1024 need a privilege"
+        case EADDRNOTAVAIL: "the address does not belong to this host"
+        case EACCES: "permission denied; ports below 1024 require root or CAP_NET_BIND_SERVICE"
         default: String(cString: strerror(error.errnoCode))
         }
     }

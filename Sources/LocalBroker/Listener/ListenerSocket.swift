@@ -1,5 +1,6 @@
 import NIOCore
 import NIOPosix
+import Support
 
 #if canImport(FoundationEssentials)
 import FoundationEssentials
@@ -23,12 +24,12 @@ package enum ListenerSocket {
     package static func check(_ path: String, mayBeInUse: Bool = false) async throws(BrokerError) {
         let folder = path.lastIndex(of: "/").map { String(path[...$0]) } ?? "."
         guard faccessat(AT_FDCWD, folder, W_OK | X_OK, AT_EACCESS) == 0 else {
-            throw Self.failure(path, "nothing can be made in \(folder): \(String(cString: strerror(errno)))")
+            throw Self.failure(path, "cannot create files in \(folder): \(String(cString: strerror(errno)))")
         }
         // This throws if nothing is there.
         guard let attributes = try? FileManager.default.attributesOfItem(atPath: path) else { return }
         guard attributes[.type] as? FileAttributeType == .typeSocket else {
-            throw Self.failure(path, "there is a file that is no socket")
+            throw Self.failure(path, "the path exists and is not a socket")
         }
         guard !mayBeInUse else { return }
         do {
@@ -38,7 +39,7 @@ package enum ListenerSocket {
             // A process that was killed has left it.
             return
         } catch {
-            throw Self.failure(path, "it may be in use: \(error)")
+            throw Self.failure(path, "it may be in use: \(plainDescription(of: error))")
         }
         throw Self.failure(path, "it is in use; is another node or broker running on this host?")
     }

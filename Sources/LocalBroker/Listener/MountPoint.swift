@@ -3,7 +3,7 @@ import Protocol
 /// The branch of topics that is all that the clients of a listener see.
 package struct MountPoint: Sendable {
     package static let valid =
-        "levels of a topic with a slash at the end, without wildcards and a $ in front, as in hall2/"
+        "a topic prefix that ends with a slash, has no wildcards and does not start with $, such as hall2/"
 
     let bytes: [UInt8]
 

@@ -28,7 +28,7 @@ extension Broker {
         buffer: FeedBuffer = FeedBuffer()
     ) async throws(BrokerRefusal) -> LocalMessages {
         guard !filters.isEmpty else {
-            throw BrokerRefusal(.topicFilterInvalid, "no topic filter is named: name one, for instance \"#\"")
+            throw BrokerRefusal(.topicFilterInvalid, "at least one topic filter is required, for example \"#\"")
         }
         var wanted: [[UInt8]] = []
         for text in filters {
@@ -45,7 +45,7 @@ extension Broker {
                 try TopicFilter.validate(bytes.bytes, 0..<bytes.count)
                 return self.shared.topicLimits.excess(of: filter)
             } catch {
-                return "is no topic filter: \(error.message)"
+                return "is not a valid topic filter: \(error.message)"
             }
         }
         return problem.map {

@@ -18,13 +18,16 @@ public struct BrokerRefusal: Error, Hashable, Sendable, CustomStringConvertible 
 }
 
 extension BrokerRefusal {
-    static let stopped = BrokerRefusal(.serverShuttingDown, "the broker has been stopped: start another one")
+    static let stopped = BrokerRefusal(.serverShuttingDown, "the broker has been stopped; start a new one")
     static let retainedStoreFull = BrokerRefusal(
         .quotaExceeded,
-        "no more retained messages can be kept: delete some, or raise maximumRetainedMessages and maximumRetainedBytes"
+        """
+        the retained message store is full; delete retained messages, or raise maximumRetainedMessages and \
+        maximumRetainedBytes
+        """
     )
     static let unstored = BrokerRefusal(
         .quotaExceeded,
-        "nothing can be stored at the moment: the log says why; publish again when that is over"
+        "storage is temporarily unavailable; see the log for the cause and publish again later"
     )
 }

@@ -19,7 +19,7 @@ struct LocalEncoder {
             do throws(ProtocolError) {
                 try content.encodeForwarded(into: &properties)
             } catch {
-                return BrokerRefusal(error.reason, "the message's properties cannot be sent: \(error.message)")
+                return BrokerRefusal(error.reason, "invalid message properties: \(error.message)")
             }
             if let seconds = content.messageExpiryInterval {
                 expiry = self.clock.milliseconds(at: .now()) + UInt64(seconds) * 1000
@@ -48,13 +48,13 @@ struct LocalEncoder {
         do throws(ProtocolError) {
             try TopicName.validate(message.topic.bytes, 0..<message.topic.count)
         } catch {
-            return self.refusal(.topicNameInvalid, message, "is no topic: \(error.message)")
+            return self.refusal(.topicNameInvalid, message, "is not a valid topic: \(error.message)")
         }
         if message.isSystemTopic {
             return self.refusal(
                 .notAuthorized,
                 message,
-                "belongs to the broker, as all below $SYS: choose another topic"
+                "is reserved for the broker; choose a topic outside $SYS"
             )
         }
         if let excess = self.topics.excess(of: message.topic) {
@@ -65,7 +65,7 @@ struct LocalEncoder {
         return self.refusal(
             .packetTooLarge,
             message,
-            "is to get \(size) bytes: send less, or raise maximumPacketSize (\(self.maximumPacketSize))"
+            "has a message of \(size) bytes; send a smaller one, or raise maximumPacketSize (\(self.maximumPacketSize))"
         )
     }
 
@@ -82,13 +82,13 @@ struct TopicLimits {
     /// Why a topic or filter is too long; nil if it is not.
     func excess(of topic: some Collection<UInt8>) -> String? {
         if topic.count > self.maximumLength {
-            return "has \(topic.count) bytes: shorten it, or raise maximumTopicLength (\(self.maximumLength))"
+            return "is \(topic.count) bytes long; shorten it, or raise maximumTopicLength (\(self.maximumLength))"
         }
         // So short a topic cannot have too many levels.
         guard topic.count >= self.maximumLevels else { return nil }
         let levels = topic.reduce(1) { $1 == UInt8(ascii: "/") ? $0 + 1 : $0 }
         guard levels > self.maximumLevels else { return nil }
-        return "has \(levels) levels: use fewer, or raise maximumTopicLevels (\(self.maximumLevels))"
+        return "has \(levels) levels; use fewer, or raise maximumTopicLevels (\(self.maximumLevels))"
     }
 }
 

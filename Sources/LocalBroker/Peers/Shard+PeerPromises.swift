@@ -1,5 +1,6 @@
 import Logging
 import NIOCore
+import Support
 import Synchronization
 
 /// The answers of one tick wait for this: that peers have the messages which the tick has sent them.
@@ -127,8 +128,8 @@ extension Shard {
             guard count > 0 else { continue }
             self.statistics.unconfirmedByPeers += UInt64(count)
             self.logger.warning(
-                "a peer does not confirm messages in time: their publishers are told that they are safe, and they are here only",
-                metadata: ["peer": "\(outlet.name)"]
+                "peer acknowledgement timed out; messages were acknowledged to publishers but exist only on this node",
+                metadata: ["peer": "\(outlet.name.nodeDisplayName)"]
             )
         }
     }

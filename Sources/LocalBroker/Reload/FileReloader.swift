@@ -1,4 +1,5 @@
 import Logging
+import Support
 import Synchronization
 
 /// Reads files again when they change, or on request: certificates, passwords, rules.
@@ -47,9 +48,11 @@ final class FileReloader: Sendable {
                 let what = "\(entries[index].name) (\(entries[index].files.joined(separator: ", ")))"
                 do {
                     try entries[index].reload()
-                    self.logger.notice("read again: \(what)")
+                    self.logger.notice("reloaded \(what)")
                 } catch {
-                    self.logger.error("\(what) cannot be used, what was read before stays in force: \(error)")
+                    self.logger.error(
+                        "cannot reload \(what); keeping the previous version: \(plainDescription(of: error))"
+                    )
                 }
             }
         }

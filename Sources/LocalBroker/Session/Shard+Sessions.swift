@@ -31,7 +31,7 @@ extension Shard {
         else {
             connection.refuse(
                 .notAuthorized,
-                "a client was refused: the session of its client identifier belongs to another user"
+                "client refused: the session for this client ID belongs to another user"
             )
             return
         }
@@ -131,7 +131,7 @@ extension Shard {
                 // No decision is not a refusal: the session stays as it was, and the client can try again.
                 request.expirySeconds = session.state.expirySeconds
                 if connection.isOpen {
-                    connection.refuse(.serverBusy, "a client was refused: its subscriptions were not judged in time")
+                    connection.refuse(.serverBusy, "client refused: authorization of its subscriptions timed out")
                 }
             }
             self.onArrived(session, connection, request, isPresent: isPresent, onTaken)

@@ -138,7 +138,7 @@ extension Shard {
 
     private func giveUpTail(of session: Session) {
         self.logger.error(
-            "messages that wait for a client are not where they were stored",
+            "queued messages are missing from storage; they will not be delivered",
             metadata: ["client": "\(session.clientID.text.logged)", "count": "\(session.state.log.tail.count)"]
         )
         session.state.log.tail = OutboundLog.Tail()

@@ -1,5 +1,6 @@
 import Logging
 import NIOCore
+import Support
 
 /// Where a broker stores what must outlive its process.
 public enum StorageChoice: Sendable {
@@ -101,7 +102,7 @@ struct BrokerStorage: Sendable {
                 return try await BrokerStorage(storage, configuration, damage: nil, at: now)
             }
         } catch {
-            throw BrokerError.cannotStore(reason: "\(error)")
+            throw BrokerError.cannotStore(reason: plainDescription(of: error))
         }
     }
 
@@ -112,20 +113,17 @@ struct BrokerStorage: Sendable {
         do {
             guard try SQLiteStorage.check(directory: path) == .inUse else { return }
             configuration.logger.notice(
-                "the data directory is in use: the node that has it must end before another one starts with it",
+                "the data directory is in use; stop the running node before starting another one with it",
                 metadata: ["directory": "\(path)"]
             )
         } catch {
-            throw .cannotStore(reason: "\(error)")
+            throw .cannotStore(reason: plainDescription(of: error))
         }
     }
 
     private static func report(_ damage: SQLiteStorage.Damage, _ logger: Logger) {
         logger.error(
-            """
-            the database of the data directory was damaged and has been set aside; \(damage.kept) values of it could \
-            be read and are kept
-            """,
+            "the database was corrupt and has been moved aside; recovered \(damage.kept) records",
             metadata: ["damage": "\(damage.reason)", "file": "\(damage.path)"]
         )
     }
@@ -134,8 +132,9 @@ struct BrokerStorage: Sendable {
         let file = "\(path)/\(SQLiteStorage.fileName)"
         logger.warning(
             """
-            the database was copied while a node used it, and without its log: what was stored last is missing. To have \
-            all, stop this node and make the copy anew with "node backup", or of all files while no node uses them
+            the database was copied from a running node without its write-ahead log; the latest changes are missing; \
+            to recover them, stop this node and copy the data again with 'node backup', or copy all files while the \
+            source node is stopped
             """,
             metadata: ["file": "\(file)", "missing": "\(file)-wal"]
         )
@@ -305,7 +304,7 @@ struct BrokerStorage: Sendable {
         do {
             try await body()
         } catch {
-            throw BrokerError.cannotStore(reason: "\(error)")
+            throw BrokerError.cannotStore(reason: plainDescription(of: error))
         }
     }
 
@@ -347,7 +346,12 @@ struct BrokerStorage: Sendable {
         case .superseded?, nil:
             self.submit(.deleteRetained(topic: value.topic, stamp: value.stamp))
         case .countLimit?, .bytesLimit?:
-            shared.configuration.logger.warning("a stored retained message is left out: the limits are lower now")
+            shared.configuration.logger.warning(
+                """
+                stored retained message not loaded: it exceeds the current limits (settings: \
+                --max-retained-messages, --max-retained-bytes)
+                """
+            )
         }
     }
 

@@ -64,12 +64,12 @@ public enum StorageError: Error, Equatable, CustomStringConvertible {
     /// A sentence that says what is wrong and what to do.
     public var description: String {
         switch self {
-        case .full(let reason): "nothing can be written: \(reason)"
-        case .failed(let reason): "storing failed: \(reason)"
-        case .inUse(let path): "another process uses the data directory \(path); give each node its own"
+        case .full(let reason): "cannot write to storage: \(reason)"
+        case .failed(let reason): "storage operation failed: \(reason)"
+        case .inUse(let path): "the data directory \(path) is in use by another process; give each node its own"
         case .notUsable(let path, let reason): "the data directory \(path) cannot be used: \(reason)"
         case .newerFormat(let path, let found, let known):
-            "\(path) has format \(found), and this release knows formats up to \(known); start a later release with it"
+            "\(path) has format \(found), but this release supports formats up to \(known); use a newer release"
         }
     }
 }

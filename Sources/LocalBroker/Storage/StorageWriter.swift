@@ -1,5 +1,6 @@
 import Logging
 import NIOCore
+import Support
 import Synchronization
 
 /// Writes the shards' changes. All that come during one write are written together in the next.
@@ -246,7 +247,7 @@ final class StorageWriter: Sendable {
                 defer { state.isFailing = false }
                 return state.isFailing
             }
-            if recovered { self.logger.notice("storing works again; all that waited for it is stored") }
+            if recovered { self.logger.notice("storage writes recovered; all pending changes are stored") }
             return true
         } catch {
             self.onFailure(error)
@@ -262,13 +263,15 @@ final class StorageWriter: Sendable {
             return !state.isFailing
         }
         guard isNew else { return }
-        self.logger.error("nothing can be stored, and so nothing is acknowledged that must be; trying again: \(error)")
+        self.logger.error(
+            "storage write failed; not acknowledging persistent messages; retrying: \(plainDescription(of: error))"
+        )
     }
 
     /// Returns false if there should be no other attempt.
     private func waitToRetry() async -> Bool {
         if self.state.withLock({ $0.isClosing }) {
-            self.logger.error("stopping with changes that could not be stored")
+            self.logger.error("stopping with changes that could not be stored; they are lost")
             return false
         }
         // A full or broken disk needs time, not attempts. This fails only if the task is cancelled, which nobody does.
@@ -378,12 +381,16 @@ final class StorageWriter: Sendable {
                 try await self.deleteTail()
                 try await self.readPage()
             }
-            if readings.retryAt != nil { self.logger.notice("what waits for clients can be read again") }
+            if readings.retryAt != nil {
+                self.logger.notice("storage reads recovered; delivering queued messages again")
+            }
             readings.retryAt = nil
         } catch {
             if let read = readings.underWay.take() { readings.waiting.prepend(read) }
             if readings.retryAt == nil {
-                self.logger.error("what waits for clients cannot be read; trying again: \(error)")
+                self.logger.error(
+                    "storage read failed; messages queued on disk are delayed; retrying: \(plainDescription(of: error))"
+                )
             }
             readings.retryAt = .now + self.retryTime
             self.state.withLock { $0.statistics.failures += 1 }

@@ -148,7 +148,7 @@ public enum Stored {
     /// A message that is on its way to one or more sessions.
     public struct Message: Sendable, Equatable {
         public var number: UInt64
-        /// Topic, properties, payload and expiry, in the form of `docs/bridge-protocol.md`.
+        /// Topic, properties, payload and expiry, in the form of `docs/internals/link-protocol.md`.
         public var record: [UInt8]
 
         public init(number: UInt64, record: [UInt8]) {

@@ -3,7 +3,7 @@ import NIOCore
 /// The topics under `$SYS`, with mosquitto's names. Turns the broker's figures into messages, for those that have
 /// changed.
 ///
-/// A value without IO or clock. `docs/monitoring.md` describes each topic to users; a test compares the two.
+/// A value without IO or clock. `docs/reference/statistics.md` describes each topic to users; a test compares the two.
 struct SystemTopics {
     struct Message: Equatable {
         var topic: String

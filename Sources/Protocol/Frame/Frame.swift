@@ -32,7 +32,7 @@ extension Frame {
     /// again: it gives the receiver nothing to refuse.
     func checkFlags(_ type: PacketType, _ version: ProtocolVersion) throws(ProtocolError) {
         if version != .v31 && self.firstByte & 0x0F != type.flags {
-            throw .malformed("MQTT-2.1.3-1", at: self.start, "reserved flags not as they must be")
+            throw .malformed("MQTT-2.1.3-1", at: self.start, "invalid reserved flags")
         }
         if version == .v5 && !self.hasMinimalLength {
             throw .lengthNotMinimal(self)

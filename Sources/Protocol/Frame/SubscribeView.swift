@@ -89,7 +89,7 @@ package struct SubscriptionView: Sendable {
         let start = cursor.offset
         let options = try cursor.readByte(bytes)
         if version == .v311 && options & 0b1111_1100 != 0 {
-            throw .malformed("MQTT3-3.8.3-4", at: start, "reserved bits beside the requested QoS")
+            throw .malformed("MQTT3-3.8.3-4", at: start, "reserved bits set in the requested QoS")
         }
         if version == .v5 && options & 0b1100_0000 != 0 {
             throw .malformed("MQTT-3.8.3-5", at: start, "reserved subscription options")

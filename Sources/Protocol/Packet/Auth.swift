@@ -15,7 +15,7 @@ public struct Auth: Hashable, Sendable {
         if cursor.isAtEnd {
             // Reason and properties may be left out on success (MQTT 5, section 3.15.2.1), which only a server sends.
             if sender == .client {
-                throw .violation("MQTT 3.15.2.1", at: start, "success from a client")
+                throw .violation("MQTT 3.15.2.1", at: start, "AUTH with reason code Success from a client")
             }
             return
         }

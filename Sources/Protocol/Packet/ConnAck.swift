@@ -28,13 +28,13 @@ public struct ConnAck: Hashable, Sendable {
             self.init(sessionPresent: present, reason: reason)
         }
         if self.sessionPresent && self.reason != .success {
-            throw .violation("MQTT-3.2.2-6", at: start, "session present beside an error")
+            throw .violation("MQTT-3.2.2-6", at: start, "session present flag set with an error reason code")
         }
     }
 
     func encodeBody(into writer: inout PacketWriter, _ version: ProtocolVersion) throws(ProtocolError) {
         if self.sessionPresent && self.reason != .success {
-            throw writer.unencodable("MQTT-3.2.2-6", "session present beside an error")
+            throw writer.unencodable("MQTT-3.2.2-6", "session present flag set with an error reason code")
         }
         writer.write((self.sessionPresent && version != .v31 ? 1 : 0) as UInt8)
         if version == .v5 {

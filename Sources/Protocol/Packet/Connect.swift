@@ -173,7 +173,12 @@ extension Connect {
             throw .refused(.clientIdentifierNotValid, "MQTT3.1 3.1", at: offset, "no client id")
         }
         if self.version == .v311 && !self.cleanStart {
-            throw .refused(.clientIdentifierNotValid, "MQTT3-3.1.3-8", at: offset, "no client id for a kept session")
+            throw .refused(
+                .clientIdentifierNotValid,
+                "MQTT3-3.1.3-8",
+                at: offset,
+                "a persistent session requires a client ID"
+            )
         }
     }
 
@@ -209,7 +214,7 @@ extension Connect {
         try self.checkClientIdentifier(at: writer.offset)
         try writer.writeString(self.version.name.description)
         if self.isBridge && self.version == .v5 {
-            throw writer.unencodable("MQTT-3.1.2-2", "no level of MQTT 5 says that a client is a bridge")
+            throw writer.unencodable("MQTT-3.1.2-2", "MQTT 5 has no bridge protocol level")
         }
         writer.write(self.version.rawValue | (self.isBridge ? Self.bridgeBit : 0))
         writer.write(flags.rawValue)

@@ -14,7 +14,7 @@ package enum PacketDecoder {
             throw .malformed("MQTT 2.1.2", at: frame.start, "packet type 0")
         }
         if !type.isAllowed(from: sender) {
-            throw .violation("MQTT 2.1.2", at: frame.start, "packet type not allowed from this side")
+            throw .violation("MQTT 2.1.2", at: frame.start, "packet type not allowed in this direction")
         }
         switch type {
         case .connect: return .connect(try Connect(frame, in: bytes))

@@ -42,7 +42,7 @@ extension ProtocolError {
 
     @inline(never)
     static func tooLarge(size: Int, limit: Int, at offset: Int) -> ProtocolError {
-        let message = "a packet of \(size) bytes, where \(limit) are allowed"
+        let message = "packet of \(size) bytes exceeds the limit of \(limit)"
         return ProtocolError(reason: .packetTooLarge, requirement: "MQTT-3.2.2-15", offset: offset, message: message)
     }
 

@@ -85,7 +85,7 @@ extension Properties {
             throw writer.unencodable("MQTT 3.1.2.11", "receive maximum or maximum packet size 0")
         }
         if self.maximumQoS == .exactlyOnce {
-            throw writer.unencodable("MQTT 3.2.2.3.4", "maximum QoS 2 is said by leaving it out")
+            throw writer.unencodable("MQTT 3.2.2.3.4", "maximum QoS must be 0 or 1; omit it to allow QoS 2")
         }
         try writer.property(.receiveMaximum, self.receiveMaximum, allowed)
         try writer.property(.topicAliasMaximum, self.topicAliasMaximum, allowed)

@@ -49,7 +49,7 @@ struct PropertyScan {
         }
         let bit = UInt64(1) << UInt64(raw)
         if self.seen & bit != 0 && !Self.mayRepeat(identifier, allowed) {
-            throw .violation("MQTT 2.2.2.2", at: start, "property given twice")
+            throw .violation("MQTT 2.2.2.2", at: start, "duplicate property")
         }
         self.seen |= bit
         switch identifier {

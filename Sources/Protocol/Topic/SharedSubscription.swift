@@ -22,12 +22,12 @@ package struct SharedSubscription: Hashable, Sendable {
             let byte = bytes.unsafeLoad(fromByteOffset: offset, as: UInt8.self)
             if byte == UInt8(ascii: "/") { break }
             if byte == UInt8(ascii: "+") || byte == UInt8(ascii: "#") {
-                throw .refused(.topicFilterInvalid, "MQTT-4.8.2-2", at: offset, "wildcard in the name of a share group")
+                throw .refused(.topicFilterInvalid, "MQTT-4.8.2-2", at: offset, "wildcard in a share name")
             }
             offset += 1
         }
         if offset == groupStart {
-            throw .refused(.topicFilterInvalid, "MQTT-4.8.2-1", at: offset, "empty name of a share group")
+            throw .refused(.topicFilterInvalid, "MQTT-4.8.2-1", at: offset, "empty share name")
         }
         if offset >= range.upperBound - 1 {
             throw .refused(.topicFilterInvalid, "MQTT-4.8.2-2", at: offset, "shared subscription without a filter")

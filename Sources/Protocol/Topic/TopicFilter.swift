@@ -28,15 +28,20 @@ package enum TopicFilter {
             case UInt8(ascii: "/"):
                 levels += 1
             case UInt8(ascii: "#") where offset != plain.upperBound - 1 || !Self.startsLevel(bytes, offset, plain):
-                throw .refused(.topicFilterInvalid, "MQTT-4.7.1-1", at: offset, "'#' is not the whole last level")
+                throw .refused(
+                    .topicFilterInvalid,
+                    "MQTT-4.7.1-1",
+                    at: offset,
+                    "'#' must be alone in the last topic level"
+                )
             case UInt8(ascii: "+") where !Self.isWholeLevel(bytes, offset, plain):
-                throw .refused(.topicFilterInvalid, "MQTT-4.7.1-2", at: offset, "'+' is not a whole level")
+                throw .refused(.topicFilterInvalid, "MQTT-4.7.1-2", at: offset, "'+' must occupy an entire topic level")
             default:
                 break
             }
         }
         if levelsMax > 0 && levels > levelsMax {
-            throw .refused(.topicFilterInvalid, "MQTT 4.7.3", at: range.lowerBound, "topic filter of too many levels")
+            throw .refused(.topicFilterInvalid, "MQTT 4.7.3", at: range.lowerBound, "topic filter has too many levels")
         }
     }
 

@@ -26,7 +26,7 @@ package enum TopicName {
             }
         }
         if levelsMax > 0 && Self.levels(bytes, range) > levelsMax {
-            throw .refused(.topicNameInvalid, "MQTT 4.7.3", at: range.lowerBound, "topic name of too many levels")
+            throw .refused(.topicNameInvalid, "MQTT 4.7.3", at: range.lowerBound, "topic name has too many levels")
         }
     }
 

@@ -71,10 +71,13 @@ package struct LinkReceiver: Hashable, Sendable {
 
     /// The peer says which sequence number it continues with.
     package mutating func onPosition(nextSequence: UInt64) throws(LinkError) {
-        guard self.next == nil, nextSequence > 0 else { throw LinkError(.sequence, "a second position") }
+        guard self.next == nil, nextSequence > 0 else { throw LinkError(.sequence, "duplicate position frame") }
         // For a stream that this node does not know, any position is fine: this node has forgotten what came before.
         guard nextSequence <= self.highest + 1 || self.highest == 0 || self.isRestored else {
-            throw LinkError(.sequence, "the peer goes on at \(nextSequence), \(self.highest) was the last taken in")
+            throw LinkError(
+                .sequence,
+                "the peer resumes at \(nextSequence), but the last number received was \(self.highest)"
+            )
         }
         self.next = nextSequence
         guard self.isRestored else { return }
@@ -84,12 +87,14 @@ package struct LinkReceiver: Hashable, Sendable {
 
     /// A batch with `count` numbered records has come.
     package mutating func onBatch(sequenced count: Int) throws(LinkError) -> Decision {
-        guard let first = self.next else { throw LinkError(.unexpectedFrame, "a batch before the position") }
+        guard let first = self.next else {
+            throw LinkError(.unexpectedFrame, "batch received before the position frame")
+        }
         let (end, overflow) = first.addingReportingOverflow(UInt64(count))
-        guard !overflow else { throw LinkError(.sequence, "the numbers are used up") }
+        guard !overflow else { throw LinkError(.sequence, "sequence numbers exhausted") }
         self.next = end
         if end <= self.highest + 1 { return count == 0 ? .take : .drop }
-        guard first > self.highest else { throw LinkError(.sequence, "a batch was cut differently when sent again") }
+        guard first > self.highest else { throw LinkError(.sequence, "a retransmitted batch has different boundaries") }
         self.highest = end - 1
         return .take
     }
@@ -97,7 +102,10 @@ package struct LinkReceiver: Hashable, Sendable {
     /// The peer states its last sequence number. Both ends must have counted alike.
     package func onHeartbeat(sequence: UInt64) throws(LinkError) {
         guard let next = self.next, sequence == next - 1 else {
-            throw LinkError(.sequence, "the peer counts \(sequence), this node \(self.next.map { $0 - 1 } ?? 0)")
+            throw LinkError(
+                .sequence,
+                "the peer is at \(sequence), but this node is at \(self.next.map { $0 - 1 } ?? 0)"
+            )
         }
     }
 }

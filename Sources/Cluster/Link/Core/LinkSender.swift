@@ -237,7 +237,10 @@ package struct LinkSender: Sendable {
     package mutating func onConnected(peerSequence: UInt64) throws(LinkError) -> UInt64 {
         precondition(self.unacknowledged.isEmpty, "a connection begins before the last one has ended")
         guard peerSequence < self.nextSequence else {
-            throw LinkError(.sequence, "the peer has \(peerSequence), only \(self.nextSequence - 1) were sent")
+            throw LinkError(
+                .sequence,
+                "the peer reports \(peerSequence) received, but only \(self.nextSequence - 1) were sent"
+            )
         }
         while let batch = self.unsent.first, batch.wasSent, batch.last <= peerSequence {
             _ = self.unsent.popFirst()
@@ -247,7 +250,7 @@ package struct LinkSender: Sendable {
         }
         self.acknowledged = max(self.acknowledged, peerSequence)
         let next = self.lastSentSequence + 1
-        guard next > peerSequence else { throw LinkError(.sequence, "the peer has taken in half a batch") }
+        guard next > peerSequence else { throw LinkError(.sequence, "the peer reports a partially received batch") }
         return next
     }
 
@@ -278,7 +281,7 @@ package struct LinkSender: Sendable {
             self.release(batch)
         }
         guard sequence <= self.acknowledged || self.unacknowledged.first.map({ sequence < $0.last }) == true else {
-            throw LinkError(.sequence, "the peer acknowledges \(sequence), which was not sent")
+            throw LinkError(.sequence, "the peer acknowledged \(sequence), which was not sent")
         }
     }
 

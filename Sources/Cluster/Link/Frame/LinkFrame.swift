@@ -114,7 +114,7 @@ package enum LinkGoodbye: UInt8, Hashable, Sendable {
     case protocolError = 2
 }
 
-/// Everything that travels on a link. `docs/bridge-protocol.md` describes every byte.
+/// Everything that travels on a link. `docs/internals/link-protocol.md` describes every byte.
 package enum LinkFrame: Hashable, Sendable {
     // From the opener.
     case hello(LinkHello)

@@ -28,9 +28,9 @@ package struct LinkFrameDecoder: Sendable {
     private func length(endingAt start: inout Int) throws(LinkError) -> Int? {
         let span = self.buffer.readableBytesSpan
         guard let length = try LinkInteger.read(span, at: &start, bytesMax: 5) else { return nil }
-        guard length >= 1 else { throw LinkError(.malformed, "a frame of no bytes") }
+        guard length >= 1 else { throw LinkError(.malformed, "empty frame") }
         guard length <= UInt64(self.frameBytesMax) else {
-            throw LinkError(.tooLarge, "a frame of \(length) bytes, the limit is \(self.frameBytesMax)")
+            throw LinkError(.tooLarge, "frame of \(length) bytes exceeds the limit of \(self.frameBytesMax)")
         }
         return span.byteCount - start >= Int(length) ? Int(length) : nil
     }
@@ -62,7 +62,7 @@ package struct LinkFrameDecoder: Sendable {
     /// Reads one frame's body.
     package static func decode(type: UInt8, body: ByteBuffer) throws(LinkError) -> LinkFrame {
         guard let known = LinkFrameType(rawValue: type) else {
-            guard type >= LinkFrameType.skippableFrom else { throw LinkError(.malformed, "frame type \(type)") }
+            guard type >= LinkFrameType.skippableFrom else { throw LinkError(.malformed, "unknown frame type \(type)") }
             return .skipped(type: type)
         }
         var reader = BodyReader(body)
@@ -85,7 +85,9 @@ package struct LinkFrameDecoder: Sendable {
             return .publish(batch)
         case .publishOnce:
             let batch = try self.records(&reader)
-            guard batch.sequenced == 0 else { throw LinkError(.malformed, "QoS 1 or 2 outside the sequence") }
+            guard batch.sequenced == 0 else {
+                throw LinkError(.malformed, "QoS 1 or 2 message in an unsequenced frame")
+            }
             return .publishOnce(batch)
         case .tableDelta:
             try self.table(&reader)
@@ -155,7 +157,7 @@ package struct LinkFrameDecoder: Sendable {
 
     private static func hello(_ reader: inout BodyReader) throws(LinkError) -> LinkHello {
         guard try reader.integer(as: UInt32.self) == LinkProtocol.magic else {
-            throw LinkError(.notALink, "the magic number is wrong")
+            throw LinkError(.notALink, "wrong magic number")
         }
         let versionMin = try reader.integer(as: UInt8.self)
         let versionMax = try reader.integer(as: UInt8.self)
@@ -196,14 +198,14 @@ package struct LinkFrameDecoder: Sendable {
 
     private static func helloAnswer(_ reader: inout BodyReader) throws(LinkError) -> LinkHelloAnswer {
         guard try reader.integer(as: UInt32.self) == LinkProtocol.magic else {
-            throw LinkError(.notALink, "the magic number is wrong")
+            throw LinkError(.notALink, "wrong magic number")
         }
         guard let verdict = LinkHelloAnswer.Verdict(rawValue: try reader.integer()) else {
-            throw LinkError(.refused, "for a reason this release does not know")
+            throw LinkError(.refused, "unknown reason code")
         }
         let version = try reader.integer(as: UInt8.self)
         guard let compression = LinkCompression(rawValue: try reader.integer()) else {
-            throw LinkError(.malformed, "a compression that was not offered")
+            throw LinkError(.malformed, "the compression method was not offered")
         }
         _ = try reader.integer(as: UInt8.self)
         let epoch = try reader.integer(as: UInt64.self)
@@ -240,7 +242,7 @@ package struct LinkFrameDecoder: Sendable {
             let length = try reader.linkInteger()
             guard interest & ~TableChange.keptBit <= 2 || interest == LinkFrame.removed, length >= 1, length <= 65_535
             else {
-                throw LinkError(.malformed, "an impossible entry of a table")
+                throw LinkError(.malformed, "invalid table entry")
             }
             var change = TableChange(
                 filter: try reader.bytes(Int(length)),
@@ -249,7 +251,7 @@ package struct LinkFrameDecoder: Sendable {
             if change.interest != nil, change.isShared {
                 let members = try reader.linkInteger()
                 guard members > 0, members < UInt64(TableChange.membersMax) else {
-                    throw LinkError(.malformed, "a share group of \(members) members")
+                    throw LinkError(.malformed, "invalid shared subscription member count \(members)")
                 }
                 change.members = UInt32(members)
             }
@@ -270,6 +272,6 @@ package struct LinkFrameDecoder: Sendable {
 
     private static func table(_ reader: inout BodyReader) throws(LinkError) {
         let table = try reader.integer(as: UInt8.self)
-        guard table == LinkProtocol.subscriptionsTable else { throw LinkError(.malformed, "table \(table)") }
+        guard table == LinkProtocol.subscriptionsTable else { throw LinkError(.malformed, "unknown table \(table)") }
     }
 }

@@ -41,15 +41,15 @@ enum LinkInteger {
             let byte = span.unsafeLoad(fromByteOffset: position, as: UInt8.self)
             position += 1
             let bits = UInt64(byte & 0x7F)
-            if shift == 63, bits > 1 { throw LinkError(.malformed, "a number does not fit 64 bits") }
+            if shift == 63, bits > 1 { throw LinkError(.malformed, "integer exceeds 64 bits") }
             value |= bits << shift
             if byte & 0x80 == 0 {
-                if byte == 0, shift > 0 { throw LinkError(.malformed, "a number is not in its shortest form") }
+                if byte == 0, shift > 0 { throw LinkError(.malformed, "integer is not minimally encoded") }
                 offset = position
                 return value
             }
             shift += 7
-            if position - offset >= bytesMax { throw LinkError(.malformed, "a number is too long") }
+            if position - offset >= bytesMax { throw LinkError(.malformed, "integer encoding is too long") }
         }
         return nil
     }
@@ -121,8 +121,8 @@ struct BodyReader {
     }
 
     func end() throws(LinkError) {
-        guard self.remaining == 0 else { throw LinkError(.malformed, "bytes after the end of a frame's content") }
+        guard self.remaining == 0 else { throw LinkError(.malformed, "trailing bytes in a frame") }
     }
 
-    private static let short = LinkError(.malformed, "a frame ends before its content does")
+    private static let short = LinkError(.malformed, "truncated frame")
 }

@@ -20,10 +20,10 @@ enum RecordWalk {
     static func step(_ span: RawSpan, at offset: Int) throws(LinkError) -> Step {
         var start = offset
         guard let length = try LinkInteger.read(span, at: &start, bytesMax: 4) else {
-            throw LinkError(.malformed, "a record ends within its length")
+            throw LinkError(.malformed, "truncated record length")
         }
         guard length >= UInt64(self.bytesMin), length <= UInt64(span.byteCount - start) else {
-            throw LinkError(.malformed, "a record's length is impossible")
+            throw LinkError(.malformed, "invalid record length")
         }
         let flags = span.unsafeLoad(fromByteOffset: start, as: UInt8.self)
         guard flags & 3 < 3 else { throw LinkError(.malformed, "a record has QoS 3") }

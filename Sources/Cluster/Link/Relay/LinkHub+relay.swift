@@ -1,5 +1,6 @@
 import Logging
 import NIOCore
+import Support
 
 /// Relays, for members that are alive and cannot reach each other: this node asks others to carry its links, and
 /// carries theirs.
@@ -14,7 +15,7 @@ extension LinkHub {
     /// A member is gone. Links that it carries, and those that this node carries for it or to it, end.
     func endRelaying(with name: String) {
         for peer in self.peers.values where peer.outgoing.via == name {
-            peer.outgoing.fail(LinkError(.silence, "\(name), which carries the link, is gone"))
+            peer.outgoing.fail(LinkError(.silence, "relay node \(name) is unavailable"))
         }
         self.closeTunnels { $0.call.origin == name || $0.call.target == name }
     }
@@ -33,7 +34,7 @@ extension LinkHub {
         do {
             try tunnel.open(to: target.outgoing.address)
         } catch {
-            self.logger.debug("a link cannot be carried", metadata: ["error": "\(error)"])
+            self.logger.debug("cannot relay a link", metadata: ["error": "\(plainDescription(of: error))"])
             tunnel.close()
         }
     }

@@ -2,6 +2,7 @@ import Logging
 import NIOCore
 import NIOPosix
 import NIOSSL
+import Support
 
 /// If a member is alive and out of reach, another member carries the link to it until a direct connection succeeds.
 ///
@@ -31,7 +32,7 @@ extension OutgoingLink {
         let delay = self.hub.configuration.relayDelay
         self.hub.loop.assumeIsolated().scheduleTask(in: delay) { [weak self, weak handler] in
             guard let self, let handler, self.dialing === handler else { return }
-            self.directFailure = "no connection in time"
+            self.directFailure = "connection timed out"
             self.relayChoice.onUnreached()
             self.callRelay()
         }
@@ -107,8 +108,8 @@ extension OutgoingLink {
         guard self.relayCall === opener else { return }
         self.relayCall = nil
         self.hub.logger.debug(
-            "a member cannot carry a link",
-            metadata: ["peer": "\(self.name)", "relay": "\(opener.relay)", "reason": "\(reason)"]
+            "relay node cannot relay the link",
+            metadata: ["peer": "\(self.name.nodeDisplayName)", "relay": "\(opener.relay)", "reason": "\(reason)"]
         )
         self.callRelay()
         self.confirmDeathIfNobodyIsAsked()

@@ -44,7 +44,7 @@ extension LinkFrame {
 extension LinkFrameDecoder {
     static func relay(_ reader: inout BodyReader) throws(LinkError) -> RelayCall {
         guard try reader.integer(as: UInt32.self) == LinkProtocol.magic else {
-            throw LinkError(.notALink, "the magic number is wrong")
+            throw LinkError(.notALink, "wrong magic number")
         }
         let originEpoch = try reader.integer(as: UInt64.self)
         let targetEpoch = try reader.integer(as: UInt64.self)
@@ -61,7 +61,7 @@ extension LinkFrameDecoder {
 
     static func relayAnswer(_ reader: inout BodyReader) throws(LinkError) -> RelayVerdict {
         guard let verdict = RelayVerdict(rawValue: try reader.integer()) else {
-            throw LinkError(.refused, "for a reason this release does not know")
+            throw LinkError(.refused, "unknown reason code")
         }
         _ = reader.rest()
         return verdict

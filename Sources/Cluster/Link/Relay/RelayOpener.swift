@@ -1,4 +1,5 @@
 import NIOCore
+import Support
 
 /// Stands before the link's handlers on a connection to a relay. It asks the relay to reach the member, and lets the
 /// link begin when that has succeeded.
@@ -31,7 +32,7 @@ final class RelayOpener: ChannelInboundHandler, RemovableChannelHandler {
         context.writeAndFlush(self.wrapOutboundOut(buffer), promise: nil)
         let bound = NIOLoopBound(context, eventLoop: context.eventLoop)
         context.eventLoop.assumeIsolated().scheduleTask(in: self.timeout) { [weak self] in
-            self?.fail("no answer", bound.value)
+            self?.fail("no response", bound.value)
         }
     }
 
@@ -43,11 +44,11 @@ final class RelayOpener: ChannelInboundHandler, RemovableChannelHandler {
             guard let frame = try self.decoder.next() else { return }
             // The member sends nothing before it has the hello.
             guard case .relayAnswer(let verdict) = frame, self.decoder.buffer.readableBytes == 0 else {
-                throw LinkError(.unexpectedFrame, "type \(frame.type) from a relay")
+                throw LinkError(.unexpectedFrame, "frame type \(frame.type) from a relay node")
             }
-            guard verdict == .accepted else { throw LinkError(.refused, "\(verdict)") }
+            guard verdict == .accepted else { throw LinkError(.refused, verdict.explanation) }
         } catch {
-            return self.fail("\(error)", context)
+            return self.fail(plainDescription(of: error), context)
         }
         self.isOver = true
         self.link?.onRelayReady(self)
@@ -61,7 +62,7 @@ final class RelayOpener: ChannelInboundHandler, RemovableChannelHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        self.fail("\(error)", context)
+        self.fail(plainDescription(of: error), context)
     }
 
     private func fail(_ reason: String, _ context: ChannelHandlerContext) {

@@ -45,7 +45,7 @@ final class RelayTunnel {
                     guard !self.isClosed else { return far.close(promise: nil) }
                     self.far = far
                     self.near.send(.relayAnswer(.accepted))
-                    self.log("a link is carried")
+                    self.log("started relaying a link")
                     nearEnd.begin(with: farEnd)
                 case .failure:
                     self.near.send(.relayAnswer(.noLink))
@@ -61,7 +61,7 @@ final class RelayTunnel {
     func close() {
         guard !self.isClosed else { return }
         self.isClosed = true
-        if self.far != nil { self.log("a link is not carried any more") }
+        if self.far != nil { self.log("stopped relaying a link") }
         self.near.close(promise: nil)
         self.far?.close(promise: nil)
         self.hub.onClosed(self)
@@ -70,7 +70,10 @@ final class RelayTunnel {
     private func log(_ event: Logger.Message) {
         self.hub.logger.info(
             event,
-            metadata: ["from": "\(self.call.origin)", "to": "\(self.call.target)", "bytes": "\(self.bytes)"]
+            metadata: [
+                "from": "\(self.call.origin.nodeDisplayName)", "to": "\(self.call.target.nodeDisplayName)",
+                "bytes": "\(self.bytes)",
+            ]
         )
     }
 }

@@ -61,7 +61,7 @@ package struct LinkCredentials: Sendable {
         let known = Dictionary(secrets) { first, _ in first }
         var called = Self.keyConfiguration
         called.pskServerProvider = { context in
-            guard let secret = known[context.clientIdentity] else { throw LinkError(.refused, "an unknown key") }
+            guard let secret = known[context.clientIdentity] else { throw LinkError(.refused, "unknown cluster key") }
             return PSKServerIdentityResponse(key: secret)
         }
         let openings = try zip(ring.keys, secrets).map { key, own in
@@ -118,11 +118,11 @@ package struct LinkCredentials: Sendable {
         let identity = try TLSFiles.identity(
             certificateFile: files.certificate,
             privateKeyFile: files.privateKey,
-            what: "certificate file of links"
+            what: "link certificate file"
         )
         let chain = identity.chain.map(NIOSSLCertificateSource.certificate)
         let key = NIOSSLPrivateKeySource.privateKey(identity.key)
-        let authorities = try TLSFiles.certificates(files.authority, what: "authority file of links")
+        let authorities = try TLSFiles.certificates(files.authority, what: "link CA file")
         func makeContext(_ basis: TLSConfiguration) throws(TLSFileError) -> NIOSSLContext {
             var configuration = basis
             configuration.certificateChain = chain

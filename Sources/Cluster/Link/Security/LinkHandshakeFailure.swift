@@ -19,27 +19,35 @@ enum LinkHandshakeFailure {
     static func words(of opening: LinkOpening, _ kind: LinkCredentials.Kind) -> String {
         switch (opening, kind) {
         case (.handshake, _):
-            "the opener has a cluster key or certificates for links, and this node has none: "
-                + "start all nodes with the same --cluster-key-file or --link-tls-ca"
+            """
+            the initiator uses a cluster key or link certificates, but this node has neither; start all nodes with \
+            the same --cluster-key-file or --link-tls-ca
+            """
         case (.hello, .certificates):
-            "the opener has no certificate, and this node has one: start all nodes with --link-tls-cert"
+            "this node requires a link certificate, but the initiator has none; start all nodes with --link-tls-cert"
         case (.hello, _):
-            "the opener has no cluster key, and this node has one: start all nodes with the same --cluster-key-file"
+            """
+            this node requires a cluster key, but the initiator has none; start all nodes with the same \
+            --cluster-key-file
+            """
         case (.other, _):
-            "the first bytes are no handshake: something else than a node calls"
+            "the connection did not start with a handshake; the remote end is not a Dunlin node"
         }
     }
 
     /// - Returns: nil if the error is not about the handshake.
     static func words(ofCalled error: any Error, _ kind: LinkCredentials.Kind) -> String? {
         guard kind != .none else { return nil }
-        if Self.isEnd(error) { return "the opener ended the handshake" }
+        if Self.isEnd(error) { return "the initiator closed the connection during the handshake" }
         guard let reason = Self.reason(error) else { return nil }
         if reason.contains("psk identity not found") {
             // The opener may have other keys, which it tries next.
-            return "the opener tried a cluster key that this node does not have; if it gets no link, \(Self.sameKey)"
+            return """
+                the initiator tried a cluster key that this node does not have; if the link stays down, \
+                \(Self.sameKey)
+                """
         }
-        return Self.words(reason, kind, other: "opener")
+        return Self.words(reason, kind, other: "initiator")
     }
 
     // MARK: The opening side
@@ -49,19 +57,24 @@ enum LinkHandshakeFailure {
     static func words(ofOpener error: any Error, _ kind: LinkCredentials.Kind, tried: [String]) -> String? {
         guard kind != .none else { return nil }
         if Self.isEnd(error) {
-            return "the called node ended the handshake: does it have the same --cluster-key-file or --link-tls-ca?"
+            return """
+                the peer closed the connection during the handshake; check that it has the same --cluster-key-file \
+                or --link-tls-ca
+                """
         }
         guard let reason = Self.reason(error) else { return nil }
         if Self.isUnknownKey(error) {
-            return "the called node does not have \(tried.joined(separator: ", ")): \(Self.sameKey)"
+            return "the peer does not have \(tried.joined(separator: ", ")); \(Self.sameKey)"
         }
-        return Self.words(reason, kind, other: "called node")
+        return Self.words(reason, kind, other: "peer")
     }
 
     /// The called node closed the connection on an unprotected hello.
     static let unanswered =
-        "the called node closed the connection before it answered: if it has a cluster key or certificates for links, "
-        + "start this one with the same --cluster-key-file or --link-tls-ca"
+        """
+        the peer closed the connection without responding; if it uses a cluster key or link certificates, start this \
+        node with the same --cluster-key-file or --link-tls-ca
+        """
 
     // MARK: Both
 
@@ -72,20 +85,22 @@ enum LinkHandshakeFailure {
         ]
         if differs.contains(where: reason.contains) {
             return kind == .keys
-                ? "the \(other) does not use a cluster key for links; has it certificates? (\(reason))"
-                : "the \(other) does not use certificates for links; has it a cluster key only? (\(reason))"
+                ? "the \(other) does not use a cluster key for links; check whether it uses certificates (\(reason))"
+                : "the \(other) does not use link certificates; check whether it has only a cluster key (\(reason))"
         }
         // Two authorities with the same name and different keys show only in the signature.
         if reason.contains("certificate verify failed") || (kind == .certificates && reason.contains("bad signature")) {
-            return "the \(other)'s certificate has expired or is of no authority in --link-tls-ca (\(reason))"
+            return "the \(other)'s certificate has expired or is not signed by a CA in --link-tls-ca (\(reason))"
         }
         if reason.contains("did not return a certificate") || reason.contains("no certificate") {
-            return "the \(other) shows no certificate (\(reason))"
+            return "the \(other) sent no certificate (\(reason))"
         }
         let refusals = ["unknown ca", "certificate"] + (kind == .certificates ? ["decrypt error"] : [])
         if reason.contains("alert"), refusals.contains(where: reason.contains) {
-            return "the \(other) does not take this node's certificate: has it expired, or another --link-tls-ca? "
-                + "(\(reason))"
+            return """
+                the \(other) rejected this node's certificate; check its expiry date and --link-tls-ca on both nodes \
+                (\(reason))
+                """
         }
         return reason
     }

@@ -1,6 +1,7 @@
 import LocalBroker
 import Logging
 package import NIOCore
+import Support
 
 /// The called end of a link: answers the hello, then takes in frames and acknowledges them.
 ///
@@ -52,7 +53,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         self.context = context
         context.eventLoop.assumeIsolated().scheduleTask(in: self.hub.configuration.helloTimeout) { [weak self] in
             guard let self, !self.isIdentified else { return }
-            self.fail(LinkError(.silence, "no hello"))
+            self.fail(LinkError(.silence, "no hello frame received"))
         }
     }
 
@@ -72,7 +73,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         if !self.isIdentified, let words = LinkHandshakeFailure.words(ofCalled: error, self.hub.credentials.kind) {
             return self.fail(LinkError(.handshake, words))
         }
-        self.hub.logger.debug("incoming link broke", metadata: ["error": "\(error)"])
+        self.hub.logger.debug("incoming link failed", metadata: ["error": "\(plainDescription(of: error))"])
         context.close(promise: nil)
     }
 
@@ -158,7 +159,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
             self.peer?.statistics.bytesReceivedRaw += UInt64(made)
             if !self.isIdentified, try !self.decoder.canBeHello() {
                 guard LinkOpening.judge(self.decoder.buffer) == .handshake else {
-                    throw LinkError(.notALink, "the first bytes are no hello")
+                    throw LinkError(.notALink, "the connection did not start with a hello frame")
                 }
                 throw LinkError(.handshake, LinkHandshakeFailure.words(of: .handshake, .none))
             }
@@ -185,7 +186,9 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         guard let peer = self.peer else {
             if let owner = self.owner { return try self.onCopyFrame(frame, from: owner) }
             if case .relay(let call) = frame { return try self.onRelayCall(call) }
-            guard case .hello(let hello) = frame else { throw LinkError(.notALink, "the first frame is no hello") }
+            guard case .hello(let hello) = frame else {
+                throw LinkError(.notALink, "the first frame is not a hello frame")
+            }
             return try self.onHello(hello)
         }
         switch frame {
@@ -225,12 +228,12 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         case .question(let number, let question):
             self.onQuestion(question, number)
         case .goodbye(let reason):
-            throw LinkError(.goodbye, "\(reason)")
+            throw LinkError(.goodbye, reason.explanation)
         case .skipped:
             break
         case .hello, .helloAnswer, .acknowledgement, .snapshotRequest, .retainedRequest, .checkReport, .answer, .relay,
             .relayAnswer, .copy, .copied, .held:
-            throw LinkError(.unexpectedFrame, "type \(frame.type) from an opener")
+            throw LinkError(.unexpectedFrame, "frame type \(frame.type) from the initiator")
         }
     }
 
@@ -294,11 +297,13 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
 
     private func onHello(_ hello: LinkHello) throws(LinkError) {
         guard self.input.readableBytes == 0, self.decoder.buffer.readableBytes == 0 else {
-            throw LinkError(.unexpectedFrame, "the opener did not wait for the answer")
+            throw LinkError(.unexpectedFrame, "the initiator sent data before the handshake completed")
         }
         let (answer, peer) = self.hub.admit(hello, link: self)
         self.send(.helloAnswer(answer))
-        guard let peer else { throw LinkError(answer.verdict.failure, "\(hello.origin): \(answer.verdict)") }
+        guard let peer else {
+            throw LinkError(answer.verdict.failure, "\(hello.origin.nodeDisplayName): \(answer.verdict.explanation)")
+        }
         if hello.lane == LinkProtocol.messageLane { self.peer = peer } else { self.owner = peer.name }
         self.version = answer.version
         self.via = hello.via
@@ -315,16 +320,16 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         switch frame {
         case .copy(let copy): try self.hub.keeper?.onCopy(copy, from: owner, by: self)
         case .clocks(let clocks): self.hub.keeper?.onClocks(clocks, own: self.hub.host.clocks, of: owner)
-        case .goodbye(let reason): throw LinkError(.goodbye, "\(reason)")
+        case .goodbye(let reason): throw LinkError(.goodbye, reason.explanation)
         case .skipped: break
-        default: throw LinkError(.unexpectedFrame, "type \(frame.type) among copies")
+        default: throw LinkError(.unexpectedFrame, "frame type \(frame.type) on a replication connection")
         }
     }
 
     /// The opener wants this node to carry its link to another member. This connection is then no link to this node.
     private func onRelayCall(_ call: RelayCall) throws(LinkError) {
         guard self.input.readableBytes == 0, self.decoder.buffer.readableBytes == 0, let context = self.context else {
-            throw LinkError(.unexpectedFrame, "the opener did not wait for the answer")
+            throw LinkError(.unexpectedFrame, "the initiator sent data before the handshake completed")
         }
         self.onClosed()
         self.hub.relay(call, from: context.channel)
@@ -418,7 +423,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         // The socket is not read, so silence means nothing.
         if self.isHeld { self.lastHeard = now }
         guard now - self.lastHeard <= self.hub.configuration.silenceMax else {
-            return self.fail(LinkError(.silence, "nothing heard"))
+            return self.fail(LinkError(.silence, "no data received from the peer"))
         }
         if self.lastHeard > self.lastAnswered { self.acknowledge() }
     }

@@ -1,5 +1,6 @@
 import LocalBroker
 import Logging
+import Support
 
 /// Conversions between nodes whose clocks differ.
 extension LinkHub {
@@ -10,11 +11,11 @@ extension LinkHub {
         peer.isClockReported = peer.clock.isFarOff
         if peer.isClockReported {
             self.logger.warning(
-                "the clocks of two nodes differ: set the wrong one, or newer retained messages may lose against older ones",
-                metadata: ["peer": "\(peer.name)", "clock": "\(PeerClock.words(lead: lead))"]
+                "clock skew between nodes; older retained messages may overwrite newer ones; synchronize the clocks",
+                metadata: ["peer": "\(peer.name.nodeDisplayName)", "clock": "\(PeerClock.words(lead: lead))"]
             )
         } else {
-            self.logger.notice("the clocks of two nodes agree again", metadata: ["peer": "\(peer.name)"])
+            self.logger.notice("clock skew between nodes resolved", metadata: ["peer": "\(peer.name.nodeDisplayName)"])
         }
     }
 

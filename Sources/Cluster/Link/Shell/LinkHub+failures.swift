@@ -1,5 +1,6 @@
 import Logging
 import NIOCore
+import Support
 
 /// Failed connections in the log.
 extension LinkHub {
@@ -13,7 +14,7 @@ extension LinkHub {
         self.failureCounts.count(error.code)
         let host = address?.ipAddress ?? "?"
         var metadata: Logger.Metadata = [
-            "peer": "\(peer ?? "?")", "address": "\(host)", "reason": "\(error)",
+            "peer": "\(peer?.nodeDisplayName ?? "?")", "address": "\(host)", "reason": "\(error)",
         ]
         if peer == nil || error.code == .handshake {
             let caller = peer.map { "\(host) \($0)" } ?? host
@@ -21,6 +22,6 @@ extension LinkHub {
             metadata["failures"] = "\(failures)"
         }
         let isExpected = error.code == .goodbye || (error.code == .refused && peer != nil)
-        self.logger.log(level: isExpected ? .debug : .warning, "link refused or ended", metadata: metadata)
+        self.logger.log(level: isExpected ? .debug : .warning, "link refused or closed", metadata: metadata)
     }
 }

@@ -226,7 +226,10 @@ extension LinkHub {
         do throws(LinkError) {
             return try sender.takeShares(all: all)
         } catch {
-            self.logger.error("the broker's records cannot be read", metadata: ["error": "\(error)"])
+            self.logger.error(
+                "cannot decode messages queued for a peer; they may be lost; report this as a bug",
+                metadata: ["error": "\(error)"]
+            )
             return ByteBuffer()
         }
     }
@@ -239,7 +242,10 @@ extension LinkHub {
             try self.gone[name]?.sender?.enqueue(records)
             if let owner = gone.owner { self.keep(records, for: owner) }
         } catch {
-            self.logger.error("the broker's records cannot be read", metadata: ["error": "\(error)"])
+            self.logger.error(
+                "cannot decode messages queued for a peer; they may be lost; report this as a bug",
+                metadata: ["error": "\(error)"]
+            )
         }
     }
 

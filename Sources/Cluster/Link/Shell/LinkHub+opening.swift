@@ -55,14 +55,14 @@ extension LinkHub {
     /// - Returns: what compresses all that follows on the connection; nil for no compression.
     func accept(_ answer: LinkHelloAnswer, of name: String, epoch: UInt64) throws(LinkError) -> ZstdCompressor? {
         guard answer.name == name, answer.epoch == epoch else {
-            throw LinkError(.malformed, "the answer is another node's")
+            throw LinkError(.malformed, "the response came from a different node")
         }
         guard (LinkProtocol.versionMin...self.configuration.versionMax).contains(answer.version) else {
             throw LinkError(.malformed, "version \(answer.version) was not offered")
         }
         guard answer.compression == .zstd else { return nil }
         guard let level = self.configuration.compressionLevel else {
-            throw LinkError(.malformed, "a compression that was not offered")
+            throw LinkError(.malformed, "the compression method was not offered")
         }
         return try ZstdCompressor(level: level)
     }

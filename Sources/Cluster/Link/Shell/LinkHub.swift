@@ -147,7 +147,10 @@ package final class LinkHub {
         guard self.credentials.isProtected || AddressRule.isPrivate(address) else {
             let error = LinkError(
                 .strangerAddress,
-                "links from public addresses need a key or certificates: set --cluster-key-file, the same on all nodes"
+                """
+                links from public addresses require a cluster key or certificates; set the same --cluster-key-file \
+                on all nodes
+                """
             )
             self.onFailure(error, peer: nil, address: address)
             throw error
@@ -157,7 +160,7 @@ package final class LinkHub {
         guard self.strangers.onOpened(source, isOfMember: isOfMember) else {
             let error = LinkError(
                 .tooManyStrangers,
-                "too many connections at a time that have not said who they are"
+                "too many unauthenticated connections are open"
             )
             self.onFailure(error, peer: nil, address: address)
             throw error

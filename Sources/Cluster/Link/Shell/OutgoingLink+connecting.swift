@@ -1,5 +1,6 @@
 import Logging
 import NIOCore
+import Support
 
 #if canImport(Glibc)
 import Glibc
@@ -16,10 +17,14 @@ extension OutgoingLink {
         guard self.phase == .waiting || self.via != nil, self.dialing == nil else { return }
         guard self.hub.mayConnect(to: self.address) else {
             self.phase = .stopped
-            self.failure = "its address \(self.address) is public: links there need a cluster key or certificates"
+            self.failure =
+                """
+                the peer's address \(self.address.plainDescription) is public; links to it require a cluster key or \
+                certificates
+                """
             self.hub.logger.error(
-                "a member has a public address: links there need --cluster-key-file or certificates",
-                metadata: ["peer": "\(self.name)", "address": "\(self.address)"]
+                "peer has a public address; not connecting; set --cluster-key-file or link certificates",
+                metadata: ["peer": "\(self.name)", "address": "\(self.address.plainDescription)"]
             )
             return
         }
@@ -41,8 +46,8 @@ extension OutgoingLink {
 
     static func reason(_ error: any Error) -> String {
         if let error = error as? IOError { return String(cString: strerror(error.errnoCode)).lowercased() }
-        if case ChannelError.connectTimeout = error { return "no connection in time" }
-        return "\(error)"
+        if case ChannelError.connectTimeout = error { return "connection timed out" }
+        return plainDescription(of: error)
     }
 
     static func isRefusal(_ error: any Error) -> Bool {

@@ -1,5 +1,6 @@
 import Logging
 import NIOCore
+import Support
 
 #if os(Linux)
 import Glibc
@@ -29,7 +30,7 @@ extension OutgoingLink {
         switch self.phase {
         case .up: .connected
         case .waiting, .connecting, .awaitingAnswer: .connecting(reason: self.failure)
-        case .stopped: .unlinked(reason: self.failure ?? "this node stops")
+        case .stopped: .unlinked(reason: self.failure ?? "this node is stopping")
         }
     }
 
@@ -50,7 +51,7 @@ extension OutgoingLink {
         self.hub.logger.info(
             event,
             metadata: [
-                "peer": "\(self.name)",
+                "peer": "\(self.name.nodeDisplayName)",
                 "messages": "\(self.sender.counters.sent)",
                 "bytes": "\(self.bytesRaw)",
                 "bytesOnTheLink": "\(self.bytesSent)",
@@ -65,8 +66,8 @@ extension OutgoingLink {
     static func report(lost: Int, for name: String, _ logger: Logger) {
         guard lost > 0 else { return }
         logger.warning(
-            "messages for a peer that is gone or out of reach are dropped",
-            metadata: ["peer": "\(name)", "messages": "\(lost)"]
+            "dropped messages queued for a peer that has left or is unreachable",
+            metadata: ["peer": "\(name.nodeDisplayName)", "messages": "\(lost)"]
         )
     }
 }

@@ -1,6 +1,7 @@
 import LocalBroker
 import Logging
 import NIOCore
+import Support
 
 /// The way of messages from the broker to the peer: when they are taken over and sent, and who is told that the peer has
 /// them.
@@ -39,7 +40,10 @@ extension OutgoingLink {
             try self.sender.enqueue(records)
             if let owner = self.owner { self.hub.keep(records, for: owner) }
         } catch {
-            self.hub.logger.error("the broker's records cannot be read", metadata: ["error": "\(error)"])
+            self.hub.logger.error(
+                "cannot decode messages queued for a peer; they may be lost; report this as a bug",
+                metadata: ["error": "\(error)"]
+            )
         }
         self.reportProgress()
     }
@@ -66,8 +70,10 @@ extension OutgoingLink {
         guard self.sender.isCongested != self.wasCongested else { return }
         self.wasCongested = self.sender.isCongested
         self.hub.logger.notice(
-            self.wasCongested ? "a peer is behind: publishers are held back" : "a peer has caught up",
-            metadata: ["peer": "\(self.name)", "bytes": "\(self.sender.bytes)"]
+            self.wasCongested
+                ? "peer is falling behind; applying backpressure to publishers"
+                : "peer has caught up; backpressure released",
+            metadata: ["peer": "\(self.name.nodeDisplayName)", "bytes": "\(self.sender.bytes)"]
         )
         self.hub.host.setCongested(self.outlet, self.wasCongested)
     }
@@ -104,7 +110,7 @@ extension OutgoingLink {
         self.relieveIfUnreachable(now: now)
         guard self.isSending, let feed = self.feed else { return }
         guard now - self.lastHeard <= self.hub.configuration.silenceMax else {
-            return self.fail(LinkError(.silence, "nothing heard"))
+            return self.fail(LinkError(.silence, "no data received from the peer"))
         }
         do throws(LinkError) {
             try feed.sendHeartbeat(sequence: self.sender.lastSentSequence, table: self.hub.ownTable)

@@ -1,6 +1,7 @@
 import LocalBroker
 import Logging
 import NIOCore
+import Support
 
 /// The opening end of a link: connects to the peer for as long as the member is alive, and sends it everything this
 /// node has for it.
@@ -118,7 +119,7 @@ package final class OutgoingLink: LinkOpener {
         let timeout = self.hub.configuration.helloTimeout
         channel.eventLoop.assumeIsolated().scheduleTask(in: timeout) { [weak self, weak handler] in
             guard let self, let handler, self.handler === handler, self.phase == .awaitingAnswer else { return }
-            self.fail(LinkError(.silence, "no answer to the hello"))
+            self.fail(LinkError(.silence, "no response to the hello frame"))
         }
     }
 
@@ -190,8 +191,8 @@ package final class OutgoingLink: LinkOpener {
         let level: Logger.Level = [.goodbye, .refused, .version].contains(error.code) ? .info : .warning
         self.hub.logger.log(
             level: level,
-            "link given up",
-            metadata: ["peer": "\(self.name)", "reason": "\(error)"]
+            "closing link",
+            metadata: ["peer": "\(self.name.nodeDisplayName)", "reason": "\(error)"]
         )
         let wasUp = self.phase == .up
         let isRebirth = self.lastRefusal == .wrongTarget && error.code == .refused
@@ -236,11 +237,11 @@ package final class OutgoingLink: LinkOpener {
         case (.up, .answer(let number, let isLast, let part)):
             try self.hub.onAnswer(part, isLast: isLast, to: number, from: self.name)
         case (_, .goodbye(let reason)):
-            throw LinkError(.goodbye, "\(reason)")
+            throw LinkError(.goodbye, reason.explanation)
         case (_, .skipped):
             break
         default:
-            throw LinkError(.unexpectedFrame, "type \(frame.type) from a called node")
+            throw LinkError(.unexpectedFrame, "frame type \(frame.type) from the acceptor")
         }
     }
 
@@ -278,7 +279,8 @@ package final class OutgoingLink: LinkOpener {
         self.version = answer.version
         self.tableAcknowledged = answer.tableSequence
         var metadata: Logger.Metadata = [
-            "peer": "\(self.name)", "compression": "\(answer.compression)", "protection": "\(protection)",
+            "peer": "\(self.name.nodeDisplayName)", "compression": "\(answer.compression)",
+            "protection": "\(protection)",
         ]
         if let via = self.via { metadata["via"] = "\(via)" }
         self.hub.logger.info("link up", metadata: metadata)
@@ -304,7 +306,7 @@ package final class OutgoingLink: LinkOpener {
             self.lastRefusal = nil
         }
         if answer.verdict == .wrongStream { self.sender.restart(stream: self.hub.nextStream()) }
-        return LinkError(answer.verdict.failure, "\(answer.verdict)")
+        return LinkError(answer.verdict.failure, answer.verdict.explanation)
     }
 
     // MARK: Ending

@@ -14,12 +14,12 @@ package final class ZstdCompressor {
     /// - Parameter level: 1 is the default. Higher levels gain little, as flushes are small.
     /// - Throws: `compression` when the library has no memory or refuses the level.
     package init(level: Int32 = 1) throws(LinkError) {
-        guard let context = ZSTD_createCCtx() else { throw LinkError(.compression, "no memory for a context") }
+        guard let context = ZSTD_createCCtx() else { throw LinkError(.compression, "cannot allocate a zstd context") }
         self.context = context
         guard
             ZSTD_isError(ZSTD_CCtx_setParameter(context, ZSTD_c_compressionLevel, level)) == 0,
             ZSTD_isError(ZSTD_CCtx_setParameter(context, ZSTD_c_windowLog, Self.windowLog)) == 0
-        else { throw LinkError(.compression, "level \(level) is refused") }
+        else { throw LinkError(.compression, "zstd rejected compression level \(level)") }
     }
 
     deinit {

@@ -14,10 +14,10 @@ package final class ZstdDecompressor {
     private var mayHoldOutput = false
 
     package init() throws(LinkError) {
-        guard let context = ZSTD_createDCtx() else { throw LinkError(.compression, "no memory for a context") }
+        guard let context = ZSTD_createDCtx() else { throw LinkError(.compression, "cannot allocate a zstd context") }
         self.context = context
         guard ZSTD_isError(ZSTD_DCtx_setParameter(context, ZSTD_d_windowLogMax, Self.windowLogMax)) == 0 else {
-            throw LinkError(.compression, "the window limit is refused")
+            throw LinkError(.compression, "zstd rejected the window limit")
         }
     }
 
@@ -65,8 +65,10 @@ package final class ZstdDecompressor {
             throw LinkError(.compression, String(cString: ZSTD_getErrorName(result)))
         }
         // No peer ends the stream before its connection, or sends bytes that yield nothing for ever.
-        guard result != 0 else { throw LinkError(.compression, "the stream ended") }
-        guard consumed > 0 || made > 0 || self.mayHoldOutput else { throw LinkError(.compression, "no progress") }
+        guard result != 0 else { throw LinkError(.compression, "unexpected end of stream") }
+        guard consumed > 0 || made > 0 || self.mayHoldOutput else {
+            throw LinkError(.compression, "decompression made no progress")
+        }
         input.moveReaderIndex(forwardBy: consumed)
         self.mayHoldOutput = isFull
         return made

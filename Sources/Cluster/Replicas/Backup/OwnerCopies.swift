@@ -1,5 +1,6 @@
 import LocalBroker
 import Logging
+import Support
 
 #if canImport(FoundationEssentials)
 import FoundationEssentials
@@ -121,8 +122,8 @@ struct OwnerCopies: Sendable {
                     }
                 } catch {
                     logger.warning(
-                        "a copy of another node's storage cannot be used; it stays until there is a new one",
-                        metadata: ["directory": "\(directory)", "reason": "\(error)"]
+                        "cannot use a stored replica; keeping its files until a new replica replaces it",
+                        metadata: ["directory": "\(directory)", "reason": "\(plainDescription(of: error))"]
                     )
                 }
             }

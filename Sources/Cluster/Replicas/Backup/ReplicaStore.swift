@@ -1,5 +1,6 @@
 import LocalBroker
 import Logging
+import Support
 import Synchronization
 
 /// Keeps the copies of one owner's storage, off the event loops.
@@ -152,7 +153,7 @@ final class ReplicaStore: Sendable {
             case .missing(let key): metadata["missing"] = "\(key.words)"
             case .surplus(let key): metadata["surplus"] = "\(key.words)"
             }
-            self.logger.warning("a copy of another node's storage differs from that", metadata: metadata)
+            self.logger.warning("replica differs from its primary; it will be rebuilt", metadata: metadata)
             // It stays until there is a better one.
             return .different
         } catch {
@@ -163,8 +164,8 @@ final class ReplicaStore: Sendable {
 
     private func onFailure(_ error: any Error, of copies: inout OwnerCopies) async {
         self.logger.warning(
-            "a copy of another node's storage cannot be kept",
-            metadata: ["owner": "\(self.owner)", "reason": "\(error)"]
+            "cannot store a replica; its primary must choose a replica node again",
+            metadata: ["owner": "\(self.owner)", "reason": "\(plainDescription(of: error))"]
         )
         if case StorageError.full = error {
             // The node needs the room for its own storage.

@@ -216,7 +216,7 @@ final class BackupShell {
                 self.lastChange = ["peer": "\(name)", "reason": "\(ending.words)"]
                 // A copy that differs is a fault, of a disk or of this program.
                 let level = ending == .refused(.different) ? Logger.Level.warning : .debug
-                self.hub.logger.log(level: level, "backup given up", metadata: self.lastChange)
+                self.hub.logger.log(level: level, "stopped replicating to a node", metadata: self.lastChange)
             }
         }
         self.gate.setFull(!self.backups.mayStore)
@@ -255,16 +255,16 @@ final class BackupShell {
         let now = self.hub.loop.now
         if let since = self.aloneSince.take() {
             self.aloneBefore = self.aloneBefore + (now - since)
-            self.hub.logger.notice("another node has a copy of all that is stored here", metadata: self.lastChange)
+            self.hub.logger.notice("replica is in sync", metadata: self.lastChange)
         } else {
             self.aloneSince = now
             let consequence =
                 switch self.withoutReplica {
-                case .degrade: "what is acknowledged until one has is stored on this node alone"
-                case .wait: "nothing that must be kept is acknowledged until one has"
-                case .reject: "what must be kept is refused until one has"
+                case .degrade: "acknowledged messages are stored only on this node until a replica is in sync"
+                case .wait: "not acknowledging persistent messages until a replica is in sync"
+                case .reject: "rejecting persistent messages until a replica is in sync"
                 }
-            self.hub.logger.warning("no other node has a copy any more: \(consequence)", metadata: self.lastChange)
+            self.hub.logger.warning("no in-sync replica; \(consequence)", metadata: self.lastChange)
         }
     }
 
@@ -307,13 +307,13 @@ extension ReplicaSender.Ending {
     /// For the log.
     fileprivate var words: String {
         switch self {
-        case .silent: "it does not answer"
-        case .dismissed: "it is gone"
-        case .missingBatch, .refused(.noCopy), .refused(.missingBatch): "its copy is not complete any more"
-        case .refused(.different): "its copy differs from what is stored here"
-        case .refused(.diskShort): "its disk is short of room, or fails"
-        case .refused(.memoryShort): "it is short of memory"
-        case .refused(.unwilling): "it takes no copies now"
+        case .silent: "the replica node is unresponsive"
+        case .dismissed: "the replica node is no longer available"
+        case .missingBatch, .refused(.noCopy), .refused(.missingBatch): "the replica is incomplete"
+        case .refused(.different): "the replica differs from the primary"
+        case .refused(.diskShort): "the replica node's disk is low on space or failing"
+        case .refused(.memoryShort): "the replica node is low on memory"
+        case .refused(.unwilling): "the node is not accepting replicas"
         }
     }
 }

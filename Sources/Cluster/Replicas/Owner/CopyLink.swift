@@ -75,7 +75,7 @@ final class CopyLink: LinkOpener {
         let timeout = self.hub.configuration.helloTimeout
         self.hub.loop.assumeIsolated().scheduleTask(in: timeout) { [weak self, weak handler] in
             guard let self, let handler, self.isPresent(handler), self.phase == .awaitingAnswer else { return }
-            self.fail(LinkError(.silence, "no answer to the hello"))
+            self.fail(LinkError(.silence, "no response to the hello frame"))
         }
     }
 
@@ -102,7 +102,7 @@ final class CopyLink: LinkOpener {
         let isExpected = [.goodbye, .refused, .silence].contains(error.code)
         self.hub.logger.log(
             level: isExpected ? .debug : .warning,
-            "connection for copies given up",
+            "closing replication connection",
             metadata: ["peer": "\(self.name)", "reason": "\(error)"]
         )
         self.onDown()
@@ -148,14 +148,14 @@ final class CopyLink: LinkOpener {
         switch (self.phase, frame) {
         case (.awaitingAnswer, .helloAnswer(let answer)): try self.onAnswer(answer)
         case (.up, .copied(let answer)): try self.shell?.onAnswer(answer, from: self)
-        case (_, .goodbye(let reason)): throw LinkError(.goodbye, "\(reason)")
+        case (_, .goodbye(let reason)): throw LinkError(.goodbye, reason.explanation)
         case (_, .skipped): break
-        default: throw LinkError(.unexpectedFrame, "type \(frame.type) from a backup")
+        default: throw LinkError(.unexpectedFrame, "frame type \(frame.type) from a replica node")
         }
     }
 
     private func onAnswer(_ answer: LinkHelloAnswer) throws(LinkError) {
-        guard answer.verdict == .accepted else { throw LinkError(answer.verdict.failure, "\(answer.verdict)") }
+        guard answer.verdict == .accepted else { throw LinkError(answer.verdict.failure, answer.verdict.explanation) }
         guard let channel = self.channel else { return }
         let compressor = try self.hub.accept(answer, of: self.name, epoch: self.epoch)
         self.output = LinkOutput(channel: channel, compressor: compressor)

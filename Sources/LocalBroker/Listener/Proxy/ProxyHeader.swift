@@ -68,11 +68,11 @@ struct ProxyHeader: Equatable {
             let source = try? SocketAddress(ipAddress: fields[1], port: port),
             let destination = try? SocketAddress(ipAddress: fields[2], port: 0)
         else {
-            throw ProxyHeaderError("the PROXY line names no addresses")
+            throw ProxyHeaderError("the PROXY line has missing or invalid addresses")
         }
         switch (fields[0], source, destination) {
         case ("TCP4", .v4, .v4), ("TCP6", .v6, .v6): return source
-        default: throw ProxyHeaderError("the PROXY line's addresses are not of its family")
+        default: throw ProxyHeaderError("the addresses in the PROXY line do not match its address family")
         }
     }
 
@@ -95,7 +95,7 @@ struct ProxyHeader: Equatable {
         guard length <= Self.bodyLengthMax else { throw ProxyHeaderError("the PROXY header is too long") }
         let isLocal = bytes[12] == 0x20
         let addressLength = isLocal ? 0 : try Self.addressLength(family: bytes[13])
-        guard length >= addressLength else { throw ProxyHeaderError("the PROXY header has no room for its addresses") }
+        guard length >= addressLength else { throw ProxyHeaderError("the PROXY header is too short for its addresses") }
         guard bytes.byteCount >= 16 + length else { return nil }
         let source: SocketAddress? =
             switch (isLocal, addressLength) {

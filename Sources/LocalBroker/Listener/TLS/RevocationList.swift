@@ -16,7 +16,9 @@ struct RevocationList: Sendable {
             guard !self.add(der: bytes) else { return }
             let blocks = PEMFile(FileText.decode(bytes)).blocks.filter { $0.label == "X509 CRL" }
             guard !blocks.isEmpty else {
-                throw AccessFileError("it holds no list; in PEM one begins with '-----BEGIN X509 CRL-----'")
+                throw AccessFileError(
+                    "no revocation list found; expected DER, or PEM starting with '-----BEGIN X509 CRL-----'"
+                )
             }
             for block in blocks where !self.add(der: try block.content()) { throw block.damaged }
         } catch {

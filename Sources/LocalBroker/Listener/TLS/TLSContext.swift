@@ -44,7 +44,12 @@ final class TLSContext: Sendable {
     /// Logs a warning if the certificate has expired.
     func warnIfExpired(nowSeconds: Int, logger: Logger) {
         guard self.expirySeconds <= nowSeconds else { return }
-        logger.warning("the certificate in \(self.options.certificateFile) has expired")
+        logger.warning(
+            """
+            the certificate in \(self.options.certificateFile) has expired; clients that verify it cannot connect; \
+            renew it
+            """
+        )
     }
 
     /// The size that a connection's outbound buffer may keep between writes. Without a limit it would keep its largest.
@@ -78,9 +83,9 @@ final class TLSContext: Sendable {
         configuration.shutdownTimeout = .seconds(2)
         if options.clientCertificates != .none {
             guard let file = options.authorityFile else {
-                throw TLSFileError("clients' certificates cannot be verified without an authority file")
+                throw TLSFileError("verifying client certificates requires a CA file")
             }
-            configuration.trustRoots = .certificates(try TLSFiles.certificates(file, what: "authority file"))
+            configuration.trustRoots = .certificates(try TLSFiles.certificates(file, what: "CA file"))
             configuration.certificateVerification =
                 options.clientCertificates == .required ? .noHostnameVerification : .optionalVerification
             configuration.sendCANameList = true

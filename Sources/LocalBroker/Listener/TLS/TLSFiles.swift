@@ -1,4 +1,5 @@
 package import NIOSSL
+import Support
 
 /// Reads certificates and keys in PEM, with errors that name the file.
 package enum TLSFiles {
@@ -35,7 +36,7 @@ package enum TLSFiles {
             }
         }
         throw TLSFileError(
-            "the private key in \(privateKeyFile) does not belong to the certificate in \(certificateFile)"
+            "the private key in \(privateKeyFile) does not match the certificate in \(certificateFile)"
         )
     }
 
@@ -47,7 +48,7 @@ package enum TLSFiles {
         do {
             return try NIOSSLContext(configuration: configuration)
         } catch {
-            throw TLSFileError("the certificate in \(certificateFile) cannot be used: \(error)")
+            throw TLSFileError("the certificate in \(certificateFile) cannot be used: \(plainDescription(of: error))")
         }
     }
 
@@ -62,7 +63,7 @@ package enum TLSFiles {
             if block.isEncrypted {
                 reason =
                     reason
-                    ?? "the key is encrypted: write it without a passphrase, with 'openssl pkey -in \(path) -out NEW'"
+                    ?? "the key is encrypted; remove the passphrase with 'openssl pkey -in \(path) -out NEW'"
                 continue
             }
             do {
@@ -109,8 +110,8 @@ package enum TLSFiles {
     private static func holdsNo(_ wanted: String, _ what: String, _ path: String, _ file: PEMFile) -> TLSFileError {
         let hint =
             file.blocks.isEmpty
-            ? "in PEM it begins with a line like '-----BEGIN \(wanted.uppercased())-----'; openssl converts other forms"
-            : "it holds \(file.labels)"
-        return TLSFileError("the \(what) \(path) holds no PEM \(wanted): \(hint)")
+            ? "expected a line like '-----BEGIN \(wanted.uppercased())-----'; convert other formats with openssl"
+            : "found \(file.labels)"
+        return TLSFileError("the \(what) \(path) contains no PEM \(wanted): \(hint)")
     }
 }

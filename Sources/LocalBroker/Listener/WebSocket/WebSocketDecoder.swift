@@ -88,21 +88,25 @@ struct WebSocketDecoder {
     private mutating func onFirst(_ byte: UInt8) throws(WebSocketError) {
         guard byte & 0x70 == 0 else { throw .violation(.protocolError, "a reserved bit is set") }
         guard let opcode = WebSocketFraming.Opcode(rawValue: byte & 0x0F) else {
-            throw .violation(.protocolError, "an opcode is reserved")
+            throw .violation(.protocolError, "reserved opcode")
         }
         self.opcode = opcode
         self.isFinal = byte & 0x80 != 0
         switch opcode {
         case .continuation:
-            guard self.isInMessage else { throw .violation(.protocolError, "a continuation of nothing") }
+            guard self.isInMessage else { throw .violation(.protocolError, "unexpected continuation frame") }
             self.isInMessage = !self.isFinal
         case .binary:
-            guard !self.isInMessage else { throw .violation(.protocolError, "a message within a message") }
+            guard !self.isInMessage else {
+                throw .violation(.protocolError, "new message before the previous one was complete")
+            }
             self.isInMessage = !self.isFinal
         case .text:
             // [MQTT-6.0.0-1]
-            guard !self.isInMessage else { throw .violation(.protocolError, "a message within a message") }
-            throw .violation(.unacceptableData, "a text frame")
+            guard !self.isInMessage else {
+                throw .violation(.protocolError, "new message before the previous one was complete")
+            }
+            throw .violation(.unacceptableData, "text frames are not allowed")
         case .close, .ping, .pong:
             guard self.isFinal else { throw .violation(.protocolError, "a control frame is fragmented") }
         }
@@ -122,10 +126,10 @@ struct WebSocketDecoder {
 
     private mutating func onLongLength() throws(WebSocketError) {
         guard self.remaining > (self.lengthSize == 2 ? 125 : 0xFFFF), self.remaining <= UInt64(Int64.max) else {
-            throw .violation(.protocolError, "a length is not in its shortest form")
+            throw .violation(.protocolError, "the frame length is not minimally encoded")
         }
         guard self.remaining <= UInt64(self.payloadMax) else {
-            let text = "a frame of \(self.remaining) bytes, where \(self.payloadMax) are allowed"
+            let text = "frame of \(self.remaining) bytes exceeds the limit of \(self.payloadMax)"
             throw .violation(.messageTooBig, "\(text) (setting: --max-packet-size)")
         }
         self.phase = .mask(missing: 4)
@@ -150,14 +154,14 @@ struct WebSocketDecoder {
         var payload = payload
         guard payload.readableBytes > 0 else { return nil }
         guard let code = payload.readInteger(as: UInt16.self) else {
-            throw .violation(.protocolError, "a close frame of one byte")
+            throw .violation(.protocolError, "truncated close code")
         }
         switch code {
         case 1000...1003, 1007...1014, 3000...4999: break
-        default: throw .violation(.protocolError, "a close code that may not be sent")
+        default: throw .violation(.protocolError, "invalid close code")
         }
         guard String(validating: payload.readableBytesView, as: UTF8.self) != nil else {
-            throw .violation(.invalidPayload, "a close reason that is not UTF-8")
+            throw .violation(.invalidPayload, "the close reason is not valid UTF-8")
         }
         return code
     }

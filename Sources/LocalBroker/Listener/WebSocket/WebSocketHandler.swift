@@ -81,7 +81,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
         {
             self.shard.beginTick()
             self.shard.note(.memory)
-            verdict = .refuse(status: 503, reason: "the broker is short of memory")
+            verdict = .refuse(status: 503, reason: "the broker is low on memory")
         }
         switch verdict {
         case .incomplete: break

@@ -88,18 +88,18 @@ struct WebSocketRequest {
         let line = String(decoding: bytes[..<end], as: UTF8.self)
         // The binary header of a proxy begins with two line ends.
         if line.isEmpty || line.hasPrefix("PROXY ") {
-            return "this looks like the header of a proxy, which is not expected (setting: --ws-proxy-protocol)"
+            return "received an unexpected PROXY protocol header (setting: --ws-proxy-protocol)"
         }
-        if line.hasPrefix("SSH-") { return "this looks like SSH, and the port speaks MQTT over WebSocket only" }
-        return line.contains(" HTTP/") ? nil : "this port speaks MQTT over WebSocket only"
+        if line.hasPrefix("SSH-") { return "received SSH, but this port accepts only MQTT over WebSocket" }
+        return line.contains(" HTTP/") ? nil : "this port accepts only MQTT over WebSocket"
     }
 
     /// Which other protocol begins with this byte.
     private static func foreign(first: UInt8) -> String {
         switch first {
-        case 0x16: "this looks like TLS, and the port speaks WebSocket without it: ask for ws://"
-        case 0x10: "this looks like MQTT, and the port speaks it over WebSocket only"
-        default: "this port speaks MQTT over WebSocket only"
+        case 0x16: "received TLS on a plaintext WebSocket port; connect with ws://"
+        case 0x10: "received plain MQTT, but this port accepts only MQTT over WebSocket"
+        default: "this port accepts only MQTT over WebSocket"
         }
     }
 
@@ -160,31 +160,33 @@ struct WebSocketRequest {
 
     /// [RFC 6455, 4.2.1, 4.2.2]
     private func verdict(path: String, origins: WebSocketOrigins, length: Int) -> Verdict {
-        guard self.version == "HTTP/1.1" else { return .refuse(status: 400, reason: "HTTP/1.1 is needed") }
-        guard self.fields["host"] != nil else { return .refuse(status: 400, reason: "there is no Host field") }
+        guard self.version == "HTTP/1.1" else { return .refuse(status: 400, reason: "HTTP/1.1 is required") }
+        guard self.fields["host"] != nil else { return .refuse(status: 400, reason: "the Host header is missing") }
         guard self.fields["transfer-encoding"] == nil, self.fields["content-length"] ?? "0" == "0" else {
-            return .refuse(status: 400, reason: "a WebSocket request has no body")
+            return .refuse(status: 400, reason: "a WebSocket request must not have a body")
         }
         guard self.isServed(path) else {
-            return .refuse(status: 404, reason: "nothing is at this path: MQTT is at \(path) (setting: --ws-path)")
+            return .refuse(status: 404, reason: "unknown path; MQTT is served at \(path) (setting: --ws-path)")
         }
-        guard self.method == "GET" else { return .refuse(status: 405, reason: "only GET opens a WebSocket") }
+        guard self.method == "GET" else { return .refuse(status: 405, reason: "a WebSocket request must use GET") }
         guard self.list("upgrade").contains(where: { $0.lowercased() == "websocket" }),
             self.list("connection").contains(where: { $0.lowercased() == "upgrade" })
-        else { return .refuse(status: 426, reason: "MQTT is spoken here over WebSocket") }
+        else {
+            return .refuse(status: 426, reason: "this port serves MQTT over WebSocket; a WebSocket upgrade is required")
+        }
         guard self.fields["sec-websocket-version"] == "13" else {
-            return .refuse(status: 426, reason: "only version 13 of WebSocket is spoken here")
+            return .refuse(status: 426, reason: "only WebSocket version 13 is supported")
         }
         guard let key = self.fields["sec-websocket-key"], Self.isKey(key) else {
             return .refuse(status: 400, reason: "Sec-WebSocket-Key is not 16 bytes in base64")
         }
         let offered = self.list("sec-websocket-protocol")
         guard let subprotocol = offered.first(where: { Self.subprotocols.contains($0.lowercased()) }) else {
-            return .refuse(status: 400, reason: "the subprotocol mqtt is not offered")
+            return .refuse(status: 400, reason: "the request must offer the mqtt subprotocol")
         }
         if let origin = self.fields["origin"], !origins.allow(origin) {
             let shown = origin.prefix { $0.isASCII }.prefix(100)
-            return .refuse(status: 403, reason: "pages of \(shown) are not allowed here (setting: --ws-origin)")
+            return .refuse(status: 403, reason: "origin \(shown) is not allowed (setting: --ws-origin)")
         }
         return .accept(response: Self.acceptance(key: key, subprotocol: subprotocol), length: length)
     }

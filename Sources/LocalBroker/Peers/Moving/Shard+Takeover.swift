@@ -209,7 +209,7 @@ extension Shard {
             // How long it is kept is known only when the session is here. Until then no message may be dropped or
             // acknowledged too early.
             route.options.isKept = true
-            if SharedSubscription.hasPrefix(filter.span.bytes, filter.indices),
+            if filter.starts(with: "$share/".utf8),
                 let share = session.state.shares.assign(filter)
             {
                 route.share = share
@@ -387,7 +387,7 @@ extension Shard {
         if let reason = reply.refusal, connection.isOpen {
             // The session here, if there is one, stays as it was.
             request.expirySeconds = isFound ? session.state.expirySeconds : 0
-            connection.refuse(reason, "a client was refused: its session at another node cannot be had")
+            connection.refuse(reason, "client refused: its session on another node cannot be taken over")
         }
         self.authorize(session, connection, request, isPresent: isFound, onTaken: reply.onTaken)
     }

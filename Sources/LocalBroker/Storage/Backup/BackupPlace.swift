@@ -17,16 +17,16 @@ struct BackupPlace {
     init(_ path: String) throws {
         var path = path
         while path.count > 1, path.hasSuffix("/") { path.removeLast() }
-        guard !path.isEmpty else { throw BackupError("the copy needs a directory") }
+        guard !path.isEmpty else { throw BackupError("a backup directory is required") }
         // A link that leads nowhere also takes the name.
         var end: CChar = 0
         guard access(path, F_OK) != 0, readlink(path, &end, 1) < 0 else {
-            throw BackupError("\(path) is there already; name a directory that is not, and it will be made")
+            throw BackupError("\(path) already exists; specify a new directory")
         }
         self.path = path
         // mkdtemp replaces these six letters.
         var template = Array("\(path).part-XXXXXX".utf8CString)
-        guard mkdtemp(&template) != nil else { throw BackupError("\(path) cannot be made: \(DataBackup.reason)") }
+        guard mkdtemp(&template) != nil else { throw BackupError("cannot create \(path): \(DataBackup.reason)") }
         self.draft = template.withUnsafeBufferPointer { $0.baseAddress.map { String(cString: $0) } ?? "" }
     }
 
@@ -39,14 +39,14 @@ struct BackupPlace {
         let (free, isHuge) = UInt64(status.f_bavail).multipliedReportingOverflow(by: UInt64(status.f_frsize))
         guard !isHuge, free < bytes else { return }
         throw BackupError(
-            "\(self.path): its file system has room for \(free >> 20) MiB, and the copy takes \((bytes >> 20) + 1)"
+            "\(self.path): not enough disk space; \(free >> 20) MiB available, \((bytes >> 20) + 1) MiB required"
         )
     }
 
     /// Gives the complete copy its final name.
     func finish() throws {
         guard rename(self.draft, self.path) == 0 else {
-            throw BackupError("\(self.path) cannot get its name: \(DataBackup.reason)")
+            throw BackupError("cannot rename the finished backup to \(self.path): \(DataBackup.reason)")
         }
         FileCopy.synchroniseNames(self.path + "/..")
     }

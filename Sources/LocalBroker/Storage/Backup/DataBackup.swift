@@ -32,7 +32,9 @@ package struct DataBackup: Sendable, Equatable {
     package static func make(of directory: String, at path: String, keepsRetained: Bool) throws -> DataBackup {
         let database = "\(directory)/\(Self.database)"
         guard access(database, F_OK) == 0 else {
-            throw BackupError(errno == ENOENT ? "\(directory) holds no data of a node" : "\(database): \(Self.reason)")
+            throw BackupError(
+                errno == ENOENT ? "\(directory) contains no Dunlin database" : "\(database): \(Self.reason)"
+            )
         }
         let place = try BackupPlace(path)
         do {
@@ -62,7 +64,9 @@ package struct DataBackup: Sendable, Equatable {
     private static func requireApart(_ place: BackupPlace, from directory: String) throws {
         guard let draft = FileCopy.realPath(place.draft), let data = FileCopy.realPath(directory) else { return }
         guard draft.hasPrefix(data + "/") else { return }
-        throw BackupError("\(place.path) lies in the data directory itself; name another place, best on another disk")
+        throw BackupError(
+            "\(place.path) is inside the data directory; choose another location, preferably on another disk"
+        )
     }
 
     private static func mapErrors<Value>(of database: String, _ body: () throws -> Value) throws -> Value {
@@ -71,13 +75,13 @@ package struct DataBackup: Sendable, Equatable {
         } catch let error as DatabaseError {
             let reason =
                 switch error.kind {
-                case .full: "the file system of the copy is full"
-                case .cannotOpen: "it cannot be opened: its user, or root, has to make the copy"
+                case .full: "the destination file system is full"
+                case .cannotOpen: "it cannot be opened; run the backup as its owner or as root"
                 case .damaged:
-                    "it is damaged: a node that is started with it keeps what can be read"
+                    "it is corrupt; start a node with it to recover the readable data"
                 default: error.description
                 }
-            throw BackupError("\(database) cannot be copied: \(reason)")
+            throw BackupError("cannot back up \(database): \(reason)")
         }
     }
 

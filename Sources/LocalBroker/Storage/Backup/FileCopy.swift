@@ -85,7 +85,7 @@ package enum FileCopy {
         do {
             return try FileManager.default.contentsOfDirectory(atPath: directory)
         } catch {
-            throw BackupError("\(directory) is no directory, or cannot be read")
+            throw BackupError("\(directory) is not a readable directory")
         }
     }
 

@@ -21,17 +21,20 @@ extension StorageExam {
         try await self.write(
             values.reversed().map { .put($0) },
             isDurable: true,
-            "changes in any order, also a delivery before its session and message, and a will without a session"
+            "changes in any order, including a delivery before its session and message, and a will without a session"
         )
         for table in StorageTable.allCases {
             let wanted = values.filter { $0.key.table == table }
-            guard try await self.expect(wanted, in: table, "`read` must give values as they were put") else { continue }
+            guard try await self.expect(wanted, in: table, "`read` must return values exactly as they were written")
+            else { continue }
             // Copies at other nodes are compared by their order, but not these two tables.
             guard table != .settings, table != .retained else { continue }
             if try await self.all(table) != wanted {
                 self.note(
-                    "`read` must give the values of `.\(table)` in the order of their keys: by session, then by number or "
-                        + "by the bytes of the filter"
+                    """
+                    `read` must return the values of `.\(table)` in key order: by session, then by number or by the \
+                    bytes of the filter
+                    """
                 )
             }
         }
@@ -41,14 +44,17 @@ extension StorageExam {
     private mutating func checkBytes() async throws {
         let texts: [[UInt8]] = [[0x41], [0x61], [0x61, 0x20], [0x61, 0xcc, 0x81], [0xc3, 0xa1]]
         let rule =
-            "topics and filters must be compared by their bytes: 'A', 'a', 'a ' and the two ways to write 'á' differ"
+            """
+            topics and filters must be compared byte by byte: 'A', 'a', 'a ' and the two encodings of 'á' are all \
+            different
+            """
         for (table, values) in [
             (StorageTable.retained, texts.map { StorageSamples.retained($0) }),
             (.subscriptions, texts.map { StorageSamples.subscription($0) }),
         ] {
             try await self.write(
                 values.map { .put($0) },
-                "topics and filters that differ only in case, blanks or accents"
+                "topics and filters that differ only in case, spaces or accents"
             )
             try await self.expect(values, in: table, rule)
         }
@@ -71,7 +77,7 @@ extension StorageExam {
         try await self.write(values.map { .put($0) }, kind)
         for table in [StorageTable.sessions, .messages, .wills, .retained, .subscriptions] {
             let wanted = values.filter { $0.key.table == table }
-            try await self.expect(wanted, in: table, "a storage must keep \(kind)")
+            try await self.expect(wanted, in: table, "the storage must preserve \(kind)")
         }
     }
 
@@ -83,7 +89,7 @@ extension StorageExam {
             for limit in 1...2 { try await self.checkPages(table, whole, limit: limit) }
             try await self.write([.delete(whole[1].key)], "a deletion")
             guard try await self.read(table, after: whole[1].key, limit: 1) != [whole[2]] else { continue }
-            self.note("`read` must go on behind a key whose value has been deleted; it did not in `.\(table)`")
+            self.note("`read` must continue after a key whose value has been deleted; failed for `.\(table)`")
         }
     }
 
@@ -93,13 +99,15 @@ extension StorageExam {
             let key = rest.startIndex == 0 ? nil : whole[rest.startIndex - 1].key
             let page = try await self.read(table, after: key, limit: limit)
             guard page.count <= limit else {
-                self.note("`read` must give no more than `limit` values; it did in `.\(table)`")
+                self.note("`read` must return at most `limit` values; failed for `.\(table)`")
                 return
             }
             guard rest.starts(with: page), page.isEmpty == rest.isEmpty else {
                 self.note(
-                    "`read` must go on right behind the key that it is given, and give nothing only at the end; it did "
-                        + "otherwise in `.\(table)`"
+                    """
+                    `read` must continue directly after the given key and return an empty result only at the end; \
+                    failed for `.\(table)`
+                    """
                 )
                 return
             }
@@ -114,8 +122,10 @@ extension StorageExam {
         // So many are asked for when a broker starts.
         let found = try await self.messages(Array(1...20_000))
         if found.sorted(by: { $0.number < $1.number }) != Array(values.dropLast()) {
-            self.note("`messages` must give each message that is there once, and leave out the others")
+            self.note("`messages` must return each existing message once and omit missing ones")
         }
-        if try await !self.messages([]).isEmpty { self.note("`messages` must give nothing if no number is given") }
+        if try await !self.messages([]).isEmpty {
+            self.note("`messages` must return an empty result for an empty list of numbers")
+        }
     }
 }

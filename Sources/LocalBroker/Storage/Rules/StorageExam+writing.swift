@@ -6,8 +6,8 @@ extension StorageExam {
         for table in StorageTable.allCases {
             for version in UInt8(1)...2 {
                 let value = StorageSamples.value(table, 1, version: version)
-                try await self.write([.put(value)], "a value in place of one with the same key")
-                try await self.expect([value], in: table, "`put` must take the place of the value with the same key")
+                try await self.write([.put(value)], "a value that replaces one with the same key")
+                try await self.expect([value], in: table, "`put` must replace the value with the same key")
             }
         }
     }
@@ -18,7 +18,7 @@ extension StorageExam {
         for table in StorageTable.allCases {
             let key = StorageSamples.value(table, 1).key
             values.removeAll { $0.key == key }
-            for kind in ["a deletion", "the deletion of a value that is not there"] {
+            for kind in ["a deletion", "the deletion of a value that does not exist"] {
                 try await self.write([.delete(key)], kind)
             }
             guard try await self.expectAll(values, "`delete` must delete the value of its key, and no other") else {
@@ -50,31 +50,34 @@ extension StorageExam {
         // A broker may delete the session first, and later what it had.
         try await self.write([.delete(.session(1))], "the deletion of a session that has subscriptions")
         for session in [1, 2, 99] as [UInt64] {
-            try await self.write([.deleteSession(session)], "the end of a session, whether that is there or not")
+            try await self.write([.deleteSession(session)], "`deleteSession`, whether or not the session exists")
         }
         _ = try await self.expectAll(
             values.filter { $0.key.session == nil || $0.key.session == 3 },
-            "`deleteSession` must delete the session with its subscriptions, deliveries, receipts and will, also if the "
-                + "session itself is gone already, and nothing else"
+            """
+            `deleteSession` must delete exactly the session and its subscriptions, deliveries, receipts and will, \
+            even if the session itself was already deleted
+            """
         )
     }
 
     mutating func checkStamps() async throws {
         let topic = Array("t".utf8)
         let new = StorageSamples.retained(topic, record: [2], stamp: 1 << 63)
-        let rule = "a retained message must stay if its `stamp` is higher, as an unsigned number, than that of"
+        let rule =
+            "a retained message must be kept if its `stamp`, compared as an unsigned number, is higher than that of"
         try await self.write([.put(StorageSamples.retained(topic, stamp: 4))], "a retained message")
         try await self.write([.put(new)], "a retained message with a higher stamp")
         try await self.expect([new], in: .retained, "a retained message must be replaced by one with a higher `stamp`")
         try await self.write([.put(StorageSamples.retained(topic, stamp: 5))], "a retained message with a lower stamp")
-        try await self.expect([new], in: .retained, "\(rule) the one that is put")
+        try await self.expect([new], in: .retained, "\(rule) the message being written")
         try await self.write([.put(new)], "the same retained message again")
         try await self.write([.deleteRetained(topic: topic, stamp: 5)], "`deleteRetained` with a lower stamp")
         try await self.expect([new], in: .retained, "\(rule) `deleteRetained`")
         for _ in 1...2 {
             try await self.write(
                 [.deleteRetained(topic: topic, stamp: 1 << 63)],
-                "`deleteRetained`, also without a message"
+                "`deleteRetained`, even if the message does not exist"
             )
         }
         try await self.expect([], in: .retained, "`deleteRetained` must delete a message with the same `stamp`")
@@ -86,10 +89,10 @@ extension StorageExam {
         try await self.write(values.map { .put($0) }, "10,000 changes at a time")
         let found = try await self.all(.deliveries)
         if found.count != values.count {
-            self.note("`write` must carry out all of 10,000 changes; \(found.count) of as many values were there")
+            self.note("`write` must apply all 10,000 changes; found \(found.count) values")
         }
-        try await self.write([.deleteSession(1)], "the end of a session with 10,000 deliveries")
-        try await self.write([], isDurable: true, "no changes at all, which only have earlier ones reach the disk")
+        try await self.write([.deleteSession(1)], "the deletion of a session with 10,000 deliveries")
+        try await self.write([], isDurable: true, "an empty list of changes, which only flushes earlier writes to disk")
     }
 
     // MARK: All or nothing
@@ -103,12 +106,11 @@ extension StorageExam {
         for changes in writes + writes {
             let isWritten = Flag()
             async let part = Self.findPart(of: 50, in: storage, until: isWritten)
-            try await self.write(changes, "50 changes while something is read")
+            try await self.write(changes, "50 changes during a concurrent read")
             isWritten.value.store(true, ordering: .relaxed)
             guard let count = await part else { continue }
             self.note(
-                "`write` must carry out all changes as a whole, in one transaction: before it had returned, \(count) of 50 "
-                    + "messages were there"
+                "`write` must apply all changes atomically; \(count) of 50 messages were visible before it returned"
             )
             return
         }
@@ -138,12 +140,11 @@ extension StorageExam {
             let values = StorageSamples.extremes
             try await exam.write(values.map { .put($0) }, isDurable: true, "values of all tables")
             let last = StorageSamples.value(.messages, 11)
-            try await exam.write([.put(last), .delete(values[0].key)], "a write that need not reach the disk")
+            try await exam.write([.put(last), .delete(values[0].key)], "a non-durable write")
             try await exam.reopen(open)
             _ = try await exam.expectAll(
                 values.dropFirst() + [last],
-                "all that was written before `close` must be there when the storage is opened again, also with "
-                    + "`isDurable: false`"
+                "everything written before `close` must be present after reopening, even with `isDurable: false`"
             )
         }
     }

@@ -27,7 +27,10 @@ struct StorageExam {
             do {
                 guard try await self.read(table, limit: 1).isEmpty else {
                     self.note(
-                        "the storage must be empty when the check begins: open a new one, as everything in it is deleted"
+                        """
+                        the storage must be empty when the check begins; use a new one, because the check deletes \
+                        all its contents
+                        """
                     )
                     self.isOver = true
                     return
@@ -54,7 +57,7 @@ struct StorageExam {
         do {
             for table in StorageTable.allCases { try await self.clear(table) }
         } catch {
-            self.note("`delete` must delete every value; as some are still there, not all rules could be checked")
+            self.note("`delete` must be able to delete every value; some remain, so the remaining checks were skipped")
             self.isOver = true
         }
     }
@@ -76,7 +79,7 @@ struct StorageExam {
         do {
             self.storage = try await open()
         } catch {
-            self.note("it must be possible to open the storage again after `close`, but that threw: \(error)")
+            self.note("reopening the storage after `close` must succeed, but threw: \(error)")
             self.isOver = true
             throw Stop()
         }
@@ -94,7 +97,7 @@ struct StorageExam {
         do {
             try await self.storage.write(changes, isDurable: isDurable)
         } catch {
-            self.note("`write` must take \(kind), but threw: \(error)")
+            self.note("`write` must accept \(kind), but threw: \(error)")
             throw Stop()
         }
     }
@@ -107,7 +110,7 @@ struct StorageExam {
         do {
             return try await self.storage.read(table, after: key, limit: limit)
         } catch {
-            self.note("`read` must give the values of `.\(table)`, but threw: \(error)")
+            self.note("`read` must return the values of `.\(table)`, but threw: \(error)")
             throw Stop()
         }
     }
@@ -116,7 +119,7 @@ struct StorageExam {
         do {
             return try await self.storage.messages(numbers)
         } catch {
-            self.note("`messages` must take \(numbers.count) numbers at a time, but threw: \(error)")
+            self.note("`messages` must accept \(numbers.count) numbers at a time, but threw: \(error)")
             throw Stop()
         }
     }
@@ -148,19 +151,24 @@ struct StorageExam {
             guard let other = found.first(where: { $0.key == value.key }) else {
                 return "\(value.key.words) was missing"
             }
-            if value != other { return "of \(value.key.words) \(Self.changedField(value, other))" }
+            if value != other { return "in \(value.key.words), \(Self.changedField(value, other))" }
         }
         let keys = Set(wanted.lazy.map(\.key))
-        if let other = found.first(where: { !keys.contains($0.key) }) { return "\(other.key.words) was there" }
-        return found.count == wanted.count ? nil : "there were \(found.count) values, not \(wanted.count)"
+        if let other = found.first(where: { !keys.contains($0.key) }) {
+            return "\(other.key.words) was unexpectedly present"
+        }
+        return found.count == wanted.count ? nil : "found \(found.count) values, expected \(wanted.count)"
     }
 
     /// The first field in which two values of a table differ.
     private static func changedField(_ wanted: StoredValue, _ found: StoredValue) -> String {
         for (field, other) in zip(Self.fields(wanted), Self.fields(found)) where field != other {
-            return "`\(field.name)` was \(Self.shortened(field.value)) and came back as \(Self.shortened(other.value))"
+            return """
+                `\(field.name)` was written as \(Self.shortened(field.value)) but read as \
+                \(Self.shortened(other.value))
+                """
         }
-        return "something came back changed"
+        return "a field changed between writing and reading"
     }
 
     private struct Field: Equatable {

@@ -13,7 +13,7 @@ public enum StorageRules {
 
         /// All sentences, each on a line of its own.
         public var description: String {
-            "a broker cannot rely on this storage:" + self.rules.map { "\n- \($0)" }.joined()
+            "this storage does not meet the broker's requirements:" + self.rules.map { "\n- \($0)" }.joined()
         }
     }
 

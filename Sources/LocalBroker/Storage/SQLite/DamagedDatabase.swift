@@ -28,7 +28,7 @@ enum DamagedDatabase {
     /// Renames the complete draft.
     static func makeSuccessor(of path: String) throws {
         guard access(Self.draft(path) + "-wal", F_OK) != 0 else {
-            throw StorageError.failed(reason: "the log of the new database is not in it")
+            throw StorageError.failed(reason: "the write-ahead log of the new database was not checkpointed")
         }
         try Self.move(Self.draft(path), to: Self.successor(path))
         try Self.synchroniseNames(path)

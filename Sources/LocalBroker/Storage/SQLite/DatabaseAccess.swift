@@ -15,7 +15,7 @@ struct DatabaseAccess: Sendable {
         let queue = try DatabaseQueue(path: path)
         return try queue.inDatabase { database in
             guard try database.text("PRAGMA journal_mode = WAL") == "wal" else {
-                throw StorageError.notUsable(path: path, reason: "SQLite cannot keep a write-ahead log there")
+                throw StorageError.notUsable(path: path, reason: "SQLite cannot use a write-ahead log in this location")
             }
             let lacksLog = try isWithoutLog && DatabaseLog.isNeeded(by: database)
             try SQLiteSchema.migrate(database, path: path)

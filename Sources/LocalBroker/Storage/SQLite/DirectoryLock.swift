@@ -135,11 +135,11 @@ final class DirectoryLock: Sendable {
         switch number {
         case EACCES, EPERM:
             """
-            it, or something in it, cannot be read or written to; give it to the user that the node runs as: \
-            chown -R \(geteuid()) \(directory)
+            the directory or a file in it is not readable and writable; make the node's user its owner: chown -R \
+            \(geteuid()) \(directory)
             """
-        case ENOENT: "the directory that it is to be in does not exist"
-        case ENOTDIR: "it, or what it is in, is no directory"
+        case ENOENT: "the parent directory does not exist"
+        case ENOTDIR: "the path or one of its parents is not a directory"
         default: WriteObstacle(number).map { "\($0.text); \($0.remedy)" } ?? String(cString: strerror(number))
         }
     }

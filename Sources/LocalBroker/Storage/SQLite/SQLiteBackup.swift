@@ -37,7 +37,7 @@ enum SQLiteBackup {
     /// - Returns: the name of the node.
     private static func judge(_ source: Database, _ path: String) throws -> String {
         guard try SQLiteSchema.isOurs(source) else {
-            throw BackupError("\(path) is no database of a node")
+            throw BackupError("\(path) is not a Dunlin database")
         }
         let found = try source.integer("PRAGMA user_version") ?? 0
         guard found <= SQLiteSchema.version else {
@@ -57,7 +57,7 @@ enum SQLiteBackup {
     /// Makes the copy independent of a log, and removes what would be wrong in an older state.
     private static func settle(_ copy: Database, keepsRetained: Bool) throws {
         let result = try copy.text("PRAGMA quick_check(1)")
-        guard result == "ok" else { throw DatabaseError.damage(result ?? "its check says nothing") }
+        guard result == "ok" else { throw DatabaseError.damage(result ?? "the integrity check returned no result") }
         // No log beside it.
         _ = try copy.text("PRAGMA journal_mode = DELETE")
         // Wills would say that clients are gone which may still be connected. And with old receipts, a new message with

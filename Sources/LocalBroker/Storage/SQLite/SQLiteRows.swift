@@ -17,7 +17,7 @@ enum SQLiteRows {
         var values: [StoredValue] = []
         try database.forEachRow("SELECT * FROM \(name) \(condition) ORDER BY \(order) LIMIT ?", arguments) { row in
             guard let value = self.value(table, row) else {
-                throw DatabaseError.damage("a row of \(name) is not what it should be")
+                throw DatabaseError.damage("invalid row in table \(name)")
             }
             values.append(value)
         }
@@ -30,7 +30,7 @@ enum SQLiteRows {
         var messages: [Stored.Message] = []
         try database.forEachRow("SELECT * FROM message WHERE number IN (\(marks))", numbers.map(\.stored)) { row in
             guard case .message(let message)? = self.value(.messages, row) else {
-                throw DatabaseError.damage("a row of message is not what it should be")
+                throw DatabaseError.damage("invalid row in table message")
             }
             messages.append(message)
         }
@@ -46,7 +46,7 @@ enum SQLiteRows {
         ) { row in
             guard let message = self.number(row, 0), let packetID: UInt16 = row.integer(1),
                 let isReceived: Int = row.integer(2), let size: UInt32 = row.integer(3)
-            else { throw DatabaseError.damage("a row of delivery is not what it should be") }
+            else { throw DatabaseError.damage("invalid row in table delivery") }
             tail.messages.append(message)
             tail.bytes += Int(size)
             tail.lastPacketID = packetID

@@ -41,7 +41,7 @@ enum SQLiteSchema {
     /// - Throws: if the database cannot be migrated by this release.
     static func judge(_ header: SQLiteHeader, path: String) throws(StorageError) {
         guard header.applicationID == Self.applicationID || header.isEmpty else {
-            throw .notUsable(path: path, reason: "it holds a database of another program")
+            throw .notUsable(path: path, reason: "it contains another program's database")
         }
         guard header.version <= Self.version else {
             throw .newerFormat(path: path, found: header.version, known: Self.version)

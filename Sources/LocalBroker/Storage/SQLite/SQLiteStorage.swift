@@ -1,3 +1,4 @@
+import Support
 import Synchronization
 
 #if canImport(FoundationEssentials)
@@ -71,7 +72,11 @@ public final class SQLiteStorage: Storage {
         let path = directory + "/" + Self.fileName
         do {
             if DamagedDatabase.hasSuccessor(path) {
-                return try await Self.install(directory, lock, reason: "the process ended while it was replaced")
+                return try await Self.install(
+                    directory,
+                    lock,
+                    reason: "the process exited while the database was being replaced"
+                )
             }
             let access = try DatabaseAccess.open(path)
             let isSuspect = (try? FileManager.default.removeItem(atPath: "\(directory)/\(Self.suspectName)")) != nil
@@ -110,9 +115,10 @@ public final class SQLiteStorage: Storage {
         guard let access = DatabaseAccess.openToRead(directory + "/" + Self.fileName) else {
             throw StorageError.notUsable(
                 path: directory,
-                reason: """
-                    \(obstacle.text), and it has no database of this release yet; \(obstacle.remedy), or name another \
-                    directory
+                reason:
+                    """
+                    \(obstacle.text), so the database cannot be created or upgraded; \(obstacle.remedy), or use \
+                    another directory
                     """
             )
         }
@@ -124,7 +130,11 @@ public final class SQLiteStorage: Storage {
         } catch is DatabaseError {
             throw StorageError.notUsable(
                 path: directory,
-                reason: "its database is damaged, and \(obstacle.text); \(obstacle.remedy), so that it can be replaced"
+                reason:
+                    """
+                    its database is corrupt and \(obstacle.text); \(obstacle.remedy) so that the database can be \
+                    rebuilt
+                    """
             )
         }
     }
@@ -137,7 +147,7 @@ public final class SQLiteStorage: Storage {
                 guard let time else { return try check() }
                 return try database.within(time, check)
             }
-            return result == "ok" ? nil : result ?? "its check says nothing"
+            return result == "ok" ? nil : result ?? "the integrity check returned no result"
         } catch let error as DatabaseError where error.kind == .interrupted {
             return nil
         }
@@ -161,8 +171,11 @@ public final class SQLiteStorage: Storage {
         } catch {
             // An incomplete draft only wastes room.
             _ = try? DamagedDatabase.beginDraft(path)
-            let reason = (error as? DatabaseError).map(Self.reason) ?? "\(error)"
-            throw StorageError.notUsable(path: path, reason: "it is damaged and cannot be replaced: \(reason)")
+            let reason = (error as? DatabaseError).map(Self.reason) ?? plainDescription(of: error)
+            throw StorageError.notUsable(
+                path: path,
+                reason: "the database is corrupt and cannot be replaced: \(reason)"
+            )
         }
         return try await Self.install(directory, lock, reason: reason)
     }
@@ -177,7 +190,10 @@ public final class SQLiteStorage: Storage {
         do {
             aside = try DamagedDatabase.install(path)
         } catch {
-            throw StorageError.notUsable(path: path, reason: "it is damaged and cannot be renamed: \(error)")
+            throw StorageError.notUsable(
+                path: path,
+                reason: "the database is corrupt and cannot be renamed: \(plainDescription(of: error))"
+            )
         }
         let access = try DatabaseAccess.open(path)
         let kept = try await access.queue.run { try DamagedDatabase.count($0) }
@@ -286,7 +302,7 @@ public final class SQLiteStorage: Storage {
             FileManager.default.createFile(atPath: "\(self.directory)/\(Self.suspectName)", contents: nil)
         else { return .failed(reason: Self.reason(error)) }
         return .failed(
-            reason: "\(Self.reason(error)); the next start checks the whole database and keeps what can be read"
+            reason: "\(Self.reason(error)); the next start will check the entire database and recover the readable data"
         )
     }
 
@@ -296,7 +312,7 @@ public final class SQLiteStorage: Storage {
     }
 
     private static let isClosed =
-        "the database \(SQLiteStorage.fileName) cannot be opened; its user must be able to read and write it"
+        "cannot open the database \(SQLiteStorage.fileName); the node's user needs read and write permission"
 
     private static func reason(_ error: DatabaseError) -> String {
         switch error.kind {

@@ -35,8 +35,8 @@ enum WriteObstacle: Equatable {
     /// What to do about it before starting a node.
     var remedy: String {
         switch self {
-        case .full: "make room"
-        case .readOnly: "mount it for writing"
+        case .full: "free up disk space"
+        case .readOnly: "remount it read-write"
         }
     }
 
