@@ -1,0 +1,172 @@
+"""Runs the commands of the README, the quick start and "Securing a cluster" as written.
+
+In these pages, `sh` blocks are commands and `text` blocks are lines that the commands must print.
+"""
+
+import contextlib
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from documentation import section
+from dunlin import BINARY, ENVIRONMENT, ROOT, require, until
+from network import Host
+from test_gateway_pair import OWN_RUN, Gateway, Service
+
+RECIPE = "guides/securing-a-cluster.md"
+
+# These blocks build the project and run this test suite, so the suite cannot run them.
+BUILD_BLOCKS = ["scripts/run\n", "scripts/test\n"]
+
+# Ends a script that hangs, before pytest's own timeout would discard its output.
+SCRIPT_TIMEOUT_SECONDS = 60
+
+# Replaces `scp -rp FOLDER root@HOST:`. $HOMES has a link to each host's working directory.
+SCP = 'scp() { local host=${3#root@}; cp "$1" "$2" "$HOMES/${host%:}/"; }\n'
+
+
+def blocks(text: str, language: str = "sh") -> list[str]:
+    return re.findall(rf"^```{language}\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
+
+
+def assert_documented_output(text: str, output: str) -> None:
+    expected = "".join(blocks(text, "text")).splitlines()
+    assert expected
+    assert [line for line in output.splitlines() if line in expected] == expected, output
+
+
+class Shell:
+    """Bash on one host, in a folder that looks like a checkout after a build."""
+
+    def __init__(self, folder: Path, host: Host) -> None:
+        self.folder = folder
+        self.host = host
+        (folder / ".build/release").mkdir(parents=True)
+        (folder / ".build/release/node").symlink_to(os.path.abspath(BINARY))
+
+    def run(self, script: str, status: int = 0, **variables: str) -> str:
+        """Stops at the first failing command, and checks that the script leaves no process behind."""
+        variables |= {"TMPDIR": str(self.folder), "DUNLIN_CONTROL_SOCKET": f"{self.folder}/control/"}
+        with tempfile.TemporaryFile("a+") as log:
+            process = subprocess.Popen(
+                [*self.host.prefix, "bash", "-euc", script],
+                cwd=self.folder,
+                env=ENVIRONMENT | variables,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
+            left_processes = False
+            try:
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    process.wait(SCRIPT_TIMEOUT_SECONDS)
+            finally:
+                with contextlib.suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGKILL)
+                    left_processes = True
+                process.wait()
+            log.seek(0)
+            output = log.read()
+        assert process.returncode == status, f"{script}\n{output}"
+        assert not left_processes, f"processes were still running after:\n{script}"
+        return output
+
+
+@pytest.fixture
+def shell(network):
+    # The path of a control socket in pytest's own folders can exceed the limit for Unix sockets.
+    with tempfile.TemporaryDirectory() as folder:
+        yield Shell(Path(folder), network.hosts[-1])
+
+
+def test_the_readme_begins_with_scripts_that_exist():
+    assert blocks((ROOT / "README.md").read_text())[:2] == BUILD_BLOCKS
+    assert all(os.access(ROOT / block.strip(), os.X_OK) for block in BUILD_BLOCKS)
+
+
+@pytest.mark.parametrize("network", [1], indirect=True)
+def test_the_readme_delivers_a_message_across_three_nodes(shell):
+    text = (ROOT / "README.md").read_text()
+    output = shell.run("".join(block for block in blocks(text) if block not in BUILD_BLOCKS))
+    assert len(re.findall(r"^ready ", output, re.MULTILINE)) == 3, output
+    assert_documented_output(text, output)
+
+
+@pytest.mark.parametrize("network", [1], indirect=True)
+def test_the_quick_start_recovers_a_queued_message(shell):
+    text = (ROOT / "docs/guides/quick-start.md").read_text()
+    output = shell.run("".join(blocks(text)))
+    assert sorted(re.findall(r"^(n\d) .* alive ", output, re.MULTILINE)) == ["n1", "n2"], output
+    assert re.search(r"^logger .* disconnected .* 1$", output, re.MULTILINE), output
+    assert_documented_output(text, output)
+
+
+@pytest.fixture
+def servers(network, tmp_path):
+    """All hosts but the last, with the service installed and the addresses that the recipe uses."""
+    require(shutil.which("systemd-sysusers"), "no systemd on this machine")
+    installation = blocks((ROOT / "docs/operations/installation.md").read_text())
+    (install,) = [block for block in installation if "systemd-sysusers" in block]
+    for host in network.hosts:
+        host.address = f"10.0.0.{host.number}"
+        host.ip("address", "flush", "dev", "eth0")
+        host.ip("address", "add", f"{host.address}/24", "dev", "eth0")
+    with contextlib.ExitStack() as stack:
+        found = []
+        for host in network.hosts[:-1]:
+            folder = tmp_path / f"host{host.number}"
+            server = Gateway(folder, folder.name, host)
+            stack.callback(server.stop)
+            require(server.is_ready, "nothing can be mounted here")
+            subprocess.run([*server.prefix, "sh", "-euc", OWN_RUN, "sh", folder / "upper"], check=True)
+            server.run(install)
+            (tmp_path / host.address).symlink_to(server.run("pwd").strip())
+            found.append(server)
+        yield found
+
+
+def step(heading: str) -> str:
+    commands = "".join(blocks(section(RECIPE, heading)))
+    assert commands, f"no commands under '{heading}'"
+    return commands
+
+
+@pytest.mark.parametrize("network", [3, 4], ids=["pair", "three hosts"], indirect=True)
+def test_the_recipe_secures_a_cluster(servers, shell, cluster, tmp_path):
+    """Only scp, systemd and the typing of passwords are simulated."""
+    path = f"{shell.folder}/.build/release:{ENVIRONMENT['PATH']}"
+    prepare = "".join(blocks((ROOT / "docs" / RECIPE).read_text().partition("\n## 5. ")[0]))
+    prepare = re.sub(r"node passwd \S+ (\w+)", lambda match: f"{match[0]} <<<{match[1].upper()}_PASSWORD", prepare)
+    if len(servers) == 2:
+        prepare = re.sub(r"[ ,]10\.0\.0\.3", "", prepare)
+    shell.run(SCP + prepare, PATH=path, HOMES=str(tmp_path))
+
+    for server in servers:
+        server.run(step("5. Install the files"))
+        assert server.asked_of_systemd()[-1] == "restart dunlin"
+        node = Service(server, tmp_path)
+        node.ports = {}
+        cluster.nodes.append(node)
+        node.start()
+        assert [name for name in ("mqtt", "mqtts", "ws", "wss") if node.ready[name] != "off"] == ["mqtts"]
+
+    until(lambda: all(server.is_whole() for server in servers), "every node has a replica in sync")
+    servers[0].run(step("6. Check the cluster"))
+    members = json.loads(servers[0].run("node key list --json"))["members"]
+    assert [len(member["keys"]) for member in members] == [1] * len(servers)
+
+    connect = "cd dunlin-secrets\n" + step("7. Connect a client")
+    assert_documented_output(section(RECIPE, "7. Connect a client"), shell.run(connect, PATH=path))
+
+    # An anonymous client, a wrong password, and a user whom the ACL does not allow to publish.
+    login = "-u sensor -P SENSOR_PASSWORD"
+    for flags, status in [("", 5), ("-u sensor -P wrong", 4), ("-V 5 -u dashboard -P DASHBOARD_PASSWORD", 1)]:
+        shell.run(connect.replace(login, flags), status, PATH=path)
