@@ -5,7 +5,7 @@ RUN apt-get update \
     && apt-get install -y --no-install-recommends libsqlite3-dev libyaml-dev libzstd-dev pkg-config \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
-# The manifest names the test targets: without their folders the package does not load.
+# Package.swift declares test targets and fails to load without their directories.
 COPY Package.swift ./
 COPY Sources Sources
 COPY Tests Tests
@@ -21,16 +21,16 @@ RUN apt-get update \
     && useradd --system --uid 10001 --no-create-home --shell /usr/sbin/nologin dunlin \
     && install --directory --owner 10001 /var/lib/dunlin
 COPY --from=build /out/node /usr/local/bin/node
-# By number, so that an orchestrator can see that it is not root.
+# A numeric ID lets an orchestrator verify that the user is not root.
 USER 10001
-# Sessions and retained messages. Without a volume of its own they are kept for as long as the container is.
+# Sessions and retained messages. Mount a named volume here to keep them when the container is replaced.
 ENV DUNLIN_DATA=/var/lib/dunlin
 VOLUME /var/lib/dunlin
-# Probes must reach the port from outside. Metrics are for programs in the container, and for others with a token.
+# Health checks must be reachable from outside the container. Metrics requests from outside need a token.
 ENV DUNLIN_CONSOLE_BIND=0.0.0.0
-# MQTT (plain, TLS), MQTT over WebSocket (plain, TLS), gossip, links, probes and metrics. The two with TLS open with a
-# certificate only.
+# MQTT (plain, TLS), WebSocket (plain, TLS), gossip, cluster links, and the web console with health checks and metrics.
+# The TLS ports open only if a certificate is configured.
 EXPOSE 1883/tcp 8883/tcp 8083/tcp 8084/tcp 7946/tcp 7946/udp 7947/tcp 7948/tcp
-# Settings come from flags behind the image's name, from variables (DUNLIN_MQTT_PORT), or from a mounted file that
-# --config names. Files that they name must be readable for user 10001.
+# Configure the node with flags after the image name, environment variables (DUNLIN_MQTT_PORT) or a mounted --config
+# file. Mounted files must be readable by user 10001.
 ENTRYPOINT ["/usr/local/bin/node"]

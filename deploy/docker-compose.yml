@@ -1,14 +1,14 @@
-# Three nodes that are one broker:
+# A three-node cluster:
 #
 #   docker build -f deploy/Dockerfile -t dunlin .
 #   docker compose -f deploy/docker-compose.yml up -d
 #   docker compose -f deploy/docker-compose.yml up -d --scale node=5
 #
-# The service's name is the seed: it resolves to all of its containers, and a node passes over itself.
+# Nodes join by the service name, which resolves to all of its containers. Each node skips its own address.
 #
-# Settings, passwords, rules and certificates go into a folder beside this file, say "dunlin", and the lines below that
-# begin with "#-" take it in. Mount the folder, not single files: a file that is replaced, as "node passwd" does it, would
-# not be seen. The node runs as user 10001, who must be able to read them:
+# To add settings, passwords, ACLs or certificates, put them in a directory named "dunlin" next to this file and enable
+# the lines that start with "#-". Mount the directory, not individual files, or the node will not see files that are
+# replaced, for example by "node passwd". The files must be readable by user 10001:
 #
 #   docker run --rm -it --user 0 -v "$PWD/deploy/dunlin:/etc/dunlin" dunlin passwd /etc/dunlin/passwords alice
 #   chown -R 10001 deploy/dunlin
@@ -19,16 +19,16 @@ services:
       context: ..
       dockerfile: deploy/Dockerfile
     command: ["--join", "node"]
-    #- command: ["--join", "node", "--config", "/etc/dunlin/dunlin.yaml"]   # in place of the line above
+    #- command: ["--join", "node", "--config", "/etc/dunlin/dunlin.yaml"]   # replaces the line above
     #- volumes: ["./dunlin:/etc/dunlin:ro"]
-    # Each node gets one of these ports on this machine; any of them reaches the whole cluster. To be reached from elsewhere
-    # leave out the address, and have the nodes authenticate clients: Docker may show them all as from a private address.
+    # Each node is published on one of these host ports, and any of them reaches the whole cluster. For remote access,
+    # configure authentication and then remove the address. Docker can make every client appear to have a private
+    # address, which would allow anonymous access.
     ports:
       - "127.0.0.1:1883-1892:1883"
       #- - "8883-8892:8883"   # TLS
     deploy:
       replicas: 3
-    # Longer than a stop takes, in which a node hands clients and sessions to the others. Who sets --drain-time to more than
-    # 3 adds as much here.
+    # Allows time for a graceful shutdown. If you raise --drain-time or --drain-notice, raise this by the same amount.
     stop_grace_period: 30s
     restart: unless-stopped

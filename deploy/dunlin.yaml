@@ -1,57 +1,57 @@
-# Settings of a Dunlin node: start it with `node --config dunlin.yaml`. All of them are here, with their defaults; remove
-# the "#" before what you change. `node config --config dunlin.yaml` shows what comes of it, and docs/configuration.md
-# says more about each. Flags (--mqtt-port) and variables (DUNLIN_MQTT_PORT) win over this file.
+# Sample configuration for `node --config dunlin.yaml`. Every setting is shown with its default or an example value;
+# uncomment the ones that you want to change. Flags (--mqtt-port) and environment variables (DUNLIN_MQTT_PORT) override
+# this file. `node config --config dunlin.yaml` prints the effective settings. See docs/reference/configuration.md.
 
 # Addresses and ports -------------------------------------------------------------------------------------------------
 
-# The address that every listener binds to. Left out: all addresses.
+# Address to listen on. Default: all addresses.
 #bind: 192.168.1.10
 
-# The address, and gossip port where it differs, that other nodes reach this one at. Left out: found out.
+# Address and gossip port that other nodes use to reach this node. Default: detected.
 #advertise: 192.168.1.10:7946
 
-# Ports: a number, 0 for a free one, off for no such listener.
+# Cluster ports. For any port, 0 picks a free one and off disables the listener.
 #gossip-port: 7946
 #link-port: 7947
 
-# Listeners of MQTT clients: directly on TCP and TLS, and over WebSocket on both. Those with TLS need a certificate and are
-# off without one. ---------------------------------------------------------------------------------------------------
+# MQTT listeners ------------------------------------------------------------------------------------------------------
 
+# Ports for TCP, TLS, WebSocket and secure WebSocket. The TLS listeners are off unless tls-cert is set.
 #mqtt-port: 1883
 #mqtts-port: 8883
 #ws-port: 8083
 #wss-port: 8084
 
-# The path that WebSocket clients ask for, if not /, and the origins that browsers' pages and apps may have. Left out: all, or
-# where nothing authenticates clients apps, and pages on localhost and on private IP addresses.
+# WebSocket URL path (/ is always accepted too) and allowed origins. By default, any origin is allowed if clients are
+# authenticated; otherwise only apps, and pages on localhost or private IP addresses.
 #ws-path: /mqtt
 #ws-origin: [https://example.org]
 
-# Addresses of single listeners. Left out: that of bind.
+# Address of each listener. Default: the value of bind.
 #mqtt-bind: 127.0.0.1
 #mqtts-bind: 192.168.1.10
 #ws-bind: 127.0.0.1
 #wss-bind: 192.168.1.10
 
-# Who is served without credentials at single listeners: private, everyone or nobody. Left out: as anonymous says.
+# Anonymous access to each listener: private, everyone or nobody. Default: the value of anonymous.
 #mqtt-anonymous: private
 #mqtts-anonymous: nobody
 #ws-anonymous: private
 #wss-anonymous: nobody
 
-# Connections of single listeners at a time.
+# Maximum concurrent connections to each listener.
 #mqtt-max-connections: unlimited
 #mqtts-max-connections: unlimited
 #ws-max-connections: unlimited
 #wss-max-connections: unlimited
 
-# Connections come from a proxy and begin with a PROXY protocol header.
+# Require a PROXY protocol header on every connection.
 #mqtt-proxy-protocol: false
 #mqtts-proxy-protocol: false
 #ws-proxy-protocol: false
 #wss-proxy-protocol: false
 
-# A list of listeners, in place of these four: several of a kind, Unix sockets, mount points. Remove "# " to use it.
+# A list replaces the four standard listeners. Use it for several listeners of one kind, Unix sockets or mount points.
 # listeners:
 #   - port: 1883
 #     bind: 127.0.0.1
@@ -62,231 +62,237 @@
 
 # TLS -----------------------------------------------------------------------------------------------------------------
 
-# The node's certificate with its chain, and the key. Both or none.
+# Server certificate chain and private key. Set both to enable TLS.
 #tls-cert: /etc/dunlin/server.pem
 #tls-key: /etc/dunlin/server.key
 
-# Authorities that sign clients' certificates; what is asked of clients: optional or required, none where both are left
-# out; and whether the certificate's common name is the user name.
+# Client certificates: the CAs to trust, the policy (none by default, optional or required), and whether to use the
+# common name as the user name.
 #tls-ca: /etc/dunlin/clients.pem
 #tls-client-certificates: required
 #tls-user-name: false
 
-# Whether that name is the whole subject, and lists of clients' certificates that are revoked.
+# Use the full subject as the user name instead of the common name.
 #tls-whole-subject: false
+
+# Revocation lists for client certificates.
 #tls-crl: /etc/dunlin/revoked.pem
 
-# 1.2 or 1.3.
+# Minimum TLS version: 1.2 or 1.3.
 #tls-min-version: 1.2
 
 # Cluster -------------------------------------------------------------------------------------------------------------
 
-# The nodes of the cluster, as host or host:port (of gossip): the same list on all of them.
+# Cluster nodes, as host or host:gossip-port. Use the same list on every node.
 #join: [gateway1, gateway2, gateway3]
 
-# Unique in the cluster. Left out: the host's name.
+# Node name, unique within the cluster. Default: the name stored in the data directory, or the host name.
 #name: gateway3
 
-# Keys that protect gossip and links (node key generate), one a line; the same on all nodes. Without them nodes talk to
-# private addresses only.
+# Keys that encrypt gossip and cluster links, one per line (node key generate). Use the same keys on every node. Without
+# keys, nodes communicate only over private addresses.
 #cluster-key-file: /var/lib/dunlin/cluster.keys
 
-# Certificates for links, in place of the key: the node's own, its key, and the authorities of all nodes and nobody else.
+# Secure cluster links with certificates instead of the cluster key. The CA must sign only node certificates.
 #link-tls-cert: /etc/dunlin/link.pem
 #link-tls-key: /etc/dunlin/link.key
 #link-tls-ca: /etc/dunlin/cluster-ca.pem
 
-# A label that keeps gossip apart from other clusters'; the same on all nodes.
+# Gossip with a different label is dropped. Use the same label on every node.
 #gossip-label: plant7
 
-# How fast gossip probes nodes and gives them up: lan, wan or local; the largest UDP payload it sends (1200 for tunnels and
-# mobile networks); and whether it compresses what it sends.
+# Gossip: failure detection profile (lan, wan or local), maximum UDP payload (use 1200 for tunnels and mobile networks)
+# and compression.
 #gossip-profile: lan
 #gossip-mtu: 1400
 #gossip-compress: false
 
-# Over how many seconds a node that stops sends its clients to the others.
+# Seconds over which a stopping node redirects its clients to other nodes.
 #drain-time: 3
 
-# How many seconds before that the probe /readyz says so, for load balancers that look seldom.
+# Seconds for which a stopping node returns 503 from /readyz while still accepting connections.
 #drain-notice: 0
 
-# zstd level of the links to other nodes, 1 to 19, or off.
+# zstd compression level for cluster links: 1 to 19, or off.
 #link-compression: 1
 
-# Access --------------------------------------------------------------------------------------------------------------
+# Authentication and authorization ------------------------------------------------------------------------------------
 
-# Users and passwords (node passwd), and rules of who may publish and subscribe to what.
+# Password file (node passwd) and access control list. Default: none.
 #password-file: /etc/dunlin/passwords
 #acl-file: /etc/dunlin/acl
 
-# Hand out a retained message only while the rules let its publisher write to its topic.
+# Deliver a retained message only if the ACL still lets its publisher write to the topic.
 #check-retain-source: false
 
-# Whether users of the password file may prove their password by SCRAM-SHA-256.
+# Allow SCRAM-SHA-256 authentication for users in the password file.
 #scram: true
 
-# JSON Web Tokens: a secret, or public keys, and what is asked of their claims.
+# JSON Web Tokens: HMAC secret, public keys, the claim with the user name, and the required audience and issuer.
 #jwt-secret-file: /etc/dunlin/token.secret
 #jwt-key-file: [/etc/dunlin/token.pem]
 #jwt-user-claim: sub
 #jwt-audience: mqtt
 #jwt-issuer: https://example.org
 
-# Who is served without credentials: private, everyone or nobody. Left out: nobody where passwords or tokens are set up,
-# else private.
+# Clients allowed without credentials: private (those at private addresses), everyone or nobody. Default: nobody if
+# authentication is configured, otherwise private.
 #anonymous: private
 
-# Where nothing authenticates clients, serve those from public addresses too.
+# Accept clients from public addresses even if no authentication is configured.
 #allow-public: false
 
 # MQTT ----------------------------------------------------------------------------------------------------------------
 
-# Seconds that a session is kept for a client that is away.
+# Maximum time to keep an offline client's session, in seconds.
 #max-session-expiry: unlimited
 
-# The longest keep alive of an MQTT 5 client, in seconds. Left out: each client's own.
+# Maximum keep alive interval for MQTT 5 clients, in seconds. Default: no limit.
 #max-keep-alive: 600
 
-# Refuse MQTT 3 clients with a longer keep alive than that, or none.
+# Refuse MQTT 3 clients whose keep alive is 0 or exceeds max-keep-alive.
 #max-keep-alive-mqtt3: false
 
-# What is served: the highest QoS, retained messages, versions of MQTT.
+# Features that clients may use: highest QoS, retained messages and MQTT versions.
 #max-qos: 2
 #retain: true
 #protocol-version: [3.1, 3.1.1, 5]
 
-# Whether a client may leave its identifier to the node, what that begins with then, and whether user names replace identifiers.
+# Client IDs: whether to accept an empty ID and assign one, the prefix of assigned IDs, and whether to replace each
+# client's ID with its user name.
 #empty-client-id: true
 #client-id-prefix: dunlin-
 #user-name-as-client-id: false
 
-# QoS 1 and 2 messages on their way from a client.
+# Maximum QoS 1 and 2 messages in flight from each client.
 #receive-maximum: 1000
 
-# Topic aliases from and to a client; 0 for none.
+# Maximum inbound and outbound topic aliases per connection; 0 disables them.
 #topic-alias-maximum: 32
 #outbound-topic-aliases: 32
 
-# Response information for MQTT 5 clients that ask for it; %c stands for the client identifier.
+# Response Information for MQTT 5 clients that request it; %c is replaced by the client ID. Default: none.
 #response-information: replies/%c
 
-# Which member of a shared subscription's group gets a message: local, random, round-robin, sticky, hash-client or hash-topic.
+# How a shared subscription selects a member: local, random, round-robin, sticky, hash-client or hash-topic.
 #share-strategy: local
 
 # Storage -------------------------------------------------------------------------------------------------------------
 
-# A directory of the node's own, in which sessions and retained messages are kept. Left out: nothing is kept when the node
-# stops.
+# Directory for persistent sessions and retained messages. Default: memory only.
 #data: /var/lib/dunlin
 
-# When what is kept must be on the disk: always, before it is acknowledged; within so many milliseconds; or os, when the
-# operating system likes.
+# When to flush writes to disk: always (before acknowledging), an interval in milliseconds, or os (left to the operating
+# system).
 #sync: always
 
-# For how many milliseconds messages, and their acknowledgements, wait to be written together: 1000 spares an SD card.
+# Milliseconds to batch writes, which also delays acknowledgements. Use 1000 to reduce wear on an SD card.
 #write-delay: 0
 
-# Memory for what waits for a client that is away, where it is kept: the rest is on the disk only.
+# Memory for each offline client's queue; further messages are kept only on disk.
 #queue-memory: 64K
 
-# Copies at other nodes -----------------------------------------------------------------------------------------------
+# Replication ---------------------------------------------------------------------------------------------------------
 
-# How many other nodes keep a copy of this node's sessions: 0 to 3; with data it is 1. The same on all nodes.
+# Number of nodes that replicate this node's sessions, 0 to 3. Use the same value on every node. Default: 1 if data is
+# set, otherwise 0.
 #replicas: 0
 
-# What the node does while no other one has a whole copy: degrade (go on alone), wait or reject.
+# How to handle messages while no replica is in sync: degrade (acknowledge them anyway), wait or reject.
 #without-replica: degrade
 
-# Where the node is: copies go to nodes elsewhere first.
+# Failure domain, such as a rack or building. Replicas are placed in other zones if possible.
 #zone: hall2
 
 # Limits --------------------------------------------------------------------------------------------------------------
 
-# Connections at a time: in all (left out: as many as the process may open files), and of one client address.
+# Maximum concurrent connections in total (default: based on the open file limit) and from one IP address.
 #max-connections: 10000
 #max-connections-per-address: unlimited
 
-# Connections that each listener takes in a second: 100, or 100/500 with how many at once after a pause.
+# Maximum new connections per second on each listener, as a rate (100) or a rate and burst size (100/500).
 #connect-rate: 10000
 
-# A client identifier that connects more often than flap-connects within so many seconds is held off for a while.
+# Ban a client ID for flap-hold-off seconds if it connects more than flap-connects times in flap-within seconds.
 #flap-connects: unlimited
 #flap-within: 60
 #flap-hold-off: 300
 
-# What one client may send in a second: PUBLISH packets, and bytes (64K/1M for instance).
+# Maximum PUBLISH packets and bytes per second from each client, as a rate or a rate and burst size (64K/1M).
 #client-message-rate: unlimited
 #client-byte-rate: unlimited
 
-# Seconds until a connection's CONNECT must be complete.
+# Seconds allowed for a new connection to send a complete CONNECT packet.
 #connect-timeout: 10
 
-# The largest packet from a client, in bytes (K, M and G may be used). The same on all nodes.
+# Maximum size of a packet from a client. Use the same value on every node. Sizes accept K, M and G.
 #max-packet-size: 1M
 
-# The largest CONNECT, which comes from who is not known yet.
+# Maximum size of a CONNECT packet, which is read before the client is authenticated.
 #max-connect-size: 256K
 
-# QoS 1 and 2 messages on their way to a client.
+# Maximum QoS 1 and 2 messages in flight to each client.
 #max-inflight: 1000
 
-# What may wait for one client.
+# Queue limits for each client.
 #max-queued-messages: 100000
 #max-queued-bytes: 64M
 
-# What becomes of messages for a client whose queue is full: drop-newest, drop-oldest or disconnect.
+# Action to take when a client's queue is full: drop-newest, drop-oldest or disconnect.
 #queue-full: drop-newest
 
-# QoS 0 messages, too, wait for a client whose session is kept while it is away.
+# Queue QoS 0 messages for offline clients with persistent sessions.
 #queue-qos0: false
 
-# Sessions, connected or not.
+# Maximum number of sessions, including those of offline clients.
 #max-sessions: 1000000
 
-# Memory above which the node takes in less: a size, a share of what there is, or off.
+# Memory high-water mark: a size, a percentage or off. Near it, the node limits queues and refuses new clients.
 #memory-mark: 80%
 
-# Topic filters of one client and their bytes, and levels and bytes of a topic.
+# Limits on the number and total size of each client's subscriptions, and on the levels and length of a topic.
 #max-subscriptions: 100000
 #max-subscription-bytes: 16M
 #max-topic-levels: 128
 #max-topic-length: 65535
 
-# Retained messages.
+# Limits on the number and total size of retained messages.
 #max-retained-messages: 1000000
 #max-retained-bytes: 1G
 
-# Event loops that share the clients. Left out: one for every two cores.
+# Number of event loops that serve clients. Default: one per two cores.
 #shards: 2
 
-# Control -------------------------------------------------------------------------------------------------------------
+# Admin commands ------------------------------------------------------------------------------------------------------
 
-# The socket through which commands on this host ask the node: a path, a folder that ends in /, or off. Left out: a folder
-# of the node's user.
+# Unix socket for admin commands: a path, a directory ending in /, or off. Default: the user's runtime directory.
 #control-socket: /run/dunlin/
 
-# Probes and metrics by HTTP ------------------------------------------------------------------------------------------
+# Web console, API and metrics ----------------------------------------------------------------------------------------
 
-# The port, and the address; left out: that of bind if it is loopback, else 127.0.0.1.
+# HTTP port and address. Default address: the value of bind if it is a loopback address, otherwise 127.0.0.1.
 #console-port: 7948
 #console-bind: 127.0.0.1
 
-# Who needs no token and no login: loopback, private or nobody. Left out: loopback, or nobody where MQTT clients need a login.
+# Clients allowed without credentials: loopback, private or nobody. Default: nobody with MQTT authentication, an ACL or
+# mount points, otherwise loopback.
 #console-anonymous: loopback
 
-# The file of tokens for others, and users of password-file who may log in: to act, or only to look.
+# API tokens, and users in password-file with full access (console-user) or read-only access (console-viewer).
 #console-token-file: /etc/dunlin/console.tokens
 #console-user: [ann]
 #console-viewer: [bob]
 
-# Output --------------------------------------------------------------------------------------------------------------
+# Logging and statistics ----------------------------------------------------------------------------------------------
 
-# trace, debug, info, notice, warning, error or critical.
+# Minimum severity to log: trace, debug, info, notice, warning, error or critical.
 #log-level: info
 
-# A file for the log, opened again on SIGHUP. Left out: standard error.
+# Format of log lines: text or json.
+#log-format: text
+
+# Log file, reopened on SIGHUP. Default: standard error.
 #log-file: /var/log/dunlin/dunlin.log
 
-# Seconds between two updates of the $SYS topics; 0 for none.
+# Seconds between $SYS topic updates; 0 disables them.
 #sys-interval: 10

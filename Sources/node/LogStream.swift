@@ -1,6 +1,7 @@
 import Dispatch
 import Dunlin
 import DunlinControl
+import Logging
 import Support
 import Synchronization
 
@@ -25,23 +26,40 @@ final class LogStream: TextOutputStream, Sendable {
 
     /// The last lines, for who asks the node.
     let recent = RecentHistory.makeLines()
+    let format: LogFormat
     private let descriptor: Int32
     private let state = Mutex(State())
     private let queue = DispatchQueue(label: "dunlin.log")
 
-    init(_ descriptor: Int32) {
+    init(_ descriptor: Int32, format: LogFormat = .text) {
         self.descriptor = descriptor
+        self.format = format
     }
 
+    /// Creates a handler that logs to this stream in its format.
+    func makeHandler(label: String) -> any LogHandler {
+        let text: StreamLogHandler = StreamLogHandler(label: label, stream: self)
+        switch self.format {
+        case .text: return text
+        case .json: return MultiplexLogHandler([text, JSONLogHandler(stream: self)])
+        }
+    }
+
+    /// Accepts a text line. It is added to `recent` in either format, because the API and web console expect text.
     func write(_ line: String) {
         let line = Self.escaped(line)
         self.recent.add(line.last == "\n" ? String(line.dropLast()) : line, bytes: line.utf8.count)
+        if self.format == .text { self.enqueue(line) }
+    }
+
+    /// Queues a formatted and escaped line for output.
+    func enqueue(_ line: String) {
         let text = self.state.withLock { state -> String? in
             guard state.waitingBytes + line.utf8.count <= Self.waitingMax else {
                 state.unsaid += 1
                 return nil
             }
-            let text = state.unsaid == 0 ? line : "\(state.unsaid) lines are missing here: the log is not read\n\(line)"
+            let text = state.unsaid == 0 ? line : self.droppedLinesWarning(count: state.unsaid) + line
             state.unsaid = 0
             state.waitingBytes += text.utf8.count
             return text
@@ -50,6 +68,14 @@ final class LogStream: TextOutputStream, Sendable {
         self.queue.async {
             Output.write(text, to: self.state.withLock(\.file) ?? self.descriptor)
             self.state.withLock { $0.waitingBytes -= text.utf8.count }
+        }
+    }
+
+    private func droppedLinesWarning(count: Int) -> String {
+        let message: String = "\(count) log lines were dropped; the log reader is too slow"
+        switch self.format {
+        case .text: return message + "\n"
+        case .json: return JSONLogHandler.line(level: .warning, message: message)
         }
     }
 

@@ -17,15 +17,15 @@ struct Node: AsyncParsableCommand {
         commandName: CommandLine.arguments.first?.split(separator: "/").last == "dunlin" ? "dunlin" : "node",
         abstract: "Dunlin: a clustered MQTT broker.",
         discussion: """
-            Without arguments a node serves MQTT clients on port 1883 of all addresses. Nodes that name each other \
-            with --join are one broker.
+            Without a subcommand, runs a broker node that serves MQTT on port 1883. Nodes connected with --join act as \
+            one broker.
 
-            When every listener is open it prints one line to standard output, which begins with "ready"; its log goes \
-            to standard error.
+            Once all listeners are open, the node prints a line starting with "ready" to standard output. It logs to \
+            standard error.
 
-            Each setting can also stand in a YAML file (--config FILE), without the dashes in front, or in a variable: \
-            --mqtt-port is mqtt-port in the file and DUNLIN_MQTT_PORT in the environment. Variables win over the file, \
-            flags over both. "node config" shows what comes of it.
+            Each setting is also available as a key in a YAML file (--config FILE) and as an environment variable: \
+            --mqtt-port is mqtt-port in the file and DUNLIN_MQTT_PORT in the environment. Flags override variables, \
+            which override the file. The config command prints the effective settings.
             """,
         version: BrokerVersion.current,
         subcommands: [
@@ -54,6 +54,9 @@ struct Node: AsyncParsableCommand {
                 try command.run()
             }
         } catch {
+            if ShortHelp.isRequested(by: error, arguments: arguments) {
+                return Output.write(ShortHelp.text, to: STDOUT_FILENO)
+            }
             // Report wrong values in the same way as those from other sources.
             let isValue = !(error is ExitCode) && self.exitCode(for: error) == .validationFailure
             let problems = isValue ? CommandLineSettings.wrongValues(arguments) : []
@@ -67,7 +70,7 @@ struct Node: AsyncParsableCommand {
         StopSignals.exitAtOnce()
         let settings = try Settings.ofThisProcess()
         try settings.requireNoProblems()
-        let log = settings.options.output.beginLogging()
+        let log = settings.options.output.beginLogging(format: settings.options.output.logFormat)
         defer { log.finish() }
         let stopping = StopSignals(log: log)
         stopping.takeOver()
@@ -85,7 +88,7 @@ struct Node: AsyncParsableCommand {
             throw Self.failure(error.description, log)
         } catch let error as ClusterNodeError {
             // What is a property for an application is a flag here.
-            throw Self.failure(error.description + (error.code == .nameTaken ? ": --name" : ""), log)
+            throw Self.failure(error.description + (error.code == .nameTaken ? " (--name)" : ""), log)
         } catch let error as NodeError {
             throw Self.failure(error.description, log)
         }
@@ -94,7 +97,10 @@ struct Node: AsyncParsableCommand {
     private static func failure(_ text: String, _ log: LogStream) -> ExitCode {
         // Lines of the log that still wait to be written come first.
         log.finish()
-        Output.write("Error: \(text)\n", to: STDERR_FILENO)
+        switch log.format {
+        case .text: Output.write("Error: \(text)\n", to: STDERR_FILENO)
+        case .json: Output.write(JSONLogHandler.line(level: .critical, message: text), to: STDERR_FILENO)
+        }
         return .failure
     }
 }

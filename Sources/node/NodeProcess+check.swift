@@ -40,7 +40,7 @@ extension NodeProcess {
             let ports = predecessor.addresses.values.compactMap { HostPort(argument: $0)?.port }
             try await self.checkListeners(skipping: Set(ports), sockets: Set(predecessor.addresses.values))
             self.logger.notice(
-                "the node \(predecessor.name) has these ports: it must end before another one starts with them"
+                "node \(predecessor.name) is using these ports; stop it before starting a node with these settings"
             )
         }
     }

@@ -42,14 +42,14 @@ extension NodeProcess {
         do {
             let answers = self.answers(node, console)
             let server = try await ControlServer.start(at: place, name: name, answers: answers)
-            self.logger.info("commands on this host ask this node at \(server.path)")
+            self.logger.info("control socket listening at \(server.path)")
             return server
         } catch let failure as ControlFailure {
             guard self.options.control.controlSocket == nil else {
                 throw NodeError.noControlSocket(reason: failure.description)
             }
             self.logger.warning(
-                "commands like \"node members\" will not find this node: \(failure); --control-socket names another place"
+                "cannot open the control socket: \(failure); admin commands will not find this node; set another path with --control-socket"
             )
             return nil
         }
@@ -66,14 +66,14 @@ extension NodeProcess {
         }
         answers.add(TokenQuestion.self) { _ in
             guard let console, let address = HostPortText.of(console.address) else {
-                throw ControlFailure("the node answers nothing by HTTP: it runs without console-port")
+                throw ControlFailure("the HTTP API is disabled on this node; enable it with --console-port")
             }
             let (token, seconds) = console.makeToken()
             return TokenQuestion.Answer(node: name, address: address, token: token, seconds: seconds)
         }
         answers.add(ConsoleQuestion.self) { _ in
             guard let (address, seconds) = console?.makeLink() else {
-                throw ControlFailure("the node has no console: it runs without console-port")
+                throw ControlFailure("the web console is disabled on this node; enable it with --console-port")
             }
             return ConsoleQuestion.Answer(node: name, address: address, seconds: seconds)
         }

@@ -83,7 +83,9 @@ struct NodeProcess {
             return console
         } catch let error as ConsoleError {
             guard !self.options.needsConsole else { throw NodeError.noConsolePort(reason: error.description) }
-            self.logger.warning("there are no probes and metrics by HTTP: \(error); --console-port sets another port")
+            self.logger.warning(
+                "\(error); the web console, API, health checks and metrics are disabled; set another port with --console-port"
+            )
             return nil
         }
     }
@@ -124,7 +126,7 @@ struct NodeProcess {
         var conduct = ClusterNode.Conduct()
         conduct.onServing = { self.printReady(node, console) }
         conduct.drain = { body in await self.stopping.drain(body) }
-        conduct.drainHint = "; a second SIGTERM or Ctrl-C ends the wait"
+        conduct.drainHint = "; send SIGTERM or press Ctrl-C again to skip the wait"
         conduct.onClientsGone = { await control?.stop() }
         let member = Member(node: node, conduct: conduct)
         let group = ServiceGroup(
@@ -159,11 +161,11 @@ enum NodeError: Error, CustomStringConvertible {
     /// A sentence that says what to do.
     var description: String {
         switch self {
-        case .noControlSocket(let reason): "the control socket cannot be opened: \(reason)"
+        case .noControlSocket(let reason): "cannot open the control socket: \(reason)"
         case .noTokens(let reason): reason
-        case .noConsolePort(let reason): "\(reason); console-port and console-bind set another address"
+        case .noConsolePort(let reason): "\(reason); change console-port or console-bind"
         case .noLogFile(let path, let reason):
-            "the log file \(path) cannot be opened: \(reason); it needs a folder that the node's user may write to"
+            "cannot open the log file \(path): \(reason); check that its directory exists and is writable by the node's user"
         }
     }
 }
@@ -191,7 +193,7 @@ private struct Reload: Service {
             } catch {
                 self.logger.error("\(error)")
             }
-            self.logger.notice("SIGHUP: reading certificates, passwords, rules and keys again")
+            self.logger.notice("received SIGHUP; reloading certificates, passwords, ACLs and keys")
             await self.node.broker.reload()
         }
     }

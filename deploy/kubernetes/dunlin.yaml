@@ -1,8 +1,8 @@
-# Three nodes that are one broker:
+# A three-node cluster:
 #
 #   kubectl apply -f deploy/kubernetes/dunlin.yaml
 #
-# Clients in the cluster connect to dunlin:1883. docs/kubernetes.md says how to set users, certificates and keys.
+# Clients inside the Kubernetes cluster connect to dunlin:1883. See docs/operations/kubernetes.md to add authentication.
 apiVersion: v1
 kind: Service
 metadata:
@@ -14,7 +14,7 @@ spec:
     - {name: mqtt, port: 1883}
     - {name: mqtt-websocket, port: 8083}
 ---
-# The nodes themselves. They must find each other before they are ready for clients.
+# Headless service for discovery. Nodes must find each other before they become ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -30,7 +30,7 @@ spec:
     - {name: link, port: 7947}
     - {name: metrics, port: 7948}
 ---
-# Kubernetes takes away one node at a time, so that its sessions find another one.
+# Evict one pod at a time, so that its sessions can migrate to another node.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -49,7 +49,7 @@ metadata:
 spec:
   serviceName: dunlin-nodes
   replicas: 3
-  # After all have stopped no node waits for another one.
+  # After a full shutdown, start all pods together so that none has to wait for another.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app.kubernetes.io/name: dunlin}
@@ -57,7 +57,8 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: dunlin}
     spec:
-      # A stop hands clients and sessions to the other nodes. Who sets DUNLIN_DRAIN_TIME to more than 3 adds as much here.
+      # Allows time for a graceful shutdown. If you raise DUNLIN_DRAIN_TIME or DUNLIN_DRAIN_NOTICE, raise this by the
+      # same amount.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -77,7 +78,7 @@ spec:
           image: dunlin
           env:
             - {name: DUNLIN_JOIN, value: dunlin-nodes}
-            # Sessions have a copy at another node, which takes over when a node dies.
+            # Replicate sessions to one other node for failover.
             - {name: DUNLIN_REPLICAS, value: "1"}
           ports:
             - {name: mqtt, containerPort: 1883}
@@ -86,7 +87,7 @@ spec:
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}
             - {name: link, containerPort: 7947}
             - {name: metrics, containerPort: 7948}
-          # A node with a large data directory reads it first: five minutes.
+          # Allow five minutes to load a large data directory.
           startupProbe:
             httpGet: {path: /startupz, port: metrics}
             periodSeconds: 2
@@ -108,7 +109,7 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/dunlin}
-            # The socket for commands: kubectl exec dunlin-0 -- node members
+            # Holds the control socket: kubectl exec dunlin-0 -- node members
             - {name: tmp, mountPath: /tmp}
       volumes:
         - name: tmp

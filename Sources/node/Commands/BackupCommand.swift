@@ -13,25 +13,25 @@ import Darwin
 struct BackupCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "backup",
-        abstract: "Copy the data directory of a node, while it runs, into a directory that a node can be started with.",
+        abstract: "Back up a node's data directory, even while it is running.",
         discussion: """
-            The command reads and writes as the user who gives it: the node's own, or root. What the copy has is all that \
-            the node had acknowledged when it was begun.
+            Run this command as the node's user or as root. The backup contains everything that the node had stored \
+            and acknowledged when the command started. To restore it, start a node with the backup as its --data.
             """
     )
 
-    @Argument(help: "Where the copy is to be: a directory that is not there yet.")
+    @Argument(help: "Destination directory, which must not exist yet.")
     var directory: String
 
     @Option(
         help: ArgumentHelp(
-            "The data directory, in place of asking a running node for it: also of a node that does not run.",
+            "Data directory to back up; required if the node is stopped. (default: that of the running node)",
             valueName: "dir"
         )
     )
     var data: String?
 
-    @Flag(help: "Leave out the retained messages, for a node whose cluster has them.")
+    @Flag(help: "Omit retained messages; a restored node gets them from its cluster.")
     var withoutRetained = false
 
     @OptionGroup var options: NodeCommandOptions
@@ -50,9 +50,9 @@ struct BackupCommand: ParsableCommand {
 
     func validate() throws {
         if self.source != nil, self.options.node != nil {
-            throw ValidationError("'--data' and '--node' both say whose data are meant; give one of them")
+            throw ValidationError("'--data' and '--node' cannot be used together")
         }
-        if self.directory.isEmpty { throw ValidationError("the copy needs a directory") }
+        if self.directory.isEmpty { throw ValidationError("specify a destination directory") }
     }
 
     func run() throws {
@@ -75,7 +75,7 @@ struct BackupCommand: ParsableCommand {
         do {
             answer = try self.options.ask(DataQuestion())
         } catch let status as ExitCode {
-            Output.write("The data of a node that does not run are copied with --data DIR.\n", to: STDERR_FILENO)
+            Output.write("To back up a stopped node, use --data DIR.\n", to: STDERR_FILENO)
             throw status
         }
         do throws(ControlFailure) {
@@ -88,11 +88,11 @@ struct BackupCommand: ParsableCommand {
     private static func text(_ made: DataBackup) -> String {
         let path = made.path.escaped
         let lines = [
-            "\(path) has the data of \(made.node.escaped), \(StatusText.bytes(made.bytes))",
-            "To start a node with it, in place of that one: node --data \(path)",
+            "Backed up \(made.node.escaped) to \(path) (\(StatusText.bytes(made.bytes)))",
+            "To restore it, stop the original node and run: node --data \(path)",
         ]
         // Root has made the copy, so a service's user cannot read it.
-        let owner = "It is root's: for a node that runs as another user, chown -R USER \(path) first"
+        let owner = "The backup is owned by root. If the node runs as another user, first run: chown -R USER \(path)"
         return (lines + (geteuid() == 0 ? [owner] : [])).map { "\($0)\n" }.joined()
     }
 }

@@ -6,9 +6,9 @@ import NIOCore
 struct CheckCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "check",
-        abstract: "Compare what all members of the cluster hold of what they share, and say what differs.",
+        abstract: "Check that all cluster members have consistent state.",
         discussion:
-            "Ends with status 0 if nothing differs, 1 if something does or a member does not answer, 2 on an error."
+            "Exit status: 0 if the cluster is consistent, 1 if members differ or do not respond, 2 if the check could not run."
     )
 
     private static let couldNotCheck = ExitCode(2)

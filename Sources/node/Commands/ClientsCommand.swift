@@ -12,24 +12,24 @@ import Darwin
 struct ClientsCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "clients",
-        abstract: "Print the clients of a running node: those that are connected, and those whose sessions it keeps."
+        abstract: "List a node's connected clients and offline sessions."
     )
 
     @Option(
         help: ArgumentHelp(
-            "Only clients with this in their identifier; with * or ? in it, a pattern for all of the identifier.",
+            "Show only client IDs that contain this text. With * or ?, it is a pattern that must match the whole ID.",
             valueName: "text"
         )
     )
     var search: String?
 
-    @Option(help: "Only clients that are connected, or only those that are disconnected.")
+    @Option(help: "Show only clients in this state.")
     var state: ClientsQuestion.State?
 
-    @Option(help: ArgumentHelp("How many clients at most.", valueName: "count"))
+    @Option(help: ArgumentHelp("Maximum number of clients to list.", valueName: "count"))
     var limit = ClientsQuestion.limitDefault
 
-    @Option(help: ArgumentHelp("Go on behind an answer that had more: what it gave as next.", valueName: "next"))
+    @Option(help: ArgumentHelp("Pagination cursor: the `next` value from the previous page.", valueName: "next"))
     var after: String?
 
     @OptionGroup var options: NodeCommandOptions
@@ -37,13 +37,13 @@ struct ClientsCommand: ParsableCommand {
     func validate() throws {
         let limits = ClientsQuestion.limits
         guard limits.contains(self.limit) else {
-            throw ValidationError("'--limit' is from \(limits.lowerBound) to \(limits.upperBound)")
+            throw ValidationError("'--limit' must be from \(limits.lowerBound) to \(limits.upperBound)")
         }
         guard self.search?.utf8.count ?? 0 <= ClientsQuestion.searchBytesMax else {
-            throw ValidationError("'--search' has at most \(ClientsQuestion.searchBytesMax) bytes")
+            throw ValidationError("'--search' must be at most \(ClientsQuestion.searchBytesMax) bytes")
         }
         guard self.after.map({ ClientsQuestion.identifier(ofCursor: $0) != nil }) ?? true else {
-            throw ValidationError("'--after' takes what an answer before has given as next")
+            throw ValidationError("'--after' must be the 'next' value from the previous page")
         }
     }
 
@@ -53,7 +53,7 @@ struct ClientsCommand: ParsableCommand {
         try self.options.show(answer, text: answer.table)
         guard !self.options.json, let next = answer.next else { return }
         // If the table goes into a pipe, the user must still see that it is incomplete.
-        Output.write("There are more clients: --after \(next) shows the next ones.\n", to: STDERR_FILENO)
+        Output.write("There are more clients; use --after \(next) for the next page.\n", to: STDERR_FILENO)
     }
 }
 

@@ -11,28 +11,28 @@ import Darwin
 struct ConfigCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "config",
-        abstract: "Print every setting, its value and where that comes from.",
+        abstract: "Print or check settings, or convert a mosquitto.conf.",
         discussion: """
-            Takes the flags that a node would be started with, and looks at the same file and the same variables. Ends \
-            with the status that the node would end with: 64 if a setting is wrong, and with --check 1 if it could not start.
+            Reads the same flags, environment variables and file as a starting node, and prints each setting with its \
+            value and source. Exit status: 64 if a setting is invalid, 1 if --check finds that the node could not start.
             """
     )
 
-    @Flag(help: "Also judge what the settings name, files, the data directory and addresses, as a start would.")
+    @Flag(help: "Check that the configured files, data directory, addresses and ports are usable.")
     var check = false
 
     @Option(
         help: ArgumentHelp(
-            "The user that the node runs as: who --check judges for where root asks. (default: dunlin, if there is such a user)",
+            "Run --check with this user's permissions. (default for root: dunlin, if that user exists)",
             valueName: "name"
         )
     )
     var user: String?
 
-    @Option(help: ArgumentHelp("Print the settings of this mosquitto.conf instead, in YAML.", valueName: "file"))
+    @Option(help: ArgumentHelp("Convert this mosquitto.conf to YAML and print the result.", valueName: "file"))
     var from: FilePath?
 
-    @Option(help: ArgumentHelp("Write those to a new file.", valueName: "file"))
+    @Option(help: ArgumentHelp("Write the result of --from to this new file.", valueName: "file"))
     var write: FilePath?
 
     @OptionGroup var options: NodeOptions
@@ -43,7 +43,7 @@ struct ConfigCommand: AsyncParsableCommand {
         guard self.from != nil else { return }
         let flags = CommandLineSettings.read(try ProcessArguments.read(), SettingCatalogue(self.options))
         if let other = self.check ? "check" : flags.entries.first?.key {
-            throw ValidationError("'--\(other)' has no effect beside '--from': use it with the file that this writes")
+            throw ValidationError("'--\(other)' cannot be combined with '--from': convert the file first")
         }
     }
 
@@ -55,7 +55,7 @@ struct ConfigCommand: AsyncParsableCommand {
             try await self.judge(for: account)
         } catch {
             if let account, self.user == nil {
-                let words = "This was judged for the user \(account.name); --user root judges for root.\n"
+                let words = "Checked as user \(account.name); use --user root to check as root.\n"
                 Output.write(words, to: STDERR_FILENO)
             }
             throw error
@@ -67,7 +67,7 @@ struct ConfigCommand: AsyncParsableCommand {
         Output.write(settings.table, to: STDOUT_FILENO)
         try settings.requireNoProblems()
         guard self.check else { return }
-        let log = settings.options.output.beginLogging()
+        let log = settings.options.output.beginLogging(format: .text)
         defer { log.finish() }
         // If the node ends during a request, this process must not end too.
         signal(SIGPIPE, SIG_IGN)
@@ -88,14 +88,14 @@ struct ConfigCommand: AsyncParsableCommand {
         guard let name = self.user ?? (isRoot ? Account.serviceName : nil) else { return nil }
         guard let account = Account(named: name) else {
             guard self.user != nil else { return nil }
-            try NodeCommandOptions.fail("there is no user \(name)")
+            try NodeCommandOptions.fail("user \(name) does not exist")
         }
         guard account.userID != geteuid() else { return nil }
-        guard isRoot else { try NodeCommandOptions.fail("only root can judge for another user; run this as \(name)") }
+        guard isRoot else { try NodeCommandOptions.fail("only root can check as another user; run this as \(name)") }
         do throws(TextFile.Failure) {
             try account.assume()
         } catch {
-            try NodeCommandOptions.fail("cannot judge for the user \(name): \(error)")
+            try NodeCommandOptions.fail("cannot switch to user \(name): \(error)")
         }
         return account
     }

@@ -5,9 +5,9 @@ import DunlinControl
 struct ConsoleCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "console",
-        abstract: "Print a link that opens the page of a running node and logs in, once and within five minutes.",
+        abstract: "Print a one-time login link for the web console.",
         discussion: """
-            The page is at the port console-port of the node. From another computer it can be reached through a tunnel, such as \
+            The link is valid for five minutes. To open it on another computer, forward the console port, for example: \
             ssh -L 7948:127.0.0.1:7948 HOST.
             """
     )

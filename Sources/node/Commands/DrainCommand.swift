@@ -5,7 +5,7 @@ import DunlinControl
 struct DrainCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "drain",
-        abstract: "Have a running node send its clients to the other nodes and stop."
+        abstract: "Redirect a node's clients to other nodes, then stop it."
     )
 
     @OptionGroup var options: NodeCommandOptions

@@ -14,7 +14,7 @@ import Darwin
 struct KeyCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "key",
-        abstract: "Make, list and change the keys that encrypt gossip.",
+        abstract: "Generate, list and rotate cluster encryption keys.",
         subcommands: [Generate.self, List.self, Add.self, Use.self, Remove.self]
     )
 
@@ -22,7 +22,7 @@ struct KeyCommand: ParsableCommand {
     struct Generate: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "generate",
-            abstract: "Print a new key of 32 bytes in base64, as a line for --cluster-key-file."
+            abstract: "Print a new base64-encoded 32-byte key for --cluster-key-file."
         )
 
         func run() {
@@ -34,7 +34,7 @@ struct KeyCommand: ParsableCommand {
     struct List: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "list",
-            abstract: "Print the fingerprints of all members' keys."
+            abstract: "List the fingerprints of the keys on all members."
         )
 
         @OptionGroup var options: NodeCommandOptions
@@ -50,7 +50,7 @@ struct KeyCommand: ParsableCommand {
     struct Add: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "add",
-            abstract: "Give a key to all members: the first step of a change."
+            abstract: "Install a key on all members (rotation step 1)."
         )
 
         @Argument(help: "The key in base64, or - to read it from standard input.")
@@ -67,13 +67,13 @@ struct KeyCommand: ParsableCommand {
     struct Use: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "use",
-            abstract: "Make a key that all members have the one that encrypts: the second step."
+            abstract: "Make an installed key the primary key, used for encryption (rotation step 2)."
         )
 
-        @Argument(help: "The key in base64, its fingerprint, or - to read one of them from standard input.")
+        @Argument(help: "The key in base64, its fingerprint, or - to read either from standard input.")
         var key: String
 
-        @Flag(help: "Also where members that do not have the key would be cut off.")
+        @Flag(help: "Continue even if members without the key would be cut off.")
         var force = false
 
         @OptionGroup var options: NodeCommandOptions
@@ -87,13 +87,13 @@ struct KeyCommand: ParsableCommand {
     struct Remove: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "remove",
-            abstract: "Take a key away that no member encrypts with: the last step."
+            abstract: "Remove an unused key from all members (rotation step 3)."
         )
 
-        @Argument(help: "The key in base64, its fingerprint, or - to read one of them from standard input.")
+        @Argument(help: "The key in base64, its fingerprint, or - to read either from standard input.")
         var key: String
 
-        @Flag(help: "Also where members that encrypt with it would be cut off.")
+        @Flag(help: "Continue even if members that encrypt with the key would be cut off.")
         var force = false
 
         @OptionGroup var options: NodeCommandOptions

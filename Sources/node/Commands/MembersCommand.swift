@@ -5,7 +5,7 @@ import DunlinControl
 struct MembersCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "members",
-        abstract: "Print the members of the cluster as a running node sees them."
+        abstract: "List the members of the cluster."
     )
 
     @OptionGroup var options: NodeCommandOptions

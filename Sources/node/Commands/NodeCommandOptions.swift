@@ -18,7 +18,7 @@ import Darwin
 struct NodeCommandOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
-            "The node of this host to ask: its name, one of its addresses, or the path of its control socket. (default: the only one)",
+            "Name, address or control socket path of the local node to contact. Required if several nodes run on this host.",
             valueName: "addr"
         )
     )

@@ -55,18 +55,18 @@ struct NodeFinder {
         if matches.count == 1 { return matches[0].client }
         let list = found.map { "  \($0.identity.line)\n" }.joined() + failures.map { "  \($0)\n" }.joined()
         if matches.count > 1 {
-            let what = self.wanted.map { "go by '\($0)'" } ?? "run on this host"
+            let what = self.wanted.map { "match '\($0)'" } ?? "are running on this host"
             throw ControlFailure("several nodes \(what); choose one with --node NAME:\n\(list)")
         }
         if let wanted = self.wanted, !found.isEmpty || !failures.isEmpty {
             throw ControlFailure(
-                "no node of this host goes by '\(wanted)'; only nodes of this host can be asked:\n\(list)"
+                "no node on this host matches '\(wanted)'; admin commands can reach only these local nodes:\n\(list)"
             )
         }
         throw ControlFailure(
             """
-            no node of this user runs on this host, or it has no control socket in \
-            \(self.folders.map(\.path).joined(separator: " or ")); --node also takes the path of a socket
+            no running node found for this user; looked for a control socket in \
+            \(self.folders.map(\.path).joined(separator: " or ")); start a node, or pass its socket path with --node
             \(list)
             """
         )

@@ -11,21 +11,23 @@ import Darwin
 struct PasswdCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "passwd",
-        abstract: "Set a user's password in a password file, or delete the user.",
+        abstract: "Add, update or delete a user in a password file.",
         discussion: """
-            Asks for the password where standard input is a terminal, and otherwise reads its first line. The file is \
-            made if it is not there, and then only its owner may read it, and the group that its folder hands down; \
-            otherwise it is replaced in one step, and who may read it stays. A running node reads it again by itself.
+            Prompts for the password on a terminal; otherwise reads the first line of standard input. A new file is \
+            readable only by its owner and, in a setgid directory, by its group. An existing file is replaced \
+            atomically and keeps its permissions. Running nodes reload the file automatically.
             """
     )
 
     @Argument(help: "The password file.")
     var file: String
 
-    @Argument(help: "The user.")
+    @Argument(help: "The user name.")
     var user: String
 
-    @Option(help: "Rounds of PBKDF2, from 4096: fewer make a login cheaper, and a stolen file too.")
+    @Option(
+        help: "PBKDF2 iterations (minimum 4096). Lower values make logins faster and stolen hashes easier to crack."
+    )
     var iterations = PasswordHash.defaultIterations
 
     @Flag(help: "Delete the user.")
@@ -34,7 +36,7 @@ struct PasswdCommand: ParsableCommand {
     func validate() throws {
         let range = PasswordHash.iterationsRange
         guard range.contains(self.iterations) else {
-            throw ValidationError("'--iterations' is from \(range.lowerBound) to \(range.upperBound)")
+            throw ValidationError("'--iterations' must be from \(range.lowerBound) to \(range.upperBound)")
         }
     }
 
@@ -95,9 +97,9 @@ enum PasswdError: Error, CustomStringConvertible {
     /// A sentence that says what is wrong.
     var description: String {
         switch self {
-        case .noSuchUser(let user): "the file has no user \(user)"
+        case .noSuchUser(let user): "user \(user) not found"
         case .noPassword: "no password was given"
-        case .mismatch: "the two passwords are not the same; nothing was changed"
+        case .mismatch: "the passwords do not match; nothing was changed"
         }
     }
 }

@@ -16,7 +16,7 @@ enum PasswordPrompt {
             return try Self.nonEmpty(try TextFile.readLine(descriptor: STDIN_FILENO, bytesMax: Self.bytesMax))
         }
         let first = try Self.ask("Password for \(user): ")
-        guard try Self.ask("Once more: ") == first else { throw PasswdError.mismatch }
+        guard try Self.ask("Confirm password: ") == first else { throw PasswdError.mismatch }
         return first
     }
 

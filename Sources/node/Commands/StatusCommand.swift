@@ -6,12 +6,15 @@ import NIOCore
 struct StatusCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "status",
-        abstract: "Print how a running node does: its clients and messages, its ring, its links to other nodes."
+        abstract: "Show a node's statistics and the state of its cluster links."
     )
 
     @OptionGroup var options: NodeCommandOptions
 
-    @Flag(help: "Print nothing if the node is ready for clients; otherwise fail within 2 s and say why it is not.")
+    @Flag(
+        help:
+            "Check readiness: exit with 0 if the node is ready for clients, otherwise print the reason and exit with 1. Times out after 2 s."
+    )
     var ready = false
 
     /// A health check must end before the next one.

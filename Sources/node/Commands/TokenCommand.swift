@@ -5,7 +5,8 @@ import DunlinControl
 struct TokenCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "token",
-        abstract: "Print a token for the HTTP API of a running node. It is good for 12 hours, or until the node stops."
+        abstract: "Print a temporary token for the HTTP API.",
+        discussion: "The token is valid for 12 hours or until the node stops."
     )
 
     @OptionGroup var options: NodeCommandOptions

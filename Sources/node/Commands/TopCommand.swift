@@ -12,23 +12,23 @@ import Darwin
 struct TopCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "top",
-        abstract: "Show the busiest clients of a running node, again and again until Ctrl-C.",
+        abstract: "Show a live table of a node's busiest clients.",
         discussion: """
-            If the output is no terminal, or with --json, there is one table, with the rates since the last look at the node or \
-            since the clients connected.
+            Refreshes until Ctrl-C. With --json, or if the output is not a terminal, prints one result and exits. Rates \
+            are averaged since the previous query, or since the client connected.
             """
     )
 
     /// From the beginning of the screen, which is cleared.
     private static let clear = "\u{1B}[H\u{1B}[J"
 
-    @Option(help: "By what clients are compared: bytes that they send or get, messages that wait, or messages dropped.")
+    @Option(help: "Sort by bytes received from or sent to the client, or by queued or dropped messages.")
     var sort = ClientsQuestion.Sort.received
 
-    @Option(help: ArgumentHelp("How many clients.", valueName: "count"))
+    @Option(help: ArgumentHelp("Maximum number of clients to show.", valueName: "count"))
     var limit = 20
 
-    @Option(help: ArgumentHelp("How often to look, in seconds.", valueName: "seconds"))
+    @Option(help: ArgumentHelp("Refresh interval.", valueName: "seconds"))
     var every = 2
 
     @OptionGroup var options: NodeCommandOptions
@@ -36,10 +36,10 @@ struct TopCommand: ParsableCommand {
     func validate() throws {
         guard ClientsQuestion.limits.contains(self.limit) else {
             throw ValidationError(
-                "'--limit' is from \(ClientsQuestion.limits.lowerBound) to \(ClientsQuestion.limits.upperBound)"
+                "'--limit' must be from \(ClientsQuestion.limits.lowerBound) to \(ClientsQuestion.limits.upperBound)"
             )
         }
-        guard (1...3600).contains(self.every) else { throw ValidationError("'--every' is from 1 to 3600 seconds") }
+        guard (1...3600).contains(self.every) else { throw ValidationError("'--every' must be from 1 to 3600 seconds") }
     }
 
     func run() throws {

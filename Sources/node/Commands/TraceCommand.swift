@@ -18,10 +18,10 @@ import Darwin
 struct TraceCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "trace",
-        abstract: "Print the packets between a client and a running node, until Ctrl-C.",
+        abstract: "Print the packets that a client sends and receives.",
         discussion: """
-            Each line has the time in UTC, > from the client or < to it, and the packet. A client that is not connected is \
-            waited for. --json prints a line of JSON for each packet.
+            Runs until Ctrl-C. Each line shows the UTC time, the direction (> from the client, < to the client) and the \
+            packet. If the client is offline, waits for it to connect. --json prints one JSON object per line.
             """
     )
 
@@ -31,7 +31,7 @@ struct TraceCommand: ParsableCommand {
     @Argument(help: ArgumentHelp("The client identifier.", valueName: "client"))
     var id: String
 
-    @Option(help: ArgumentHelp("End after so many packets.", valueName: "packets"))
+    @Option(help: ArgumentHelp("Exit after this many packets.", valueName: "packets"))
     var count: Int?
 
     @OptionGroup var options: NodeCommandOptions
@@ -41,7 +41,10 @@ struct TraceCommand: ParsableCommand {
         var next = try self.options.ask(TraceQuestion(id: self.id)).next
         let found = try self.options.ask(ClientQuestion(id: self.id)).client
         if found?.state != .connected {
-            Output.write("\(self.id.logged) is not connected to this node: waiting for it.\n", to: STDERR_FILENO)
+            Output.write(
+                "\(self.id.logged) is not connected to this node; waiting for it to connect.\n",
+                to: STDERR_FILENO
+            )
         }
         var left = self.count ?? .max
         while left > 0 {
@@ -50,7 +53,7 @@ struct TraceCommand: ParsableCommand {
             for item in part.items.prefix(left) { Output.write(try self.text(item) + "\n", to: STDOUT_FILENO) }
             left -= min(left, part.items.count)
             if part.missed > 0 {
-                Output.write("\(part.missed) packets are not shown: there are too many.\n", to: STDERR_FILENO)
+                Output.write("\(part.missed) packets omitted; the packet rate is too high.\n", to: STDERR_FILENO)
             }
             if left > 0 { usleep(Self.pauseMicroseconds) }
         }

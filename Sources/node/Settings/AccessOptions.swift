@@ -3,41 +3,49 @@ import Dunlin
 
 /// Who may connect, and what they may do.
 struct AccessOptions: ParsableArguments {
-    @Option(help: ArgumentHelp("Users and their passwords, as \"node passwd\" writes them.", valueName: "file"))
+    @Option(
+        help: ArgumentHelp(
+            "Authenticate clients against this password file; see the passwd command.",
+            valueName: "file"
+        )
+    )
     var passwordFile: FilePath?
 
-    @Option(help: ArgumentHelp("Rules of who may publish and subscribe to what.", valueName: "file"))
+    @Option(help: ArgumentHelp("Access control list (ACL) for topics.", valueName: "file"))
     var aclFile: FilePath?
 
-    @Flag(inversion: .prefixedNo, help: "Hand out a retained message only while its publisher may write to its topic.")
+    @Flag(
+        inversion: .prefixedNo,
+        help: "Deliver a retained message only if the ACL still lets its publisher write to the topic."
+    )
     var checkRetainSource = false
 
-    @Flag(inversion: .prefixedNo, help: "Users of the password file may prove their password by SCRAM-SHA-256.")
+    @Flag(inversion: .prefixedNo, help: "Allow SCRAM-SHA-256 authentication for users in --password-file.")
     var scram = AccessConfiguration().allowsSCRAM
 
-    @Option(help: ArgumentHelp("The secret of JSON Web Tokens that are signed with HMAC.", valueName: "file"))
+    @Option(help: ArgumentHelp("HMAC secret for verifying JSON Web Tokens (JWTs).", valueName: "file"))
     var jwtSecretFile: FilePath?
 
     @Option(
         help: ArgumentHelp(
-            "Public keys of JSON Web Tokens, PEM or a key set; may be given several times.",
+            "Public keys for verifying JWTs (PEM or JWKS). Repeatable.",
             valueName: "file"
         )
     )
     var jwtKeyFile: [FilePath] = []
 
-    @Option(help: ArgumentHelp("The claim of a token that names the user.", valueName: "name"))
+    @Option(help: ArgumentHelp("JWT claim that contains the user name.", valueName: "name"))
     var jwtUserClaim = JWTConfiguration().userClaim
 
-    @Option(help: ArgumentHelp("What a token's audience must contain.", valueName: "text"))
+    @Option(help: ArgumentHelp("Required JWT audience (aud claim).", valueName: "text"))
     var jwtAudience: String?
 
-    @Option(help: ArgumentHelp("What a token's issuer must be.", valueName: "text"))
+    @Option(help: ArgumentHelp("Required JWT issuer (iss claim).", valueName: "text"))
     var jwtIssuer: String?
 
     @Option(
         help: ArgumentHelp(
-            "Clients that are served without credentials. (default: nobody where passwords, tokens or certificates are asked for, else private)",
+            "Clients allowed to connect without credentials; private means those at private addresses. (default: nobody if authentication is configured, otherwise private)",
             valueName: "who"
         )
     )
@@ -45,7 +53,7 @@ struct AccessOptions: ParsableArguments {
 
     @Flag(
         inversion: .prefixedNo,
-        help: "Serve MQTT clients from public addresses although nothing authenticates them."
+        help: "Accept MQTT clients from public addresses even if no authentication is configured."
     )
     var allowPublic = false
 
@@ -72,16 +80,16 @@ struct AccessOptions: ParsableArguments {
         var conflicts: [String] = []
         if !self.hasTokens {
             conflicts += ["jwt-user-claim", "jwt-audience", "jwt-issuer"].filter(given.contains).map {
-                "\($0) has no effect without tokens: set jwt-secret-file or jwt-key-file too"
+                "\($0) has no effect without JWT authentication: set jwt-secret-file or jwt-key-file too"
             }
         }
         if self.checkRetainSource, self.aclFile == nil {
-            conflicts.append("check-retain-source needs acl-file, the rules")
+            conflicts.append("check-retain-source needs acl-file")
         }
         if self.allowPublic, let anonymous = self.anonymous, anonymous != .everyone {
             let who = anonymous.rawValue
             conflicts.append(
-                "allow-public has no effect with anonymous \(who), which alone counts: leave one of them out"
+                "allow-public has no effect because anonymous is set to \(who): remove one of the two settings"
             )
         }
         return conflicts

@@ -5,24 +5,24 @@ import Dunlin
 struct ClientOptions: ParsableArguments {
     private static let standard = BrokerConfiguration.Listener(host: "", port: 0)
 
-    @Option(help: ArgumentHelp("The highest QoS that is served.", valueName: "qos"))
+    @Option(help: ArgumentHelp("Highest QoS level that clients may use.", valueName: "qos"))
     var maxQos = MessageQoS.two
 
     @Option(
         help: ArgumentHelp(
-            "A version of MQTT that is served; may be given several times. (default: all)",
+            "MQTT version to accept. Repeatable. (default: all)",
             valueName: "version"
         )
     )
     var protocolVersion: [MQTTVersion] = []
 
-    @Flag(inversion: .prefixedNo, help: "A client may leave its identifier to the node.")
+    @Flag(inversion: .prefixedNo, help: "Accept clients with an empty client ID and assign one.")
     var emptyClientId = Self.standard.allowsEmptyClientID
 
-    @Option(help: ArgumentHelp("What the identifiers begin with that the node assigns.", valueName: "text"))
+    @Option(help: ArgumentHelp("Prefix of client IDs that the node assigns.", valueName: "text"))
     var clientIdPrefix = ClientIDPrefix(text: Self.standard.assignedClientIDPrefix)
 
-    @Flag(inversion: .prefixedNo, help: "A client's user name replaces its identifier.")
+    @Flag(inversion: .prefixedNo, help: "Replace each client's ID with its user name.")
     var userNameAsClientId = false
 
     func apply(to listener: inout BrokerConfiguration.Listener) {
@@ -56,7 +56,7 @@ enum MQTTVersion: String, SettingValue, CaseIterable {
 /// The value of `--client-id-prefix`.
 struct ClientIDPrefix: SettingValue {
     static let valid =
-        "up to \(BrokerConfiguration.Listener.prefixBytesMax) printable ASCII characters without spaces, as in auto-"
+        "up to \(BrokerConfiguration.Listener.prefixBytesMax) printable ASCII characters without spaces, such as auto-"
 
     var text: String
 

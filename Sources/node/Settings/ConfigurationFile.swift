@@ -54,7 +54,7 @@ struct ConfigurationFile {
                 return
             }
             guard let mapping = root.mapping else {
-                self.report(root, "the file must consist of keys and values, as in \"mqtt-port: 1883\"")
+                self.report(root, "the file must consist of keys and values, such as \"mqtt-port: 1883\"")
                 return
             }
             self.read(mapping, prefix: "", depth: 1)
@@ -72,7 +72,7 @@ struct ConfigurationFile {
                 return
             }
             guard let name = keyNode.scalar.map(PlainSpaces.text(of:)), !name.isEmpty else {
-                self.report(keyNode, "a key must be a text")
+                self.report(keyNode, "a key must be a string")
                 continue
             }
             guard !FileText.isDamaged(name) else {
@@ -88,12 +88,12 @@ struct ConfigurationFile {
             } else if let section = value.mapping {
                 self.read(section, prefix: key + "-", depth: depth + 1)
             } else if self.isSection(key), let text = value.scalar?.string, self.isGlued(text) {
-                self.report(value, "a space is missing behind the colon of \(text)")
+                self.report(value, "a space is missing after the colon in \(text)")
             } else if !Self.isNull(value) || !self.isSection(key) {
                 // No setting is near to so long a key, and it would take seconds to find that out.
                 let nearest = key.utf8.count <= 256 ? self.catalogue.nearest(to: key) : nil
                 let hint = nearest.map { "; did you mean \($0)?" } ?? ""
-                self.report(keyNode, "there is no setting \(key)\(self.owner)\(hint)")
+                self.report(keyNode, "unknown setting \(key)\(self.owner)\(hint)")
             }
         }
     }
@@ -101,28 +101,28 @@ struct ConfigurationFile {
     private mutating func read(_ setting: SettingCatalogue.Setting, _ keyNode: YAMLNode, _ value: YAMLNode) {
         let key = setting.key
         if key == SettingCatalogue.fileKey {
-            self.report(keyNode, "a file cannot name another one: use --config or DUNLIN_CONFIG")
+            self.report(keyNode, "config cannot be set in a configuration file: use --config or DUNLIN_CONFIG")
             return
         }
         if let line = self.lines[key] {
-            self.report(keyNode, "\(key) has a value in line \(line) already")
+            self.report(keyNode, "\(key) is already set on line \(line)")
             return
         }
         self.lines[key] = keyNode.mark.line
         if Self.isNull(value) {
-            self.report(keyNode, "\(key) has no value; leave it out for the default")
+            self.report(keyNode, "\(key) has no value; remove it to use the default")
         } else if let scalar = value.scalar {
             self.add(setting, [PlainSpaces.text(of: scalar)], keyNode)
         } else if let sequence = value.sequence, setting.kind == .list {
             self.nodeCount += sequence.count
             let texts = sequence.compactMap { Self.isNull($0) ? nil : $0.scalar.map(PlainSpaces.text(of:)) }
             guard texts.count == sequence.count, self.nodeCount <= Self.nodesMax else {
-                self.report(keyNode, "\(key) takes a list of texts")
+                self.report(keyNode, "\(key) takes a list of strings")
                 return
             }
             self.add(setting, texts, keyNode)
         } else {
-            self.report(keyNode, "\(key) takes \(setting.kind == .list ? "a list of texts" : "one value")")
+            self.report(keyNode, "\(key) takes \(setting.kind == .list ? "a list of strings" : "one value")")
         }
     }
 
@@ -132,14 +132,15 @@ struct ConfigurationFile {
             items.allSatisfy({ $0.mapping != nil }),
             let catalogue = try? SettingCatalogue(ListedListener.parse([]))
         else {
-            let form = "a list of up to \(ListedListener.countMax), each with a dash in front, as in \"- port: 1883\""
+            let form =
+                "a list of up to \(ListedListener.countMax) entries, each starting with a dash, such as \"- port: 1883\""
             return self.report(keyNode, "\(ListedListener.key) takes \(form)")
         }
         self.layer.listeners = []
         // Each listener has its own count of nodes, and all may be aliases of one that is full of mistakes.
         for node in items where self.layer.problems.count <= Self.nodesMax {
             var item = ConfigurationFile(path: self.path, catalogue: catalogue)
-            item.owner = " of a listener"
+            item.owner = " for a listener"
             item.textBytes = self.textBytes
             item.read(node.mapping ?? [], prefix: "", depth: 2)
             self.textBytes = item.textBytes
@@ -174,7 +175,7 @@ struct ConfigurationFile {
         let lines = yaml.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline).prefix(mark.line)
         let words = lines.map { $0.drop(while: \.isWhitespace).prefix { !$0.isWhitespace } }
         guard let index = words.lastIndex(where: self.isGlued) else { return nil }
-        return "line \(index + 1): a space is missing behind the colon of \(words[index])"
+        return "line \(index + 1): a space is missing after the colon in \(words[index])"
     }
 
     private func isGlued(_ text: some StringProtocol) -> Bool {
@@ -193,11 +194,11 @@ struct ConfigurationFile {
     private static func words(_ error: YAMLError, _ yaml: String) -> String {
         switch error {
         case .scanner(_, let mark) where Self.line(mark.line, yaml).prefix(while: \.isWhitespace).contains("\t"):
-            "line \(mark.line): it is indented with a tab, and YAML takes spaces only"
+            "line \(mark.line): YAML does not allow indentation with tabs; use spaces"
         case .scanner(_, let mark) where Self.line(mark.line, yaml).hasPrefix("```"):
-            "line \(mark.line): ``` belongs to the page that this was copied from, and not to the settings: delete the line"
+            "line \(mark.line): ``` is a Markdown code fence, not YAML; delete the line"
         case .scanner(let problem, let mark) where problem.contains("cannot start any token"):
-            "line \(mark.line): a text that begins like this needs quotes (column \(mark.column))"
+            "line \(mark.line): a string that starts with this character must be quoted (column \(mark.column))"
         case .scanner(let problem, let mark), .structure(let problem, let mark):
             "line \(mark.line): \(problem) (column \(mark.column))"
         case .duplicate(let key, let first): Self.words(key, firstAt: first, yaml)
@@ -225,7 +226,7 @@ struct ConfigurationFile {
             guard rest.hasPrefix(key) else { return false }
             return rest.dropFirst(key.count).drop { $0 == " " || $0 == "\"" || $0 == "'" }.first == ":"
         }
-        guard let second else { return "line \(first.line): \(key) is there twice" }
-        return "line \(second + 1): \(key) has a value in line \(first.line) already"
+        guard let second else { return "line \(first.line): \(key) is set twice" }
+        return "line \(second + 1): \(key) is already set on line \(first.line)"
     }
 }

@@ -12,7 +12,7 @@ struct ConsoleOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "The port for probes and metrics by HTTP; 0 takes a free one, off turns it off. (default: \(Self.standardPort))",
+            "HTTP port for the web console, API, health checks and metrics; 0 picks a free port, off disables it. (default: \(Self.standardPort))",
             valueName: "port"
         )
     )
@@ -20,7 +20,7 @@ struct ConsoleOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "The address for it. (default: that of bind if it is loopback, else 127.0.0.1)",
+            "Address of the web console. (default: --bind if that is a loopback address, otherwise 127.0.0.1)",
             valueName: "addr"
         )
     )
@@ -28,7 +28,7 @@ struct ConsoleOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Who needs no login and no token. (default: nobody where MQTT clients need a login, else loopback)",
+            "Clients allowed to use the web console, API and metrics without credentials. (default: nobody with MQTT authentication, an ACL or mount points, otherwise loopback)",
             valueName: "who"
         )
     )
@@ -36,7 +36,7 @@ struct ConsoleOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Tokens: lines with metrics, view or operate, a space and the token.",
+            "File of API tokens. Each line has a permission (metrics, view or operate), a space and a token.",
             valueName: "file"
         )
     )
@@ -44,7 +44,7 @@ struct ConsoleOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "A user of the password file who may log in by HTTP, see everything and act. May be repeated.",
+            "User in --password-file with full access to the web console and API. Repeatable.",
             valueName: "name"
         )
     )
@@ -52,7 +52,7 @@ struct ConsoleOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "A user of the password file who may log in by HTTP and look. May be repeated.",
+            "User in --password-file with read-only access to the web console and API. Repeatable.",
             valueName: "name"
         )
     )
@@ -81,7 +81,7 @@ extension NodeOptions {
     var consoleConflicts: [String] {
         let users = [("console-user", self.console.consoleUser), ("console-viewer", self.console.consoleViewer)]
         guard self.access.passwordFile == nil else { return [] }
-        return users.filter { !$0.1.isEmpty }.map { "\($0.0) needs password-file, the file with the passwords" }
+        return users.filter { !$0.1.isEmpty }.map { "\($0.0) needs password-file" }
     }
 
     /// A node whose port is taken does not start. Else it goes on without one.

@@ -5,7 +5,7 @@ import DunlinControl
 struct ControlOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
-            "The socket through which commands ask the node: its path, or a folder for it that ends in /; off for none.",
+            "Unix socket for admin commands: a path, a directory ending in /, or off.",
             valueName: "path"
         )
     )
@@ -20,8 +20,8 @@ enum ControlSocket: SettingValue, Equatable {
     case off
 
     static let valid =
-        "an absolute path of up to \(ControlDirectory.pathBytesMax) bytes, that of a folder with / at its end, or off, "
-        + "as in /run/dunlin/n1.sock"
+        "an absolute path of up to \(ControlDirectory.pathBytesMax) bytes, a directory ending in /, or off, "
+        + "such as /run/dunlin/n1.sock"
 
     init?(argument: String) {
         if argument == "off" {

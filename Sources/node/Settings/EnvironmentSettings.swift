@@ -23,7 +23,7 @@ enum EnvironmentSettings {
             guard let key = keys[name], let setting = catalogue[key] else {
                 let meant = name.dropFirst(Self.prefix.count).lowercased().map { $0 == "_" ? "-" : $0 }
                 let hint = catalogue.nearest(to: String(meant)).map { "; did you mean \(Self.variable($0))?" }
-                layer.problems.append("\(name): there is no such setting\(hint ?? ", unset it")")
+                layer.problems.append("\(name): unknown setting\(hint ?? "; unset this variable")")
                 continue
             }
             let values = setting.kind == .list ? Self.split(text) : [text]

@@ -5,7 +5,7 @@ import Dunlin
 struct LimitOptions: ParsableArguments {
     @Option(
         help: .number(
-            "Seconds that a connection may take until its CONNECT is complete.",
+            "Time allowed for a new connection to send a complete CONNECT packet.",
             "seconds",
             default: \.connectTimeoutSeconds
         ),
@@ -14,20 +14,20 @@ struct LimitOptions: ParsableArguments {
     var connectTimeout = BrokerConfiguration.standard.connectTimeoutSeconds
 
     @Option(
-        help: .number("The largest MQTT packet taken from a client.", "bytes", default: \.maximumPacketSize),
+        help: .number("Maximum size of an MQTT packet from a client.", "bytes", default: \.maximumPacketSize),
         transform: Number.bytes(256...268_435_455)
     )
     var maxPacketSize = BrokerConfiguration.standard.maximumPacketSize
 
     @Option(
-        help: .number("The largest CONNECT taken from who is not known yet.", "bytes", default: \.maximumConnectSize),
+        help: .number("Maximum size of a CONNECT packet.", "bytes", default: \.maximumConnectSize),
         transform: Number.bytes(256...268_435_455)
     )
     var maxConnectSize = BrokerConfiguration.standard.maximumConnectSize
 
     @Option(
         help: .number(
-            "QoS 1 and 2 messages sent to a client and not yet acknowledged.",
+            "Maximum QoS 1 and 2 messages in flight to each client.",
             "count",
             default: \.maximumInflight
         ),
@@ -36,26 +36,30 @@ struct LimitOptions: ParsableArguments {
     var maxInflight = BrokerConfiguration.standard.maximumInflight
 
     @Option(
-        help: .number("QoS 1 and 2 messages that wait for one client.", "count", default: \.maximumQueuedMessages),
+        help: .number(
+            "Maximum QoS 1 and 2 messages queued for each client.",
+            "count",
+            default: \.maximumQueuedMessages
+        ),
         transform: Number.count(1...Int.max)
     )
     var maxQueuedMessages = BrokerConfiguration.standard.maximumQueuedMessages
 
     @Option(
-        help: .number("Bytes that wait for one client.", "bytes", default: \.maximumQueuedBytes),
+        help: .number("Maximum bytes queued for each client.", "bytes", default: \.maximumQueuedBytes),
         transform: Number.bytes(1024...BrokerConfiguration.bytesMax)
     )
     var maxQueuedBytes = BrokerConfiguration.standard.maximumQueuedBytes
 
     @Option(
-        help: .number("Topic filters that one client may subscribe to.", "count", default: \.maximumSubscriptions),
+        help: .number("Maximum subscriptions per client.", "count", default: \.maximumSubscriptions),
         transform: Number.count(1...Int.max)
     )
     var maxSubscriptions = BrokerConfiguration.standard.maximumSubscriptions
 
     @Option(
         help: .number(
-            "Bytes of the topic filters that one client may subscribe to.",
+            "Maximum total size of each client's topic filters.",
             "bytes",
             default: \.maximumSubscriptionBytes
         ),
@@ -64,90 +68,100 @@ struct LimitOptions: ParsableArguments {
     var maxSubscriptionBytes = BrokerConfiguration.standard.maximumSubscriptionBytes
 
     @Option(
-        help: .number("Levels that a topic name or filter may have.", "count", default: \.maximumTopicLevels),
+        help: .number("Maximum levels in a topic name or filter.", "count", default: \.maximumTopicLevels),
         transform: Number.count(1...65_535)
     )
     var maxTopicLevels = BrokerConfiguration.standard.maximumTopicLevels
 
     @Option(
-        help: .number("Retained messages kept.", "count", default: \.maximumRetainedMessages),
+        help: .number("Maximum number of retained messages.", "count", default: \.maximumRetainedMessages),
         transform: Number.count(0...Int.max)
     )
     var maxRetainedMessages = BrokerConfiguration.standard.maximumRetainedMessages
 
     @Option(
-        help: .number("Bytes of retained messages kept.", "bytes", default: \.maximumRetainedBytes),
+        help: .number("Maximum total size of retained messages.", "bytes", default: \.maximumRetainedBytes),
         transform: Number.bytes(0...BrokerConfiguration.bytesMax)
     )
     var maxRetainedBytes = BrokerConfiguration.standard.maximumRetainedBytes
 
     @Option(
         help: ArgumentHelp(
-            "Connections at a time; as many as the process may open files unless set.",
+            "Maximum concurrent connections on all listeners. (default: based on the open file limit)",
             valueName: "count"
         ),
         transform: Number.count(1...Int.max)
     )
     var maxConnections: Int?
 
-    @Option(help: ArgumentHelp("Connections of one client address at a time.", valueName: "count"))
+    @Option(help: ArgumentHelp("Maximum concurrent connections from one IP address.", valueName: "count"))
     var maxConnectionsPerAddress = Maximum(BrokerConfiguration.standard.maximumConnectionsPerAddress)
 
     @Option(
-        help: ArgumentHelp("Connections that each listener takes in a second; others wait.", valueName: "rate[/burst]")
+        help: ArgumentHelp(
+            "Maximum new connections per second on each listener; further connections wait.",
+            valueName: "rate[/burst]"
+        )
     )
     var connectRate = RateLimit(BrokerConfiguration.Listener(host: "", port: 0).connectRate)
 
     @Option(
         help: ArgumentHelp(
-            "Connects of one client identifier within flap-within; one more has it held off.",
+            "Temporarily ban a client ID that connects more than this many times in the --flap-within period.",
             valueName: "count"
         )
     )
     var flapConnects = Maximum.unlimited
 
     @Option(
-        help: ArgumentHelp("Seconds within which flap-connects counts. (default: 60)", valueName: "seconds"),
+        help: ArgumentHelp("Period over which --flap-connects counts connections. (default: 60)", valueName: "seconds"),
         transform: Number.seconds(1...86_400)
     )
     var flapWithin = 60
 
     @Option(
-        help: ArgumentHelp("Seconds for which a client that flaps is held off. (default: 300)", valueName: "seconds"),
+        help: ArgumentHelp(
+            "How long to ban a client that exceeds --flap-connects. (default: 300)",
+            valueName: "seconds"
+        ),
         transform: Number.seconds(1...86_400)
     )
     var flapHoldOff = 300
 
-    @Option(help: ArgumentHelp("PUBLISH packets that one client may send in a second.", valueName: "rate[/burst]"))
+    @Option(help: ArgumentHelp("Maximum PUBLISH packets per second from each client.", valueName: "rate[/burst]"))
     var clientMessageRate = RateLimit(BrokerConfiguration.standard.clientMessageRate)
 
-    @Option(help: ArgumentHelp("Bytes that one client may send in a second.", valueName: "rate[/burst]"))
+    @Option(help: ArgumentHelp("Maximum bytes per second from each client.", valueName: "rate[/burst]"))
     var clientByteRate = ByteRate(BrokerConfiguration.standard.clientByteRate)
 
-    @Option(help: ArgumentHelp("What becomes of messages for a client whose queue is full.", valueName: "what"))
+    @Option(help: ArgumentHelp("Action to take when a client's queue is full.", valueName: "what"))
     var queueFull = QueueFull.dropNewest
 
     @Flag(
         inversion: .prefixedNo,
-        help: "QoS 0 messages, too, wait for a client whose session is kept while it is away."
+        help: "Queue QoS 0 messages for offline clients with persistent sessions."
     )
     var queueQos0 = false
 
     @Option(
-        help: .number("Bytes that a topic may have.", "bytes", default: \.maximumTopicLength),
+        help: .number("Maximum length of a topic.", "bytes", default: \.maximumTopicLength),
         transform: Number.count(1...65_535)
     )
     var maxTopicLength = BrokerConfiguration.standard.maximumTopicLength
 
     @Option(
-        help: .number("Sessions at a time, connected or not.", "count", default: \.maximumSessions),
+        help: .number(
+            "Maximum number of sessions, including those of offline clients.",
+            "count",
+            default: \.maximumSessions
+        ),
         transform: Number.count(1...Int.max)
     )
     var maxSessions = BrokerConfiguration.standard.maximumSessions
 
     @Option(
         help: ArgumentHelp(
-            "Memory above which the node takes in less: bytes, a share of what there is, or off.",
+            "Memory high-water mark: a size, a percentage of total memory, or off. Near it, the node limits queues and refuses new clients.",
             valueName: "bytes|%"
         )
     )
@@ -155,7 +169,7 @@ struct LimitOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Event loops that share the clients; one for every two cores unless set.",
+            "Number of event loops that serve clients. (default: one per two cores)",
             valueName: "count"
         ),
         transform: Number.count(1...64)
@@ -168,7 +182,7 @@ struct LimitOptions: ParsableArguments {
     func conflicts(given: Set<String>) -> [String] {
         guard !given.contains("flap-connects") else { return [] }
         return ["flap-within", "flap-hold-off"].filter(given.contains).map {
-            "\($0) has no effect alone: set flap-connects too, as in flap-connects 10"
+            "\($0) has no effect alone: set flap-connects too"
         }
     }
 

@@ -6,7 +6,7 @@ enum Maximum: SettingValue, Equatable {
     case count(Int)
     case unlimited
 
-    static let valid = "a number from 1, or unlimited, as in 1000"
+    static let valid = "a positive number, or unlimited, such as 1000"
 
     init?(argument: String) {
         if argument == "unlimited" {
@@ -35,7 +35,7 @@ enum RateLimit: SettingValue, Equatable {
     case rate(BrokerConfiguration.Rate)
     case unlimited
 
-    static let valid = "a number a second, with how many at once or without, or unlimited, as in 100 or 100/500"
+    static let valid = "a rate per second with an optional burst size, or unlimited, such as 100 or 100/500"
 
     init?(argument: String) {
         self.init(argument, number: { Int($0) })
@@ -73,7 +73,7 @@ struct ByteRate: SettingValue, Equatable {
     var limit: RateLimit
 
     static let valid =
-        "bytes a second, also with K, M or G, with how many at once or without, or unlimited, as in 64K or 64K/1M"
+        "bytes per second (K, M or G suffix allowed) with an optional burst size, or unlimited, such as 64K or 64K/1M"
 
     init?(argument: String) {
         guard let limit = RateLimit(argument, number: Number.size) else { return nil }
@@ -106,7 +106,7 @@ enum QueueFull: String, SettingValue, CaseIterable {
 struct MemoryLimit: SettingValue, Equatable {
     var mark: BrokerConfiguration.MemoryMark
 
-    static let valid = "a size from 16M, a share from 1% to 100%, or off, as in 2G or 80%"
+    static let valid = "a size of at least 16M, a percentage from 1% to 100%, or off, such as 2G or 80%"
 
     /// A node has more than this right after its start, and would refuse every client. Such a number just lacks its
     /// unit.

@@ -60,7 +60,7 @@ struct ListedListener: ParsableArguments {
             if key.hasPrefix("tls-"), !self.transport.isSecure { return "\(key) needs the transport mqtts or wss" }
             if key.hasPrefix("ws-"), !self.transport.isWebSocket { return "\(key) needs the transport ws or wss" }
             guard self.socket != nil, key == "port" || key == "bind" else { return nil }
-            return "\(key) has no effect beside socket: make two listeners of it"
+            return "\(key) cannot be combined with socket: define two separate listeners"
         }
         guard self.transport.isSecure else { return useless }
         guard self.tls.tlsCert != nil || self.tls.tlsKey != nil else {
@@ -74,7 +74,7 @@ struct ListedListener: ParsableArguments {
         // These are fields of the line that says that a node is ready.
         guard (1...16).contains(text.count), isPlain, !["name", "gossip", "link", "console"].contains(text) else {
             throw WrongValue(
-                valid: "up to 16 letters, digits, - and _, but not name, gossip, link or console, as in hall2"
+                valid: "up to 16 letters, digits, - and _, but not name, gossip, link or console, such as hall2"
             )
         }
         return text
@@ -83,7 +83,7 @@ struct ListedListener: ParsableArguments {
     private static func checkSocket(_ text: String) throws -> String {
         guard text.hasPrefix("/"), !text.hasSuffix("/"), text.utf8.count <= 103, !text.contains(where: \.isWhitespace)
         else {
-            throw WrongValue(valid: "an absolute path of up to 103 bytes without spaces, as in /run/mqtt/dunlin.sock")
+            throw WrongValue(valid: "an absolute path of up to 103 bytes without spaces, such as /run/mqtt/dunlin.sock")
         }
         return text
     }

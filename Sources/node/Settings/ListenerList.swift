@@ -28,7 +28,7 @@ struct ListenerList {
             }
             let keys = ["bind", "anonymous", "max-connections", "proxy-protocol"].map { "\(transport)-\($0)" }
             self.problems += keys.filter { node[$0] != nil }.map {
-                "\($0) has no effect beside listeners: set \(transport)-port too, or move it into the list"
+                "\($0) has no effect with a listeners list: set \(transport)-port too, or move it into the list"
             }
         }
         for item in items {

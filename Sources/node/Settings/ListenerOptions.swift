@@ -22,19 +22,24 @@ struct ListenerSettings {
 
 /// MQTT over TCP.
 struct MQTTListenerOptions: ParsableArguments {
-    @Option(help: ArgumentHelp("The port; 0 takes a free one, off turns the listener off.", valueName: "port"))
+    @Option(help: ArgumentHelp("Port for MQTT over TCP; 0 picks a free port, off disables it.", valueName: "port"))
     var mqttPort = Port.number(1883)
 
-    @Option(help: ArgumentHelp("The address of this listener, in place of that of all.", valueName: "addr"))
+    @Option(help: ArgumentHelp("Address of the TCP listener. Overrides --bind.", valueName: "addr"))
     var mqttBind: BindAddress?
 
-    @Option(help: ArgumentHelp("Who is served here without credentials, in place of anonymous.", valueName: "who"))
+    @Option(
+        help: ArgumentHelp(
+            "Clients allowed on the TCP listener without credentials. Overrides --anonymous.",
+            valueName: "who"
+        )
+    )
     var mqttAnonymous: AnonymousClients?
 
-    @Option(help: ArgumentHelp("Connections here at a time.", valueName: "count"))
+    @Option(help: ArgumentHelp("Maximum concurrent connections to the TCP listener.", valueName: "count"))
     var mqttMaxConnections = Maximum.unlimited
 
-    @Flag(inversion: .prefixedNo, help: "Connections begin with a PROXY protocol header.")
+    @Flag(inversion: .prefixedNo, help: "Require a PROXY protocol header on the TCP listener.")
     var mqttProxyProtocol = false
 
     var settings: ListenerSettings {
@@ -52,19 +57,26 @@ struct MQTTListenerOptions: ParsableArguments {
 
 /// MQTT over TLS.
 struct MQTTSListenerOptions: ParsableArguments {
-    @Option(help: ArgumentHelp("The port. (default: 8883 with a certificate, else off)", valueName: "port"))
+    @Option(
+        help: ArgumentHelp("Port for MQTT over TLS. (default: 8883 with --tls-cert, otherwise off)", valueName: "port")
+    )
     var mqttsPort: Port?
 
-    @Option(help: ArgumentHelp("The address of this listener, in place of that of all.", valueName: "addr"))
+    @Option(help: ArgumentHelp("Address of the TLS listener. Overrides --bind.", valueName: "addr"))
     var mqttsBind: BindAddress?
 
-    @Option(help: ArgumentHelp("Who is served here without credentials, in place of anonymous.", valueName: "who"))
+    @Option(
+        help: ArgumentHelp(
+            "Clients allowed on the TLS listener without credentials. Overrides --anonymous.",
+            valueName: "who"
+        )
+    )
     var mqttsAnonymous: AnonymousClients?
 
-    @Option(help: ArgumentHelp("Connections here at a time.", valueName: "count"))
+    @Option(help: ArgumentHelp("Maximum concurrent connections to the TLS listener.", valueName: "count"))
     var mqttsMaxConnections = Maximum.unlimited
 
-    @Flag(inversion: .prefixedNo, help: "Connections begin with a PROXY protocol header.")
+    @Flag(inversion: .prefixedNo, help: "Require a PROXY protocol header on the TLS listener.")
     var mqttsProxyProtocol = false
 
     var settings: ListenerSettings {
@@ -82,27 +94,34 @@ struct MQTTSListenerOptions: ParsableArguments {
 
 /// MQTT over WebSocket.
 struct WSListenerOptions: ParsableArguments {
-    @Option(help: ArgumentHelp("The port; 0 takes a free one, off turns the listener off.", valueName: "port"))
+    @Option(
+        help: ArgumentHelp("Port for MQTT over WebSocket; 0 picks a free port, off disables it.", valueName: "port")
+    )
     var wsPort = Port.number(8083)
 
-    @Option(help: ArgumentHelp("The address of this listener, in place of that of all.", valueName: "addr"))
+    @Option(help: ArgumentHelp("Address of the WebSocket listener. Overrides --bind.", valueName: "addr"))
     var wsBind: BindAddress?
 
-    @Option(help: ArgumentHelp("Who is served here without credentials, in place of anonymous.", valueName: "who"))
+    @Option(
+        help: ArgumentHelp(
+            "Clients allowed on the WebSocket listener without credentials. Overrides --anonymous.",
+            valueName: "who"
+        )
+    )
     var wsAnonymous: AnonymousClients?
 
-    @Option(help: ArgumentHelp("Connections here at a time.", valueName: "count"))
+    @Option(help: ArgumentHelp("Maximum concurrent connections to the WebSocket listener.", valueName: "count"))
     var wsMaxConnections = Maximum.unlimited
 
-    @Flag(inversion: .prefixedNo, help: "Connections begin with a PROXY protocol header.")
+    @Flag(inversion: .prefixedNo, help: "Require a PROXY protocol header on the WebSocket listener.")
     var wsProxyProtocol = false
 
-    @Option(help: ArgumentHelp("The path that clients ask for, if not /, also over TLS.", valueName: "path"))
+    @Option(help: ArgumentHelp("URL path of the WebSocket listeners; / is always accepted too.", valueName: "path"))
     var wsPath = WebSocketPath.standard
 
     @Option(
         help: ArgumentHelp(
-            "An origin that a browser's page or an app may have, also over TLS; may be given several times. (default: all, or only own ones where nothing authenticates)",
+            "Allowed Origin for WebSocket clients. Repeatable. (default: any if clients are authenticated, otherwise only apps and pages on localhost or private IP addresses)",
             valueName: "origin"
         )
     )
@@ -123,19 +142,29 @@ struct WSListenerOptions: ParsableArguments {
 
 /// MQTT over WebSocket over TLS.
 struct WSSListenerOptions: ParsableArguments {
-    @Option(help: ArgumentHelp("The port. (default: 8084 with a certificate, else off)", valueName: "port"))
+    @Option(
+        help: ArgumentHelp(
+            "Port for MQTT over secure WebSocket. (default: 8084 with --tls-cert, otherwise off)",
+            valueName: "port"
+        )
+    )
     var wssPort: Port?
 
-    @Option(help: ArgumentHelp("The address of this listener, in place of that of all.", valueName: "addr"))
+    @Option(help: ArgumentHelp("Address of the secure WebSocket listener. Overrides --bind.", valueName: "addr"))
     var wssBind: BindAddress?
 
-    @Option(help: ArgumentHelp("Who is served here without credentials, in place of anonymous.", valueName: "who"))
+    @Option(
+        help: ArgumentHelp(
+            "Clients allowed on the secure WebSocket listener without credentials. Overrides --anonymous.",
+            valueName: "who"
+        )
+    )
     var wssAnonymous: AnonymousClients?
 
-    @Option(help: ArgumentHelp("Connections here at a time.", valueName: "count"))
+    @Option(help: ArgumentHelp("Maximum concurrent connections to the secure WebSocket listener.", valueName: "count"))
     var wssMaxConnections = Maximum.unlimited
 
-    @Flag(inversion: .prefixedNo, help: "Connections begin with a PROXY protocol header.")
+    @Flag(inversion: .prefixedNo, help: "Require a PROXY protocol header on the secure WebSocket listener.")
     var wssProxyProtocol = false
 
     var settings: ListenerSettings {
@@ -153,7 +182,7 @@ struct WSSListenerOptions: ParsableArguments {
 
 /// The value of `--ws-path`.
 struct WebSocketPath: SettingValue, Equatable {
-    static let valid = "a path that begins with /, without spaces and ?, as in /mqtt"
+    static let valid = "a path that starts with / and contains no spaces or ?, such as /mqtt"
     static let standard = WebSocketPath(path: BrokerConfiguration.Listener.WebSocketOptions().path)
 
     var path: String

@@ -26,11 +26,11 @@ extension OutputOptions {
     /// Sends all logs to standard error. Must be called once in a process.
     ///
     /// - Returns: the stream, to be finished before the process ends.
-    func beginLogging() -> LogStream {
+    func beginLogging(format: LogFormat) -> LogStream {
         let level = self.logLevel.level
-        let log = LogStream(STDERR_FILENO)
+        let log = LogStream(STDERR_FILENO, format: format)
         LoggingSystem.bootstrap { label in
-            var handler = StreamLogHandler(label: label, stream: log)
+            var handler: any LogHandler = log.makeHandler(label: label)
             handler.logLevel = level
             return handler
         }

@@ -74,7 +74,7 @@ extension NodeOptions {
         var seen: Set<String> = []
         return self.listenerSettings.filter { self.port($0) != .off }
             .flatMap { ["the name \($0.name)", $0.listed?.socket.map { "the socket \($0)" }].compactMap(\.self) }
-            .filter { !seen.insert($0).inserted }.map { "two listeners have \($0): give each one of its own" }
+            .filter { !seen.insert($0).inserted }.map { "two listeners have \($0): change one of them" }
     }
 
     /// Listeners that cannot be open at the same time.
@@ -91,7 +91,7 @@ extension NodeOptions {
             let (key, port, host) = fixed[index]
             let earlier = fixed[..<index].first { $0.1 == port && BindAddress.overlap($0.2, host) }
             guard let earlier else { return nil }
-            return "\(key) and \(earlier.0) are both \(port.defaultValueDescription): give each a port of its own"
+            return "\(key) and \(earlier.0) are both \(port.defaultValueDescription): use different ports"
         }
     }
 
@@ -106,8 +106,8 @@ extension NodeOptions {
             return settings.anonymous == nil ? "anonymous" : settings.title(of: "anonymous")
         }
         return keys.enumerated().filter { keys.firstIndex(of: $1) == $0 }.map {
-            "\($1) nobody serves no client, as nothing authenticates any: set password-file, jwt-secret-file or "
-                + "jwt-key-file, or another \($1)"
+            "\($1) is set to nobody but no authentication is configured, so every client would be refused: "
+                + "set password-file, jwt-secret-file or jwt-key-file, or change \($1)"
         }
     }
 }

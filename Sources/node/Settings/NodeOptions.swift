@@ -7,9 +7,9 @@ import Support
 /// All settings of a node, declared once, as flags. The configuration file and the environment have the same settings
 /// with the same names, and the flags' parser reads their values too (`Settings`).
 ///
-/// `docs/configuration.md` describes each; a test compares the two.
+/// `docs/reference/configuration.md` describes each; a test compares the two.
 struct NodeOptions: ParsableArguments {
-    @Option(help: ArgumentHelp("A YAML file with settings.", valueName: "file"))
+    @Option(help: ArgumentHelp("Read settings from this YAML file.", valueName: "file"))
     var config: FilePath?
 
     @OptionGroup(title: "Addresses and ports") var addresses: AddressOptions
@@ -19,15 +19,15 @@ struct NodeOptions: ParsableArguments {
     @OptionGroup(title: "MQTT clients over WebSocket") var wsListener: WSListenerOptions
     @OptionGroup(title: "MQTT clients over WebSocket and TLS") var wssListener: WSSListenerOptions
     @OptionGroup(title: "TLS") var tls: TLSOptions
-    @OptionGroup(title: "Access") var access: AccessOptions
+    @OptionGroup(title: "Authentication and authorization") var access: AccessOptions
     @OptionGroup(title: "MQTT") var mqtt: ProtocolOptions
     @OptionGroup(title: "MQTT") var clients: ClientOptions
     @OptionGroup(title: "Storage") var storage: StorageOptions
-    @OptionGroup(title: "Copies at other nodes") var replicas: ReplicaOptions
+    @OptionGroup(title: "Replication") var replicas: ReplicaOptions
     @OptionGroup(title: "Limits") var limits: LimitOptions
-    @OptionGroup(title: "Output") var output: OutputOptions
-    @OptionGroup(title: "Control") var control: ControlOptions
-    @OptionGroup(title: "Probes and metrics") var console: ConsoleOptions
+    @OptionGroup(title: "Logging and statistics") var output: OutputOptions
+    @OptionGroup(title: "Admin commands") var control: ControlOptions
+    @OptionGroup(title: "Web console, API and metrics") var console: ConsoleOptions
 
     /// The listeners of the settings file, which have no flags.
     var listed: [ListedListener] = []
@@ -49,11 +49,11 @@ struct NodeOptions: ParsableArguments {
     private var aloneConflicts: [String] {
         let keys = (self.cluster.join.isEmpty ? [] : ["join"]) + (self.replicas.replicas ?? 0 == 0 ? [] : ["replicas"])
         if self.addresses.gossipPort == .off {
-            return keys.map { "\($0) needs gossip: leave out \($0), or gossip-port off" }
+            return keys.map { "\($0) requires gossip, but gossip-port is off: remove one of the two settings" }
         }
         guard self.addresses.linkPort == .off else { return [] }
         return keys.map {
-            "\($0) needs links, by which nodes exchange messages: leave out \($0), or link-port off"
+            "\($0) requires cluster links, but link-port is off: remove one of the two settings"
         }
     }
 
@@ -75,25 +75,28 @@ struct NodeOptions: ParsableArguments {
 
 /// The node's addresses.
 struct AddressOptions: ParsableArguments {
-    @Option(help: ArgumentHelp("The address that every listener binds to.", valueName: "addr"))
+    @Option(help: ArgumentHelp("Address to listen on. (default: all addresses)", valueName: "addr"))
     var bind: BindAddress?
 
     @Option(
         help: ArgumentHelp(
-            "The address, and gossip port where it differs, that other nodes reach this one at.",
+            "Address and gossip port that other nodes use to reach this node. (default: detected)",
             valueName: "addr[:port]"
         )
     )
     var advertise: HostPort?
 
     @Option(
-        help: ArgumentHelp("The port for gossip, UDP and TCP; 0 takes a free one, off turns it off.", valueName: "port")
+        help: ArgumentHelp(
+            "UDP and TCP port for cluster membership; 0 picks a free port, off disables clustering.",
+            valueName: "port"
+        )
     )
     var gossipPort = Port.number(7946)
 
     @Option(
         help: ArgumentHelp(
-            "The port for links to other nodes; 0 takes a free one, off turns it off.",
+            "TCP port for cluster links; 0 picks a free port, off disables links.",
             valueName: "port"
         )
     )
@@ -104,59 +107,62 @@ struct AddressOptions: ParsableArguments {
 struct ClusterOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
-            "A node of the cluster; may be given several times. The same list on all nodes.",
+            "Cluster node to join. Repeatable; use the same list on every node.",
             valueName: "host[:port]"
         )
     )
     var join: [HostPort] = []
 
-    @Option(help: "The node's name, unique in the cluster.", transform: PlainName.node)
+    @Option(help: "Node name, unique within the cluster.", transform: PlainName.node)
     var name: String?
 
     @Option(
         help: ArgumentHelp(
-            "Keys that protect gossip and links, base64, one a line; the first encrypts, all decrypt. The same on all nodes.",
+            "File of shared keys that encrypt traffic between nodes; see the key command.",
             valueName: "file"
         )
     )
     var clusterKeyFile: FilePath?
 
-    @Option(help: ArgumentHelp("The node's certificate for links and its chain, in PEM.", valueName: "file"))
+    @Option(help: ArgumentHelp("Certificate chain for cluster links (PEM).", valueName: "file"))
     var linkTlsCert: FilePath?
 
-    @Option(help: ArgumentHelp("The private key of the certificate for links, in PEM.", valueName: "file"))
+    @Option(help: ArgumentHelp("Private key for --link-tls-cert (PEM).", valueName: "file"))
     var linkTlsKey: FilePath?
 
-    @Option(help: ArgumentHelp("The authorities that sign the certificates of all nodes, in PEM.", valueName: "file"))
+    @Option(help: ArgumentHelp("CA certificates for verifying other nodes (PEM).", valueName: "file"))
     var linkTlsCa: FilePath?
 
     @Option(
         help: ArgumentHelp(
-            "Keeps gossip apart from other clusters'; the same on all nodes. Agents of Serf 0.9 know none.",
+            "Cluster label; gossip with a different label is dropped. Not supported by Serf 0.9 agents.",
             valueName: "text"
         ),
         transform: GossipLabel.parse
     )
     var gossipLabel: String?
 
-    @Option(help: ArgumentHelp("How fast gossip probes and gives up on nodes.", valueName: "profile"))
+    @Option(help: ArgumentHelp("Timing profile for failure detection.", valueName: "profile"))
     var gossipProfile = ClusterNodeConfiguration.GossipPace.lan
 
     @Option(
-        help: ArgumentHelp("The largest UDP payload that gossip sends; less for tunnels.", valueName: "bytes"),
+        help: ArgumentHelp(
+            "Maximum UDP payload for gossip; lower it for tunnels. (default: \(GossipConfiguration.standardPacketBytesMax))",
+            valueName: "bytes"
+        ),
         transform: Number.bytes(1_000...GossipConfiguration.packetBytesMost)
     )
     var gossipMtu = GossipConfiguration.standardPacketBytesMax
 
-    @Flag(inversion: .prefixedNo, help: "Send gossip compressed where that makes it smaller.")
+    @Flag(inversion: .prefixedNo, help: "Compress gossip packets when that makes them smaller.")
     var gossipCompress = false
 
-    @Option(help: ArgumentHelp("zstd level of the links, 1 to 19; off sends uncompressed.", valueName: "level"))
+    @Option(help: ArgumentHelp("zstd compression level for cluster links: 1 to 19, or off.", valueName: "level"))
     var linkCompression = CompressionLevel.level(1)
 
     @Option(
         help: ArgumentHelp(
-            "Over how many seconds a node that stops sends its clients to the others.",
+            "Period over which a stopping node redirects its clients to other nodes. (default: 3)",
             valueName: "seconds"
         ),
         transform: Number.seconds(0...3600)
@@ -165,7 +171,7 @@ struct ClusterOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "How many seconds before that the probe /readyz says so, for load balancers that look seldom.",
+            "How long a stopping node returns 503 from /readyz while still accepting connections. (default: 0)",
             valueName: "seconds"
         ),
         transform: Number.seconds(0...3600)
@@ -188,7 +194,9 @@ struct ClusterOptions: ParsableArguments {
         ]
         let missing = files.filter { $0.1 == nil }.map(\.0)
         guard let given = files.first(where: { $0.1 != nil }), !missing.isEmpty else { return [] }
-        return ["\(given.0) needs \(missing.joined(separator: " and ")): certificates for links take all three files"]
+        return [
+            "\(given.0) needs \(missing.joined(separator: " and ")): set all three files to use certificates for cluster links"
+        ]
     }
 
     private var gossipConflicts: [String] {
@@ -197,18 +205,23 @@ struct ClusterOptions: ParsableArguments {
             label: self.gossipLabel ?? ""
         )
         guard self.gossipMtu < least else { return [] }
-        return ["gossip-mtu \(self.gossipMtu) leaves no room beside key and label: set \(least) or more"]
+        return [
+            "gossip-mtu \(self.gossipMtu) is too small for the encryption and label overhead: set at least \(least)"
+        ]
     }
 }
 
 /// What a node writes.
 struct OutputOptions: ParsableArguments {
-    @Option(help: ArgumentHelp("How much is logged.", valueName: "level"))
+    @Option(help: ArgumentHelp("Minimum severity to log.", valueName: "level"))
     var logLevel = LogLevel.info
+
+    @Option(help: ArgumentHelp("Format of log lines.", valueName: "format"))
+    var logFormat: LogFormat = .text
 
     @Option(
         help: ArgumentHelp(
-            "A file for the log, in place of standard error. It is opened again on SIGHUP.",
+            "Append the log to this file instead of standard error. Reopened on SIGHUP.",
             valueName: "file"
         )
     )
@@ -216,7 +229,7 @@ struct OutputOptions: ParsableArguments {
 
     @Option(
         help: .number(
-            "Seconds between two updates of the $SYS topics; 0 for no such topics.",
+            "Interval between $SYS topic updates; 0 disables them.",
             "seconds",
             default: \.systemIntervalSeconds
         ),

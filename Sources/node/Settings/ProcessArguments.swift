@@ -19,9 +19,9 @@ enum ProcessArguments {
         guard let words = Self.known else {
             let reason =
                 Self.kernel.isEmpty
-                ? "/proc is not there; mount it"
-                : "a library that is loaded before it (LD_PRELOAD, /etc/ld.so.preload) has moved them; leave that out"
-            Output.write("Error: the arguments of this command cannot be read: \(reason)\n", to: STDERR_FILENO)
+                ? "/proc is not mounted; mount it"
+                : "a preloaded library (LD_PRELOAD, /etc/ld.so.preload) has moved them; run without that library"
+            Output.write("Error: cannot read the command-line arguments: \(reason)\n", to: STDERR_FILENO)
             throw ExitCode.failure
         }
         return Array(words.dropFirst())

@@ -5,7 +5,7 @@ import Dunlin
 struct ProtocolOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
-            "Seconds that a session is kept for a client that is away, or unlimited.",
+            "Maximum time to keep an offline client's session, or unlimited.",
             valueName: "seconds"
         )
     )
@@ -13,22 +13,22 @@ struct ProtocolOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "The longest keep alive of an MQTT 5 client; each has its own unless set.",
+            "Maximum keep alive interval for MQTT 5 clients. (default: no limit)",
             valueName: "seconds"
         ),
         transform: Number.seconds(1...65_535)
     )
     var maxKeepAlive: Int?
 
-    @Flag(inversion: .prefixedNo, help: "Refuse MQTT 3 clients with a longer keep alive than that, or none.")
+    @Flag(inversion: .prefixedNo, help: "Refuse MQTT 3 clients whose keep alive is 0 or exceeds --max-keep-alive.")
     var maxKeepAliveMqtt3 = false
 
-    @Flag(inversion: .prefixedNo, help: "Clients may publish retained messages.")
+    @Flag(inversion: .prefixedNo, help: "Allow clients to publish retained messages.")
     var retain = BrokerConfiguration.standard.allowsRetained
 
     @Option(
         help: .number(
-            "QoS 1 and 2 messages taken from a client and not yet acknowledged.",
+            "Maximum QoS 1 and 2 messages in flight from each client.",
             "count",
             default: \.receiveMaximum
         ),
@@ -37,14 +37,18 @@ struct ProtocolOptions: ParsableArguments {
     var receiveMaximum = Int(BrokerConfiguration.standard.receiveMaximum)
 
     @Option(
-        help: .number("Topic aliases that a client may use; 0 for none.", "count", default: \.topicAliasMaximum),
+        help: .number(
+            "Maximum topic aliases that a client may send; 0 disables them.",
+            "count",
+            default: \.topicAliasMaximum
+        ),
         transform: Number.count(0...65_535)
     )
     var topicAliasMaximum = Int(BrokerConfiguration.standard.topicAliasMaximum)
 
     @Option(
         help: .number(
-            "Topic aliases used towards a client that takes some; 0 for none.",
+            "Maximum topic aliases that the node sends to a client; 0 disables them.",
             "count",
             default: \.outboundTopicAliasMaximum
         ),
@@ -54,18 +58,20 @@ struct ProtocolOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Response information for MQTT 5 clients that ask for it; %c stands for the client identifier.",
+            "Response Information for MQTT 5 clients that request it; %c is replaced by the client ID.",
             valueName: "text"
         )
     )
     var responseInformation: String?
 
-    @Option(help: ArgumentHelp("Which member of a shared subscription's group gets a message.", valueName: "how"))
+    @Option(
+        help: ArgumentHelp("How a shared subscription selects the member that receives a message.", valueName: "how")
+    )
     var shareStrategy = BrokerConfiguration.standard.shareStrategy
 
     var conflicts: [String] {
         self.maxKeepAliveMqtt3 && self.maxKeepAlive == nil
-            ? ["max-keep-alive-mqtt3 needs max-keep-alive, the limit"] : []
+            ? ["max-keep-alive-mqtt3 needs max-keep-alive"] : []
     }
 
     func apply(to configuration: inout BrokerConfiguration) {

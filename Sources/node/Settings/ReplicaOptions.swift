@@ -5,7 +5,7 @@ import Dunlin
 struct ReplicaOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
-            "How many other nodes have a copy of this node's sessions, 0 to 3. (default: 1 with --data, else 0)",
+            "Number of nodes that replicate this node's sessions, 0 to 3. (default: 1 with --data, otherwise 0)",
             valueName: "count"
         ),
         transform: Number.count(0...3)
@@ -14,7 +14,7 @@ struct ReplicaOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "What a node does while no other one has a whole copy: degrade (go on alone), wait or reject.",
+            "How to handle messages while no replica is in sync: acknowledge them anyway (degrade), wait or reject them.",
             valueName: "what"
         )
     )
@@ -22,7 +22,7 @@ struct ReplicaOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Where the node is, such as a building or a power supply; copies go to other places first.",
+            "Failure domain of this node, such as a rack or building. Replicas are placed in other zones if possible.",
             valueName: "name"
         ),
         transform: PlainName.zone
@@ -35,7 +35,7 @@ struct ReplicaOptions: ParsableArguments {
     func conflicts(given: Set<String>) -> [String] {
         guard !given.contains("replicas"), !given.contains("data") else { return [] }
         return ["without-replica", "zone"].filter(given.contains).map {
-            "\($0) has no effect alone: set replicas too, as in replicas 1"
+            "\($0) has no effect without replication: set replicas or data too"
         }
     }
 }

@@ -46,7 +46,7 @@ struct SettingEntry: Equatable {
                 guard let valid = setting.valid ?? reason else { return "\(self.place): \(words)" }
                 let hint = self.withUnit(value, setting).map { "; did you mean \($0)?" } ?? ""
                 return
-                    "\(self.place): '\(value)' is not valid; it takes \(valid)\(hint)\(self.severalHint(setting.kind))"
+                    "\(self.place): '\(value)' is not valid; expected \(valid)\(hint)\(self.severalHint(setting.kind))"
             }
         }
         return nil
@@ -78,9 +78,9 @@ struct SettingEntry: Equatable {
     private func severalHint(_ kind: SettingCatalogue.Kind) -> String {
         guard kind == .list else { return "" }
         switch self.source {
-        case .file: return "; several are a list, as in \(self.key): [a, b]"
-        case .variable: return "; several are separated by commas"
-        case .commandLine: return "; for several repeat the flag"
+        case .file: return "; for multiple values use a list, such as \(self.key): [a, b]"
+        case .variable: return "; separate multiple values with commas"
+        case .commandLine: return "; repeat the flag for multiple values"
         }
     }
 }
@@ -99,7 +99,7 @@ struct SettingLayer: Equatable {
             guard let text = values.first, let isOn = Self.truth(text) else {
                 let place = SettingEntry(key: setting.key, values: [], source: source).place
                 let given = values.first ?? ""
-                self.problems.append("\(place): '\(given)' is not valid; it takes true or false")
+                self.problems.append("\(place): '\(given)' is not valid; expected true or false")
                 return
             }
             values = [isOn ? "true" : "false"]

@@ -8,7 +8,7 @@ protocol SettingValue: ExpressibleByArgument, SettingForm {}
 
 /// Describes the valid form of a value.
 protocol SettingForm {
-    /// Valid values with an example. The text follows "it takes".
+    /// Valid values with an example. The text follows "expected".
     static var valid: String { get }
 }
 
@@ -34,7 +34,7 @@ enum Port: SettingValue, Equatable {
     case number(Int)
     case off
 
-    static let valid = "a number from 0 to 65535, or off, as in 1883"
+    static let valid = "a number from 0 to 65535, or off, such as 1883"
 
     /// Nil for off.
     var value: Int? { if case .number(let number) = self { number } else { nil } }
@@ -66,7 +66,7 @@ struct BindAddress: SettingValue, Equatable {
     var host: String
 
     static let valid =
-        "an address of this host without a port, as in 192.168.1.10 or ::1; ports are settings of their own"
+        "an address of this host without a port, such as 192.168.1.10 or ::1; set the port separately"
 
     init?(argument: String) {
         guard HostName.isOne(argument[...]) else { return nil }
@@ -93,7 +93,7 @@ enum CompressionLevel: SettingValue, Equatable {
     case level(Int)
     case off
 
-    static let valid = "a level from 1 to 19, or off, as in 3"
+    static let valid = "a level from 1 to 19, or off, such as 3"
 
     /// Nil for off.
     var value: Int? { if case .level(let level) = self { level } else { nil } }
@@ -131,12 +131,18 @@ enum LogLevel: String, SettingValue, CaseIterable {
     var level: Logger.Level { Logger.Level(rawValue: self.rawValue) ?? .info }
 }
 
+/// The value of `--log-format`.
+enum LogFormat: String, SettingValue, CaseIterable {
+    case text
+    case json
+}
+
 /// A number of seconds, or no limit.
 enum Duration: SettingValue, Equatable {
     case seconds(UInt32)
     case unlimited
 
-    static let valid = "a number of seconds from 0 to 4294967294, or unlimited, as in 3600"
+    static let valid = "a number of seconds from 0 to 4294967294, or unlimited, such as 3600"
 
     init?(argument: String) {
         if argument == "unlimited" {
@@ -160,7 +166,7 @@ enum Duration: SettingValue, Equatable {
 struct FilePath: SettingValue, Equatable {
     var path: String
 
-    static let valid = "the path of a file, as in /etc/dunlin/file"
+    static let valid = "a path, such as /etc/dunlin/file"
 
     init?(argument: String) {
         guard !argument.isEmpty else { return nil }
@@ -186,9 +192,9 @@ enum Number {
     private static func whole(_ what: String, _ range: ClosedRange<Int>) -> @Sendable (String) throws -> Int {
         { text in
             guard let number = Int(text), range.contains(number) else {
-                let upTo = range.upperBound == .max ? "" : " to \(range.upperBound)"
+                let upTo = range.upperBound == .max ? " upward" : " to \(range.upperBound)"
                 let example = min(max(10, range.lowerBound), range.upperBound)
-                throw WrongValue(valid: "\(what) from \(range.lowerBound)\(upTo), as in \(example)")
+                throw WrongValue(valid: "\(what) from \(range.lowerBound)\(upTo), such as \(example)")
             }
             return number
         }
@@ -198,8 +204,9 @@ enum Number {
     static func bytes(_ range: ClosedRange<Int>) -> @Sendable (String) throws -> Int {
         { text in
             guard let number = Self.size(text), range.contains(number) else {
-                let words = "a number from \(range.lowerBound) to \(range.upperBound), in bytes, or with K, M or G"
-                throw WrongValue(valid: "\(words), as in 64M")
+                let words =
+                    "a size from \(range.lowerBound) to \(range.upperBound) bytes, with an optional K, M or G suffix"
+                throw WrongValue(valid: "\(words), such as 64M")
             }
             return number
         }
@@ -223,7 +230,7 @@ struct WrongValue: Error, CustomStringConvertible {
     var description: String { Self.words + self.valid }
 
     /// Comes before that text, and marks it within the argument parser's message.
-    static let words = "it takes "
+    static let words = "expected "
 }
 
 /// Parsers for names. They must be printable, as they appear in logs and are sent to other nodes.
@@ -238,7 +245,7 @@ enum PlainName {
             let isPrintable = text.utf8.allSatisfy { (0x21...0x7e).contains($0) }
             guard !text.isEmpty, text.utf8.count <= bytesMax, isPrintable else {
                 throw WrongValue(
-                    valid: "up to \(bytesMax) printable ASCII characters without spaces, as in \(example)"
+                    valid: "up to \(bytesMax) printable ASCII characters without spaces, such as \(example)"
                 )
             }
             return text
@@ -249,7 +256,7 @@ enum PlainName {
 /// The value of `--gossip-label`. Every packet contains it, after one byte with its length.
 enum GossipLabel {
     static let parse: @Sendable (String) throws -> String = { text in
-        guard (1...255).contains(text.utf8.count) else { throw ValidationError("it takes 1 to 255 bytes") }
+        guard (1...255).contains(text.utf8.count) else { throw ValidationError("expected 1 to 255 bytes") }
         return text
     }
 }

@@ -5,7 +5,7 @@ import Dunlin
 struct StorageOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
-            "A directory of the node's own, in which sessions and retained messages are kept; made if missing.",
+            "Directory for persistent sessions and retained messages; created if missing. (default: memory only)",
             valueName: "dir"
         )
     )
@@ -13,10 +13,7 @@ struct StorageOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            """
-            When what is kept must be on the disk: always, before it is acknowledged; within so many milliseconds; or \
-            os, when the operating system likes.
-            """,
+            "When to flush writes to disk: always (before acknowledging), an interval in milliseconds, or os (left to the operating system).",
             valueName: "when"
         )
     )
@@ -24,7 +21,7 @@ struct StorageOptions: ParsableArguments {
 
     @Option(
         help: .number(
-            "Milliseconds for which messages, and their acknowledgements, wait to be written together; spares flash memory.",
+            "Batch writes for this long to reduce flash wear. Acknowledgements are delayed too.",
             "ms",
             default: \.writeDelayMilliseconds
         ),
@@ -34,7 +31,7 @@ struct StorageOptions: ParsableArguments {
 
     @Option(
         help: .number(
-            "Bytes of memory for what waits for a client that is away, where it is kept; the rest is on the disk only.",
+            "Memory for each offline client's queue; further messages are kept only on disk.",
             "bytes",
             default: \.queueMemoryBytes
         ),
@@ -66,7 +63,7 @@ enum SyncTime: SettingValue, Equatable {
     case milliseconds(Int)
     case os
 
-    static let valid = "always, os, or milliseconds from 1 to 60000, as in 100"
+    static let valid = "always, os, or milliseconds from 1 to 60000, such as 100"
 
     init?(argument: String) {
         switch argument {

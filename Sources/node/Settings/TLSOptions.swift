@@ -3,28 +3,31 @@ import Dunlin
 
 /// The certificates for all listeners with TLS.
 struct TLSOptions: ParsableArguments {
-    @Option(help: ArgumentHelp("The node's certificate and its chain, in PEM.", valueName: "file"))
+    @Option(help: ArgumentHelp("Server certificate chain (PEM). Enables TLS.", valueName: "file"))
     var tlsCert: FilePath?
 
-    @Option(help: ArgumentHelp("The certificate's private key, in PEM.", valueName: "file"))
+    @Option(help: ArgumentHelp("Private key for --tls-cert (PEM).", valueName: "file"))
     var tlsKey: FilePath?
 
-    @Option(help: ArgumentHelp("The authorities that sign clients' certificates, in PEM.", valueName: "file"))
+    @Option(help: ArgumentHelp("CA certificates for verifying clients (PEM).", valueName: "file"))
     var tlsCa: FilePath?
 
-    @Option(help: ArgumentHelp("What is asked of clients' certificates.", valueName: "which"))
+    @Option(help: ArgumentHelp("Whether TLS clients must present a certificate.", valueName: "which"))
     var tlsClientCertificates = ClientCertificates.none
 
-    @Flag(inversion: .prefixedNo, help: "A client's user name is the common name of its certificate.")
+    @Flag(inversion: .prefixedNo, help: "Use the client certificate's common name as the user name.")
     var tlsUserName = false
 
-    @Flag(inversion: .prefixedNo, help: "That name is the certificate's whole subject.")
+    @Flag(
+        inversion: .prefixedNo,
+        help: "With --tls-user-name, use the certificate's full subject instead of its common name."
+    )
     var tlsWholeSubject = false
 
-    @Option(help: ArgumentHelp("Lists of clients' certificates that are revoked, in PEM or DER.", valueName: "file"))
+    @Option(help: ArgumentHelp("Revocation lists for client certificates (PEM or DER).", valueName: "file"))
     var tlsCrl: FilePath?
 
-    @Option(help: ArgumentHelp("The lowest version of TLS.", valueName: "version"))
+    @Option(help: ArgumentHelp("Minimum TLS version.", valueName: "version"))
     var tlsMinVersion = TLSVersion.v12
 
     /// The broker's TLS options; nil without a certificate.
@@ -45,23 +48,23 @@ struct TLSOptions: ParsableArguments {
 
     /// Settings that contradict each other.
     var conflicts: [String] {
-        if self.tlsCert != nil, self.tlsKey == nil { return ["tls-cert needs tls-key, the file of its key"] }
-        if self.tlsKey != nil, self.tlsCert == nil { return ["tls-key needs tls-cert, whose key it is"] }
+        if self.tlsCert != nil, self.tlsKey == nil { return ["tls-cert needs tls-key, the private key file"] }
+        if self.tlsKey != nil, self.tlsCert == nil { return ["tls-key needs tls-cert, the certificate file"] }
         guard self.tlsCert != nil else {
             return self.dependents.map { "\($0) has no effect without TLS: set tls-cert and tls-key too" }
         }
         var conflicts: [String] = []
         if self.tlsClientCertificates != .none, self.tlsCa == nil {
-            conflicts.append("tls-client-certificates needs tls-ca, the authorities that sign them")
+            conflicts.append("tls-client-certificates needs tls-ca, the CA certificates for verifying clients")
         }
         if self.tlsClientCertificates == .none, self.tlsCa != nil {
             conflicts.append("tls-ca has no effect alone: set tls-client-certificates to optional or required too")
         }
         if self.tlsUserName, self.tlsClientCertificates == .none {
-            conflicts.append("tls-user-name needs tls-client-certificates: optional or required")
+            conflicts.append("tls-user-name needs tls-client-certificates set to optional or required")
         }
         if self.tlsCrl != nil, self.tlsClientCertificates == .none {
-            conflicts.append("tls-crl needs tls-client-certificates: optional or required")
+            conflicts.append("tls-crl needs tls-client-certificates set to optional or required")
         }
         if self.tlsWholeSubject, !self.tlsUserName { conflicts.append("tls-whole-subject needs tls-user-name") }
         return conflicts

@@ -6,7 +6,7 @@ import CDunlinYAML
 struct YAMLComposer {
     /// Nodes are freed by recursion, and libyaml's time for each token grows with the depth.
     private static let depthMax = 1000
-    private static let noMemory = YAMLError.reader(problem: "Memory error", offset: nil)
+    private static let noMemory = YAMLError.reader(problem: "out of memory", offset: nil)
 
     /// A sequence or mapping whose end has yet to come.
     private struct Open {
@@ -55,7 +55,9 @@ struct YAMLComposer {
         let mark = Self.mark(event.start_mark)
         switch event.type {
         case YAML_DOCUMENT_START_EVENT:
-            guard self.root == nil else { throw .structure(problem: "but found another document", mark) }
+            guard self.root == nil else {
+                throw .structure(problem: "the file must contain only one YAML document", mark)
+            }
         case YAML_ALIAS_EVENT:
             guard let name = Self.text(event.data.alias.anchor), let node = self.anchors[name] else {
                 throw .structure(problem: "found undefined alias", mark)

@@ -66,7 +66,7 @@ final class StopSignals: Sendable {
         switch action {
         case nil: break
         case .exit:
-            self.logger.notice("stopped before it served anybody")
+            self.logger.notice("received a stop signal during startup; exiting")
             self.exit(0)
         case .stop:
             let stop = self.state.withLock { state in
@@ -75,14 +75,14 @@ final class StopSignals: Sendable {
             }
             stop?()
         case .endDrain:
-            self.logger.notice("not waiting for clients any longer; another signal ends the process at once")
+            self.logger.notice("received a second stop signal; skipping the drain; a third signal exits immediately")
             let drain = self.state.withLock { state in
                 state.isDrainOver = true
                 return state.drain
             }
             drain?.cancel()
         case .abandon:
-            self.logger.warning("ended in the middle of stopping")
+            self.logger.warning("received a third stop signal; exiting before shutdown is complete")
             self.exit(status)
         }
     }
