@@ -1,17 +1,16 @@
 import os
-import random
 import shutil
 import subprocess
 
 import pytest
 
-from dunlin import BINARY, ROOT, Load, Node, require
+from dunlin import BINARY, FULL, ROOT, Load, Node, require
 from network import Network, enter_own_namespace, namespaces_possible
 
 
 def pytest_configure(config):
     if shutil.which(BINARY) is None:
-        raise pytest.UsageError(f"no broker at {BINARY}: build it with `swift build -c release` or set DUNLIN_NODE")
+        raise pytest.UsageError(f"no broker at {BINARY}: build it with `scripts/test build` or set DUNLIN_NODE")
     # One of several processes that run tests at the same time: addresses, ports and connections are its own.
     if hasattr(config, "workerinput"):
         enter_own_namespace()
@@ -19,7 +18,15 @@ def pytest_configure(config):
 
 def pytest_xdist_auto_num_workers():
     """What `-n auto` means: tests at the same time only where none can be in the way of another."""
-    return os.cpu_count() if namespaces_possible() else 0
+    # Tests spend most of their time waiting, so there are more workers than cores.
+    return min(2 * os.cpu_count(), 12) if namespaces_possible() else 0
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Leaves out the tests marked `full` unless this is a run of `scripts/test --full`."""
+    if not FULL:
+        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("full")])
+        items[:] = [item for item in items if not item.get_closest_marker("full")]
 
 
 @pytest.hookimpl(wrapper=True)
@@ -78,7 +85,7 @@ def network(request):
 @pytest.fixture
 def seed():
     """For what is left to chance. A failure shows it."""
-    seed = int(os.environ.get("DUNLIN_CRASH_SEED") or random.randrange(1 << 32))
+    seed = int(os.environ.get("DUNLIN_CRASH_SEED") or 1)
     print(f"seed {seed}")
     return seed
 

@@ -9,13 +9,14 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
-from dunlin import PATIENCE, Node
+from dunlin import PATIENCE, Node, scaled
 from loaded import Client, Publisher, Subscriber, clock
+from test_node_status import wait_for_routes
 
 Result = TypeVar("Result")
 
 # Messages a second of each publisher.
-RATE = 1000
+RATE = scaled(50, 1000)
 # From then on a cut shows in wills, in seconds: nodes hold those of a silent host's clients for 5 minutes.
 WILLS_HELD = 295
 
@@ -60,6 +61,7 @@ class Crowd:
             client.connect(client.home)
         self.until(lambda: all(client.is_welcome for client in self.clients), "all are connected")
         self.until(lambda: all(client.is_subscribed for client in self.subscribers), "all are subscribed")
+        self.during(lambda: wait_for_routes(*nodes))
 
     # What the clients do.
 
@@ -118,8 +120,8 @@ class Crowd:
         return sum(len(numbers) for publisher in self.publishers for numbers in publisher.acknowledged.values())
 
     def go_on(self, count: int, seconds: float = 2 * PATIENCE) -> None:
-        """Until so many more messages were acknowledged."""
-        count += self.count
+        """Until so many more messages were acknowledged. The default tier waits for a tenth of them."""
+        count = self.count + scaled(max(1, count // 10), count)
         self.until(lambda: self.count >= count, f"{count} acknowledged messages", seconds)
 
     def go_on_for(self, seconds: float) -> None:

@@ -15,6 +15,7 @@ import socket
 import subprocess
 import threading
 import time
+from typing import TypeVar
 
 import paho.mqtt.client as paho
 import pytest
@@ -24,7 +25,7 @@ from paho.mqtt.properties import Properties
 from network import within_namespace
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-BINARY = os.environ.get("DUNLIN_NODE", str(ROOT / ".build/release/node"))
+BINARY = os.environ.get("DUNLIN_NODE", str(ROOT / ".build/test/release/node"))
 IN_CI = bool(os.environ.get("CI"))
 
 # What nodes are started with: to them DUNLIN_ variables are settings, and those that are there are the tests' own.
@@ -34,10 +35,20 @@ ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.sta
 # node is asked only where a test names its socket.
 CHECK = [BINARY, "config", "--check", "--user", pwd.getpwuid(os.geteuid()).pw_name, "--control-socket", "off"]
 
-# How long a condition may take. Generous: the machine may have two busy cores.
-PATIENCE = 10.0
+# Ends a test that hangs. No passing test waits this long.
+PATIENCE = 60.0
+
+# Set by `scripts/test --full`.
+FULL: bool = os.environ.get("DUNLIN_FULL") == "1"
+
+Value = TypeVar("Value")
 
 _numbers = itertools.count(1)
+
+
+def scaled(standard: Value, full: Value) -> Value:
+    """Chooses a count or size for the current test tier."""
+    return full if FULL else standard
 
 
 def unique(stem):
@@ -254,7 +265,9 @@ class Client:
 
     def publish(self, topic, payload="", qos=0, retain=False, properties=None):
         """Returns when the broker has acknowledged it (QoS 0: when it is written)."""
-        self._client.publish(topic, payload, qos, retain, properties).wait_for_publish(PATIENCE)
+        message = self._client.publish(topic, payload, qos, retain, properties)
+        message.wait_for_publish(PATIENCE)
+        assert message.is_published(), f"the message of {self.client_id} to {topic} was not acknowledged"
 
     def acknowledge(self, message):
         self._client.ack(message.mid, message.qos)

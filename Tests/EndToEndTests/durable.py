@@ -5,11 +5,11 @@ from dataclasses import dataclass
 
 from dunlin import PATIENCE
 from wire import (
-    CONNACK, PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, SUBACK, UNSUBACK, connect, packet, publish, subscribe, u16, u32,
-    unsubscribe,
+    CONNACK, PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, SUBACK, connect, packet, publish, subscribe, u16, u32,
 )
 
-NO_SUBSCRIPTION_EXISTED = 0x11
+# The packet identifier of the SUBSCRIBE and PUBLISH with which a consumer marks the end of its queue.
+MARKER = 2
 
 
 @dataclass(frozen=True)
@@ -277,23 +277,23 @@ class Consumer(Actor):
 
     def take_all(self, node, end):
         """Receives until this payload."""
-        try:
-            self._visit(node, True, end)
-        except TimeoutError:
-            # Some tests allow a lost subscription, but none allows a node that stalls.
-            with Flow(node, self.name, version=5) as flow:
-                flow.send(unsubscribe("q/#"))
-                _, body = flow.answer(UNSUBACK)
-            assert body[-1] != NO_SUBSCRIPTION_EXISTED, f"the subscription of {self.name} is lost"
-            raise
+        self._visit(node, True, end)
 
     def _visit(self, node, most, end):
         """One connection, for so many messages, or for all that come."""
         with Flow(node, self.name, self._version) as flow:
             assert flow.session_present, f"the session of {self.name} is lost"
             acknowledged, asked, taken = [], [], 0
+            marker = f"marker/{self.name}"
+            if end:
+                # The marker is queued after `end`, so it reveals a loss without waiting for a timeout.
+                flow.send(subscribe(marker, options=1, identifier=MARKER, version=self._version))
             while most is True or taken < most:
                 kind, body = flow.packet()
+                if kind in (SUBACK, PUBACK) and body[:2] == u16(MARKER):
+                    if kind == SUBACK:
+                        flow.send(publish(marker, end, 1, MARKER, version=self._version))
+                    continue
                 if kind == PUBREL:
                     self._unreleased.discard(int.from_bytes(body[:2], "big"))
                     flow.send(packet(PUBCOMP, body[:2]))
@@ -303,6 +303,10 @@ class Consumer(Actor):
                     asked = []
                     continue
                 message = flow.message(kind, body)
+                if message.topic == marker:
+                    assert message.payload != end, f"the subscription of {self.name} is lost, or its last message"
+                    flow.acknowledge(message)
+                    continue
                 taken += 1
                 if most is not True and taken == most and self.random.random() < 0.5:
                     # It is gone before it has this one.

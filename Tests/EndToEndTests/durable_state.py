@@ -1,5 +1,6 @@
 """Clients that change what a broker keeps: retained messages, subscriptions, sessions."""
 
+from dunlin import scaled
 from durable import Actor, Flow, Register
 from wire import DISCONNECT, PUBACK, PUBCOMP, PUBREL, SUBACK, UNSUBACK, packet, publish, subscribe, u32, unsubscribe
 
@@ -201,10 +202,11 @@ class Leaver(Actor):
 class Newcomer(Actor):
     """Subscribes to what was retained long ago, again and again: all of it comes after the SUBACK, whatever happens then."""
 
-    TOPICS = 150
+    TOPICS = scaled(30, 150)
 
-    def __init__(self, name, seed):
+    def __init__(self, name, seed, allows_loss=False):
         super().__init__(name, seed)
+        self._allows_loss = allows_loss
         self._topics = [f"{name}/{index}" for index in range(self.TOPICS)]
         # What has not come since the SUBACK; nothing is expected before it.
         self._missing = set()
@@ -245,7 +247,8 @@ class Newcomer(Actor):
 
     def check(self, node):
         try:
-            if self._missing:
+            # Only a timeout reveals a missing message, so tests that allow losses do not wait for them.
+            if self._missing and not self._allows_loss:
                 self._take_all(node)
         except TimeoutError:
             missing = f"{len(self._missing)} topics, {sorted(self._missing)[:5]}…"

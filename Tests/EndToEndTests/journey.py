@@ -6,7 +6,7 @@ import time
 
 from dunlin import PATIENCE, until
 from moving import Publisher, Subscriber
-from test_node_status import status
+from test_node_status import routed, status
 
 
 class World:
@@ -65,7 +65,8 @@ class Journey:
             Subscriber(f"s-{kind}", seed, world, publishers, **options) for kind, options in kinds.items()
         ]
         for subscriber in self._subscribers:
-            subscriber.begin()
+            with routed(*nodes):
+                subscriber.begin()
 
     @property
     def _actors(self):

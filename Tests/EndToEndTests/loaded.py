@@ -24,7 +24,7 @@ import time
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
-from dunlin import PATIENCE, Node
+from dunlin import PATIENCE, Node, scaled
 from wire import (
     CONNACK,
     DISCONNECT,
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from crowd import Crowd
 
 # How many messages a publisher has on their way at most.
-WINDOW = 500
+WINDOW = scaled(20, 500)
 
 # Of CONNECT: a will at QoS 2, and a session that is kept.
 WILL_FLAGS = 0x14

@@ -18,7 +18,7 @@ import bisect
 import contextlib
 import time
 
-from dunlin import PATIENCE
+from dunlin import PATIENCE, scaled
 from durable import Actor, Flow, Refused
 from wire import DISCONNECT, PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, SUBACK, packet, publish, subscribe, u16
 
@@ -146,10 +146,10 @@ class Traveller(Actor):
 
 
 class Publisher(Traveller):
-    """Publishes rising numbers at QoS 1 and 2, some 60 a second, and sends again on each connection what is unfinished."""
+    """Publishes rising numbers at QoS 1 and 2, and sends again on each connection what is unfinished."""
 
     WINDOW = 20
-    SECONDS_EACH = 1 / 60
+    SECONDS_EACH = 1 / scaled(10, 60)
 
     def __init__(self, name, seed, world, **options):
         super().__init__(name, seed, world, **options)

@@ -34,7 +34,7 @@ enum control {
     FAIL_READ,
     FAIL_OPEN,
     IGNORES_SYNC,   // pretends only
-    SYNC_DELAY,     // milliseconds
+    SYNC_DELAY,     // milliseconds; blocks for as long as it is negative
     DIE_AT_CALL,    // the process is killed when so many more calls have come
     DIE_AT_DATABASE_WRITE,  // …so many writes to what is no log: checkpoints
     WRITES,         // counted from here on
@@ -216,7 +216,8 @@ static void sync_names(const char *path) {
 static int synchronise(struct file *file, int descriptor) {
     int delay = control[SYNC_DELAY];
     __sync_add_and_fetch(&control[SYNCS_BEGUN], 1);
-    if (delay) usleep(delay * 1000);
+    if (delay > 0) usleep(delay * 1000);
+    while (control[SYNC_DELAY] < 0) usleep(1000);
     enum control counter = file->object < 0 ? DIRECTORY_SYNCS : file->is_log ? LOG_SYNCS : OTHER_SYNCS;
     __sync_add_and_fetch(&control[counter], 1);
     if (fails(FAIL_SYNC)) {

@@ -6,26 +6,16 @@ import os
 import pathlib
 import random
 import shutil
-import subprocess
 
-from dunlin import ROOT
+from preloaded import library
 
 SECTOR = 512
+# A value for SYNC_DELAY: every sync blocks until another value is set.
+STALLED = -1
 
 # As in power.c.
 FAIL_WRITE, FAIL_SYNC, FAIL_READ, FAIL_OPEN, IGNORES_SYNC, SYNC_DELAY = range(6)
 DIE_AT_CALL, DIE_AT_DATABASE_WRITE, WRITES, LOG_SYNCS, OTHER_SYNCS, DIRECTORY_SYNCS, FAULTS, SYNCS_BEGUN = range(6, 14)
-
-
-def library():
-    """Compiles the layer if it is not there."""
-    source = pathlib.Path(__file__).with_name("power.c")
-    built = ROOT / ".build/power.so"
-    if not built.exists() or built.stat().st_mtime < source.stat().st_mtime:
-        built.parent.mkdir(exist_ok=True)
-        flags = ["-O2", "-Wall", "-Wextra", "-Werror", "-shared", "-fPIC"]
-        subprocess.run(["cc", *flags, "-o", built, source, "-ldl", "-lpthread"], check=True)
-    return built
 
 
 class Disk:
@@ -47,7 +37,7 @@ class Disk:
         self.unsynced = self.lost = 0
         self.settle()
         self.environment = {
-            "LD_PRELOAD": str(library()),
+            "LD_PRELOAD": str(library("power")),
             "POWER_ROOT": str(self.root),
             "POWER_OBJECTS": str(self._objects),
             "POWER_NAMES": str(self._names),

@@ -15,6 +15,7 @@ def library(name: str) -> pathlib.Path:
         built.parent.mkdir(exist_ok=True)
         # Tests in other processes may want it at the same time, and are not to load half of it.
         part = f"{built}.{os.getpid()}"
-        subprocess.run(["cc", "-O2", "-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", "-o", part, source], check=True)
+        flags = ["-O2", "-Wall", "-Wextra", "-Werror", "-shared", "-fPIC"]
+        subprocess.run(["cc", *flags, "-o", part, source, "-ldl", "-lpthread"], check=True)
         os.replace(part, built)
     return built

@@ -1,6 +1,7 @@
 """A real Serf agent."""
 
 import json
+import re
 import shutil
 import socket
 import subprocess
@@ -47,6 +48,12 @@ class SerfAgent:
 
     def log(self):
         return self.log_path.read_text(errors="replace")
+
+    def complaints(self):
+        """Memberlist's errors and warnings, except those that a late reply to a probe causes."""
+        late = r"Refuting a suspect|Was able to connect to|i/o timeout"
+        lines = self.log().splitlines()
+        return [line for line in lines if re.search(r"\[(ERR|WARN)\].*memberlist", line) and not re.search(late, line)]
 
     def _ask(self, command, *arguments):
         words = [*self._prefix, "serf", command, f"-rpc-addr={self._rpc}", *arguments]

@@ -10,7 +10,7 @@ from durable_state import Changer, Leaver, Newcomer, Retainer
 
 
 class Story:
-    def __init__(self, node, seed, prefix="", size=1, with_ends=True):
+    def __init__(self, node, seed, prefix="", size=1, with_ends=True, allows_loss=False):
         self._node = node
         self.random = random.Random(f"{seed} story")
         self._producers = [Producer(f"p{prefix}{index}", seed, size) for index in range(3)]
@@ -20,7 +20,7 @@ class Story:
             Consumer(f"c{prefix}away", seed, self._producers, None, 4),
         ]
         self._others = [Retainer(f"r{prefix}", seed, size), Changer(f"s{prefix}", seed)]
-        newcomer = Newcomer(f"n{prefix}", seed)
+        newcomer = Newcomer(f"n{prefix}", seed, allows_loss)
         newcomer.retain(node)
         self._others.append(newcomer)
         if with_ends:

@@ -45,7 +45,7 @@ def token_of(node):
 def test_a_client_is_disconnected_from_any_node_and_kept_out_everywhere(pair):
     name = unique("noisy")
     client = Client(pair[1], client_id=name)
-    status, answer = do(pair[0], "DELETE", f"client?id={name}&keep-out=100")
+    status, answer = do(pair[0], "DELETE", f"client?id={name}&keep-out=3600")
     assert (status, answer["found"]) == (200, [pair[1].name])
     until(client.ended.is_set, "it is disconnected")
     client.close()

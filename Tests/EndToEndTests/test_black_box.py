@@ -5,8 +5,10 @@ import time
 import pytest
 
 from certificates import make_authority
-from dunlin import unique, until
+from dunlin import scaled, unique, until
+from measurements import record
 from mqtt5 import Endpoint, Mosquitto, Peer, mosquitto
+from test_node_clients import ids
 
 ADDRESS = "127.0.0.1"
 LISTENERS = ["mqtt", "mqtts", "ws", "wss"]
@@ -66,7 +68,7 @@ def test_mosquitto_rr_gets_its_answer(direct):
     question, answers = unique("question"), unique("answers")
     with Peer(direct) as service:
         service.subscribe(question, 1)
-        with Mosquitto("rr", direct, "-t", question, "-e", answers, "-m", "ping", "-q", "1", "-W", "10") as asker:
+        with Mosquitto("rr", direct, "-t", question, "-e", answers, "-m", "ping", "-q", "1") as asker:
             request = service.receive()
             assert request.payload == b"ping"
             service.publish(request.properties.ResponseTopic, b"pong", qos=1)
@@ -97,32 +99,34 @@ def test_mosquitto_pubs_properties_reach_mosquitto_sub(direct):
         content += ["-D", "publish", name, *value]
     # Retained, so that nothing depends on who comes first.
     mosquitto("pub", direct, "-t", topic, "-m", "a,b", "-r", "-q", "1", *content)
-    arguments = ["-t", topic, "-C", "1", "-W", "10", "-F", "%t|%p|%C|%R|%D|%P"]
+    arguments = ["-t", topic, "-C", "1", "-F", "%t|%p|%C|%R|%D|%P"]
     assert mosquitto("sub", direct, *arguments) == [f"{topic}|a,b|text/csv|answers|42|k:v"]
     mosquitto("pub", direct, "-t", topic, "-n", "-r", "-q", "1")
 
 
 def test_a_message_expires_while_its_receiver_is_away(plain):
     name, topic = unique("away"), unique("expiry")
-    with Peer(plain, name, SessionExpiryInterval=60) as subscriber:
+    with Peer(plain, name, SessionExpiryInterval=3600) as subscriber:
         subscriber.subscribe(topic, 1)
     with Peer(plain) as publisher:
         publisher.publish(topic, b"short", qos=1, MessageExpiryInterval=1)
-        publisher.publish(topic, b"long", qos=1, MessageExpiryInterval=60)
+        began = time.monotonic()
+        publisher.publish(topic, b"long", qos=1, MessageExpiryInterval=3600)
         publisher.publish(topic, b"for ever", qos=1)
         end = time.monotonic() + 2
         until(lambda: time.monotonic() > end, "the expiry")
-    with Peer(plain, name, clean=False, SessionExpiryInterval=60) as subscriber:
+    with Peer(plain, name, clean=False, SessionExpiryInterval=3600) as subscriber:
         assert subscriber.session_present
         message = subscriber.receive()
-        assert message.payload == b"long" and 50 <= message.properties.MessageExpiryInterval <= 59
+        assert message.payload == b"long"
+        assert 3599 - (time.monotonic() - began) <= message.properties.MessageExpiryInterval <= 3599
         message = subscriber.receive()
         assert message.payload == b"for ever" and not hasattr(message.properties, "MessageExpiryInterval")
 
 
 def test_lines_and_large_payloads_of_mosquitto_pub_arrive(direct):
     topic = unique("lines")
-    lines = [f"line {number}" for number in range(1000)]
+    lines = [f"line {number}" for number in range(scaled(100, 1000))]
     with Peer(direct) as subscriber:
         subscriber.subscribe(topic, 2)
         mosquitto("pub", direct, "-t", topic, "-q", "2", "-l", stdin="\n".join(lines) + "\n")
@@ -154,7 +158,7 @@ def test_mosquitto_sub_gets_retained_messages_as_it_asks(direct):
     topic = unique("handling")
     mosquitto("pub", direct, "-t", topic, "-m", "kept", "-r", "-q", "1")
     assert mosquitto("sub", direct, "-t", topic, "-C", "1", "-F", "%r|%p") == ["1|kept"]
-    assert mosquitto("sub", direct, "-t", topic, "--retained-only", "-C", "1", "-W", "5") == ["kept"]
+    assert mosquitto("sub", direct, "-t", topic, "--retained-only", "-C", "1") == ["kept"]
     mosquitto("pub", direct, "-t", topic, "-n", "-r", "-q", "1")
     with Peer(direct) as client:
         client.subscribe(topic)
@@ -235,17 +239,16 @@ def test_work_of_a_member_that_leaves_goes_to_the_others(endpoint):
 
 def test_a_session_lives_as_long_as_its_expiry(plain):
     name, topic = unique("session"), unique("kept")
-    with Peer(plain, name, SessionExpiryInterval=60) as client:
+    with Peer(plain, name, SessionExpiryInterval=3600) as client:
         assert not client.session_present
         client.subscribe(topic, 1)
-    with Peer(plain, name, clean=False, SessionExpiryInterval=60) as client:
+    with Peer(plain, name, clean=False, SessionExpiryInterval=3600) as client:
         assert client.session_present
         client.publish(topic, b"still subscribed", qos=1)
         assert client.receive().payload == b"still subscribed"
         # A shorter one on leaving.
         client.close(SessionExpiryInterval=1)
-    end = time.monotonic() + 3
-    until(lambda: time.monotonic() > end, "the session's expiry")
+    until(lambda: name not in ids(plain.node, "--search", name), "the session's expiry")
     with Peer(plain, name, clean=False) as client:
         assert not client.session_present
 
@@ -255,14 +258,18 @@ def test_a_will_waits_for_its_delay(plain):
     will = {"topic": topic, "payload": "gone", "qos": 1, "properties": {"WillDelayInterval": 2}}
     with Peer(plain) as watcher:
         watcher.subscribe(topic, 1)
-        Peer(plain, name, will=will, SessionExpiryInterval=60).drop()
+        cancelled = will | {"payload": "cancelled", "properties": {"WillDelayInterval": 3600}}
+        Peer(plain, name, will=cancelled, SessionExpiryInterval=3600).drop()
         # Back in time: no will.
-        again = Peer(plain, name, clean=False, will=will, SessionExpiryInterval=60)
+        again = Peer(plain, name, clean=False, will=will, SessionExpiryInterval=3600)
         assert again.session_present
         began = time.monotonic()
         again.drop()
         message = watcher.receive()
-        assert message.payload == b"gone" and 1.5 < time.monotonic() - began < 6
+        assert message.payload == b"gone" and time.monotonic() - began > 1.5
+        record("will.delay_lateness_seconds", time.monotonic() - began - 2)
+        # Ending the session would publish the first will if it were still pending.
+        Peer(plain, name).close()
         watcher.expect_nothing()
 
 

@@ -77,6 +77,7 @@ def test_a_wrong_password_is_told(broker):
         assert refused.returncode == status
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("name", ["mosquitto", "Dunlin"])
 def test_a_sensor_that_is_killed_again_and_again_loses_nothing(request, broker, tmp_path, seed, name):
     """It is an example, and keeps its values on disk."""
@@ -105,6 +106,7 @@ def test_a_sensor_that_is_killed_again_and_again_loses_nothing(request, broker, 
     assert received == sorted(set(received))
 
 
+@pytest.mark.full
 def test_a_sensor_loses_nothing_while_its_disk_is_full(broker, tmp_path):
     disk = SmallDisk(tmp_path / "small")
     log = tmp_path / "log"

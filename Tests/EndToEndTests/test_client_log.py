@@ -26,8 +26,6 @@ from wire import (
     u32,
 )
 
-# Well below the time that a connection has for its CONNECT.
-AT_ONCE = 3
 SESSION_EXPIRY = b"\x11" + u32(300)
 
 STRANGERS = {
@@ -43,7 +41,9 @@ STRANGERS = {
 @pytest.fixture(scope="module")
 def node(shared_cluster, tmp_path_factory):
     authority = make_authority(tmp_path_factory.mktemp("authority"), ["127.0.0.1"])
-    return shared_cluster.node(flags=[*authority.flags, "--log-level", "debug"], ports={"mqtts": 0, "wss": "off"})
+    # The CONNECT timeout cannot be the reason that a connection is closed.
+    flags = [*authority.flags, "--log-level", "debug", "--connect-timeout", "3600"]
+    return shared_cluster.node(flags=flags, ports={"mqtts": 0, "wss": "off"})
 
 
 @pytest.mark.parametrize("name", STRANGERS)
@@ -52,7 +52,7 @@ def test_what_is_no_mqtt_is_closed_at_once(node, name):
     seen = node.log_length()
     with Raw(node.mqtt) as raw:
         raw.send(data)
-        raw.expect_end(AT_ONCE)
+        raw.expect_end()
     node.wait_for_log(f"info .*{line}", start=seen)
 
 
@@ -61,7 +61,6 @@ def test_what_is_no_tls_is_closed_at_once_where_that_is_spoken(node, data, line)
     seen = node.log_length()
     with Raw((node.address, node.ports["mqtts"])) as raw:
         raw.send(data)
-        raw.socket.settimeout(AT_ONCE)
         with contextlib.suppress(ConnectionResetError):
             # An alert may come before the end.
             while raw.socket.recv(100):

@@ -7,6 +7,7 @@ import pytest
 
 from dunlin import BINARY, ENVIRONMENT, PATIENCE, Client, until
 from mqtt5 import Endpoint, Peer
+from test_node_status import routed
 from wallclock import DAY, WallClock
 
 HOUR = 3_600
@@ -81,17 +82,18 @@ def test_what_has_expired_while_a_node_was_away_stays_so_though_its_clock_is_beh
         assert away.receive().payload == b"next"
 
 
-@pytest.mark.parametrize("ahead", [DAY, 15, -DAY], ids=["a day ahead", "15 s ahead", "a day behind"])
+@pytest.mark.parametrize("ahead", [DAY, 900, -DAY], ids=["a day ahead", "15 min ahead", "a day behind"])
 def test_messages_that_expire_reach_nodes_with_another_clock(cluster, tmp_path, ahead):
     first = cluster.node()
     second = cluster.node(join=[first], environment=WallClock(tmp_path, "second", ahead).environment)
     for publishing, subscribing in [(first, second), (second, first)]:
         with Peer(Endpoint(subscribing)) as subscriber, Peer(Endpoint(publishing)) as publisher:
-            subscriber.subscribe("command", 1)
-            publisher.publish("command", "on", 1, retain=True, MessageExpiryInterval=10)
+            with routed(first, second):
+                subscriber.subscribe("command", 1)
+            publisher.publish("command", "on", 1, retain=True, MessageExpiryInterval=600)
             message = subscriber.receive()
             assert message.payload == b"on"
-            assert 1 <= message.properties.MessageExpiryInterval <= 10
+            assert 1 <= message.properties.MessageExpiryInterval <= 600
             # Who joins later takes it from the store.
             with Peer(Endpoint(subscribing)) as late:
                 late.subscribe("command", 1)

@@ -3,7 +3,8 @@
 import re
 import threading
 
-from dunlin import Client, Subscriber, mosquitto_pub, settle, settle_subscriber, until, unique
+from dunlin import Client, Subscriber, mosquitto_pub, scaled, settle, settle_subscriber, unique, until
+from test_node_status import routed
 
 
 def test_a_retained_message_reaches_nodes_that_join_later(cluster):
@@ -66,7 +67,7 @@ def test_survivors_keep_serving_while_a_node_dies_and_comes_back(cluster):
 
         def publish():
             nonlocal sent
-            while not stopped.is_set():
+            while not stopped.wait(scaled(0.01, 0)):
                 publisher.publish(topic, str(sent), 1)
                 sent += 1
 
@@ -132,7 +133,8 @@ def test_after_suback_a_publish_at_another_node_is_delivered(cluster):
         settle(subscriber, linked, [second])
         for number in range(50):
             # At QoS 0 and at once: what is not routed yet is lost, and nothing would repeat it.
-            subscriber.subscribe(f"at-once/{number}")
+            with routed(first, second):
+                subscriber.subscribe(f"at-once/{number}")
             publisher.publish(f"at-once/{number}", str(number), qos=0)
         assert subscriber.payloads(50) == [str(number) for number in range(50)]
 

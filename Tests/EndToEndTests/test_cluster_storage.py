@@ -7,12 +7,13 @@ import threading
 
 import pytest
 
-from dunlin import DUP, PUBLISH, PUBREC, Client, RawSession, settle, until
+from dunlin import DUP, PATIENCE, PUBLISH, PUBREC, Client, RawSession, scaled, settle, until
+from test_node_status import routed
 
 pytestmark = pytest.mark.alone
 
 # How often the subscriber's node is killed: fifty and more by hand.
-KILLS = int(os.environ.get("DUNLIN_PEER_KILLS", "4"))
+KILLS = int(os.environ.get("DUNLIN_PEER_KILLS", scaled("1", "4")))
 
 
 class Publisher(threading.Thread):
@@ -38,13 +39,13 @@ class Publisher(threading.Thread):
             self.failure = error
 
 
-def test_what_is_acknowledged_at_another_node_outlives_kills_of_the_subscribers_node(cluster, tmp_path):
-    seed = random.randrange(2**32)
+def test_what_is_acknowledged_at_another_node_outlives_kills_of_the_subscribers_node(cluster, tmp_path, seed):
     generator = random.Random(seed)
     home = cluster.node()
     node = cluster.node(join=[home], flags=["--data", str(tmp_path / "data")])
     with Client(node, "away", clean=False, expiry=3600) as subscriber:
-        subscriber.subscribe("numbers/#", 2)
+        with routed(home, node):
+            subscriber.subscribe("numbers/#", 2)
     publishers = [Publisher(home, 1), Publisher(home, 2)]
     for publisher in publishers:
         publisher.start()
@@ -54,13 +55,12 @@ def test_what_is_acknowledged_at_another_node_outlives_kills_of_the_subscribers_
         until(
             lambda: any(len(p.acknowledged) >= count or p.failure for p, count in zip(publishers, counts)),
             f"messages are acknowledged (seed {seed})",
-            30,
         )
         node.kill()
         node.start()
     for publisher in publishers:
         publisher.ends.set()
-        publisher.join(30)
+        publisher.join(PATIENCE)
         assert publisher.failure is None, (seed, publisher.failure)
     received = {1: [], 2: []}
     with Client(node, "away", clean=False, expiry=3600) as subscriber:
@@ -129,6 +129,7 @@ def test_what_a_killed_node_could_not_send_on_is_sent_on_when_its_publisher_repe
             assert numbers == [b"1", b"2", b"3"]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("has_come", [True, False], ids=["come from the other node", "begun"])
 def test_so_it_is_for_a_session_that_has_since(cluster, tmp_path, has_come):
     patient = ["--gossip-profile", "wan"]

@@ -1,5 +1,6 @@
 """The command line: what it prints, what it refuses, how it ends."""
 
+import functools
 import pathlib
 import re
 import signal
@@ -32,6 +33,7 @@ def settings(done):
     return {key: (value, source) for key, value, source in rows}
 
 
+@functools.cache
 def flags_of(*command):
     return set(re.findall(r"--[a-z][a-z0-9-]+", run(*command, "--help").stdout))
 
@@ -50,6 +52,7 @@ def test_version_and_help_go_to_standard_output():
     assert "--join" in run("--help").stdout
 
 
+@functools.cache
 def commands(*outer):
     return re.findall(r"^  ([a-z]+) {2,}", run(*outer, "--help").stdout.partition("SUBCOMMANDS:")[2], re.MULTILINE)
 
@@ -169,7 +172,7 @@ def test_sighup_at_any_moment_of_the_start_ends_nothing():
         until(lambda: handles(process.pid, signal.SIGHUP) or process.poll() is not None, "SIGHUP is ignored or caught")
         ready = threading.Event()
         threading.Thread(target=lambda: process.stdout.readline() and ready.set(), daemon=True).start()
-        while not ready.is_set() and process.poll() is None:
+        while not ready.wait(0.001) and process.poll() is None:
             process.send_signal(signal.SIGHUP)
         assert process.poll() is None
     finally:
@@ -301,7 +304,7 @@ def test_an_unreachable_seed_is_logged_and_retried(cluster):
         assert client.payloads(1) == ["yes"]
     # And it joins when the seed appears.
     late = cluster.node("late", address="127.0.0.1", ports={"gossip": port})
-    node.wait_for_log(late.name, seconds=20)
+    node.wait_for_log(late.name)
 
 
 def test_a_seed_that_does_not_resolve_is_logged(cluster):

@@ -11,6 +11,8 @@ from dunlin import BINARY, ENVIRONMENT, ROOT
 
 MOSQUITTO = shutil.which("mosquitto", path="/usr/sbin:/usr/local/sbin:/usr/bin")
 
+pytestmark = pytest.mark.full
+
 
 def compare(*arguments):
     command = [sys.executable, ROOT / "Benchmarks/compare.py", "--node", BINARY, "--seconds", "0.1", *arguments]

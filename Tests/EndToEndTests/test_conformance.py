@@ -104,10 +104,10 @@ def test_a_message_that_was_sent_does_not_expire(one):
         with client(one, name, flags=0, props=SESSION_EXPIRY) as raw:
             raw.send(subscribe(topic, options=2))
             assert raw.packet()[0] == SUBACK
-            sender.send(publish(topic, b"x", qos=2, props=b"\x02" + u32(1)))
+            sender.send(publish(topic, b"x", qos=2, props=b"\x02" + u32(5)))
             flags, _, identifier, _, _ = message(raw)
             assert flags == 2 << 1
-        end = time.monotonic() + 1.5
+        end = time.monotonic() + 5.5
         until(lambda: time.monotonic() > end, "the message's expiry")
         with client(one, name, flags=0, props=SESSION_EXPIRY) as raw:
             assert raw.session_present

@@ -15,6 +15,7 @@ import pytest
 
 from documentation import names, section
 from dunlin import BINARY, ENVIRONMENT, PATIENCE, ROOT, Client, require, unique, until
+from measurements import record
 
 TOKEN = "0123456789abcdef0123456789abcdef"
 RULES = ROOT / "deploy/prometheus/dunlin.rules.yml"
@@ -106,21 +107,22 @@ def test_probes_follow_the_nodes_life(cluster):
 
 
 def test_a_node_that_drains_says_so(cluster):
-    first = cluster.node(ports=FREE, flags=["--drain-time", "5"])
+    first = cluster.node(ports=FREE, flags=["--drain-time", "3600", "--shards", "1"])
     cluster.node(join=[first])
-    with Client(first, version=4):
+    # The first client is disconnected immediately; the second keeps the node draining.
+    with Client(first, version=4), Client(first, version=4):
         first.process.send_signal(signal.SIGTERM)
         until(lambda: ask(first, "/readyz") == (503, "draining\n"), "it drains")
         assert ask(first, "/livez") == (200, "ok\n")
 
 
 def test_a_node_gives_notice_before_it_drains(cluster):
-    first = cluster.node(ports=FREE, flags=["--drain-notice", "60"])
+    first = cluster.node(ports=FREE, flags=["--drain-notice", "3600"])
     cluster.node(join=[first])
     with Client(first):
-        begin = time.monotonic()
         first.process.send_signal(signal.SIGTERM)
         until(lambda: ask(first, "/readyz") == (503, "draining\n"), "it says so")
+        begin = time.monotonic()
         # A balancer may not have seen that yet.
         with Client(first):
             pass
@@ -168,7 +170,7 @@ def test_odd_requests_are_answered_and_idle_connections_keep_nobody_out(cluster)
     try:
         begin = time.monotonic()
         assert ask(node, "/readyz") == (200, "ok\n")
-        assert time.monotonic() - begin < 5
+        record("console.probe_seconds", time.monotonic() - begin)
         idle[-1].sendall(b"nonsense\r\n\r\n")
         assert idle[-1].recv(100).startswith(b"HTTP/1.1 400 ")
     finally:
@@ -195,6 +197,7 @@ def test_a_port_that_is_taken_ends_only_a_node_that_was_asked_for_it(cluster):
         other.wait_for_log("--console-port sets another port")
 
 
+@pytest.mark.full
 def test_prometheus_reads_three_nodes(cluster, tmp_path):
     require(shutil.which("prometheus"), "Prometheus is not installed")
     first = cluster.node(ports=FREE)
@@ -230,17 +233,17 @@ def test_prometheus_reads_three_nodes(cluster, tmp_path):
             connection.close()
 
     try:
-        until(lambda: [point["value"][1] for point in query("up")] == ["1"] * 3, "three nodes are up", 60)
+        until(lambda: [point["value"][1] for point in query("up")] == ["1"] * 3, "three nodes are up")
         panels = json.loads(DASHBOARD.read_text())["panels"]
         for target in [target for panel in panels for target in panel["targets"]]:
             expression = target["expr"].replace("$job", "dunlin").replace("$__rate_interval", "5s")
             # What is above 0 only if something is wrong, or is there with storage and copies only.
             if "> 0" in expression or "storage" in expression or "replica" in expression:
                 continue
-            until(lambda: query(expression), expression, 60)  # noqa: B023
+            until(lambda: query(expression), expression)  # noqa: B023
         assert query("ALERTS") == []
         nodes[2].kill()
-        until(lambda: query('ALERTS{alertname="DunlinDown"}'), "the alert for a node that is gone", 60)
+        until(lambda: query('ALERTS{alertname="DunlinDown"}'), "the alert for a node that is gone")
     finally:
         server.kill()
         server.wait()

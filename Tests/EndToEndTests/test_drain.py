@@ -5,7 +5,7 @@ import signal
 import threading
 import time
 
-from dunlin import DISCONNECT, PATIENCE, Client, RawSession, settle, unique, until
+from dunlin import DISCONNECT, PATIENCE, Client, RawSession, scaled, settle, unique, until
 from mqtt5 import Endpoint, Peer
 from test_members import command
 
@@ -60,36 +60,37 @@ def test_they_are_spread_over_a_time_and_nobody_is_sent_to_a_node_that_stops_too
     watchers = [threading.Thread(daemon=True, target=watch, args=(session,)) for session in sessions]
     for watcher in watchers:
         watcher.start()
+    began = time.monotonic()
     assert first.terminate() == 0
     for thread in watchers + ends:
         thread.join(PATIENCE)
     assert goodbye(busy[0])[0] == goodbye(busy[1])[0] == USE_ANOTHER_SERVER
     assert len(times) == 10
-    assert max(times) - min(times) > 1
+    assert max(times) - began > 1
     assert servers == {(USE_ANOTHER_SERVER, third.host)}
 
 
 def test_without_other_nodes_clients_are_closed_at_once(cluster):
-    node = cluster.node(flags=["--drain-time", "60"])
+    node = cluster.node(flags=["--drain-time", "3600"])
     with RawSession(node, unique("c"), version=5) as session:
         assert node.terminate() == 0
         assert goodbye(session) == (SERVER_SHUTTING_DOWN, None)
 
 
-def interrupt(node, begin):
-    """Ctrl-C, later than what came at `begin` by so much that it is another one."""
+def interrupt(node):
+    """Sends SIGINT after a pause, so that the node does not treat it as a repeat of the previous signal."""
+    begin = time.monotonic()
     until(lambda: time.monotonic() - begin > 0.2, "the next signal is no repetition")
     node.process.send_signal(signal.SIGINT)
-    return time.monotonic()
 
 
 def test_a_second_interrupt_ends_the_drain_and_all_is_stored(cluster, tmp_path):
     node = cluster.node(flags=["--drain-time", "3600", "--data", str(tmp_path / "data")])
     other = cluster.node(join=[node])
     sessions = [RawSession(node, unique("c"), version=5) for _ in range(5)]
-    begin = interrupt(node, time.monotonic())
+    interrupt(node)
     node.wait_for_log("sending clients to other nodes.*second")
-    interrupt(node, begin)
+    interrupt(node)
     assert node.process.wait(PATIENCE) == 0
     assert {goodbye(session) for session in sessions} == {(USE_ANOTHER_SERVER, other.host)}
     # As after any stop in order.
@@ -102,10 +103,10 @@ def test_a_signal_after_the_command_leaves_the_drain_its_time(cluster):
     first, last = RawSession(node, unique("c"), version=5), RawSession(node, unique("c"), version=5)
     assert command("drain", "--node", node.name, folder=node.control).returncode == 0
     assert goodbye(first)[0] == USE_ANOTHER_SERVER
-    begin = interrupt(node, time.monotonic())
+    interrupt(node)
     last.send(PINGREQ, b"")
     assert last.packet() == (PINGRESP, b"")
-    interrupt(node, begin)
+    interrupt(node)
     assert goodbye(last)[0] == USE_ANOTHER_SERVER
     assert node.process.wait(PATIENCE) == 0
 
@@ -125,7 +126,7 @@ def test_a_command_stops_a_node_in_the_same_way(cluster):
 
 def test_sessions_of_clients_that_are_away_are_given_to_the_other_nodes(cluster):
     nodes = cluster.grow(3)
-    topic, names = unique("kept"), [unique("away") for _ in range(20)]
+    topic, names = unique("kept"), [unique("away") for _ in range(scaled(4, 20))]
     for name in names:
         with Client(nodes[0], name, clean=False, expiry=300) as client:
             client.subscribe(topic, 1)
@@ -134,7 +135,7 @@ def test_sessions_of_clients_that_are_away_are_given_to_the_other_nodes(cluster)
         for number in range(100):
             publisher.publish(topic, str(number), 1)
     assert nodes[0].terminate() == 0
-    nodes[0].wait_for_log("left=0 offered=20 .*other nodes have the sessions of clients that are away")
+    nodes[0].wait_for_log(f"left=0 offered={len(names)} .*other nodes have the sessions of clients that are away")
     with Client(nodes[1]) as publisher:
         publisher.publish(topic, "afterwards", 1)
     for name in names:
@@ -154,20 +155,27 @@ def test_a_will_that_waits_for_its_delay_goes_with_its_session(cluster):
                 Endpoint(first),
                 name,
                 clean=False,
-                will={"topic": f"{will}/{name}", "payload": "gone", "qos": 1, "properties": {"WillDelayInterval": 6}},
-                SessionExpiryInterval=300,
+                will={
+                    "topic": f"{will}/{name}",
+                    "payload": "gone",
+                    "qos": 1,
+                    "properties": {"WillDelayInterval": delay},
+                },
+                SessionExpiryInterval=3600,
             )
-            for name in (heir, stays)
+            for name, delay in ((heir, 3600), (stays, 6))
         ]
         start = time.monotonic()
         assert first.terminate() == 0
-        assert time.monotonic() - start < 5
         with Client(second, heir, clean=False, expiry=300) as back:
             assert back.session_present
             # Of the one that does not come back it is published when it is due.
             message = watcher.receive()
             assert (message.topic, message.payload) == (f"{will}/{stays}", b"gone")
             assert time.monotonic() - start > 5.5
-            assert watcher.messages.empty()
+        # Ending the session would publish the cancelled will if it were still pending.
+        Client(second, heir).close()
+        watcher.publish(f"{will}/end", "end", 1)
+        assert watcher.payloads(1) == ["end"]
         for peer in peers:
             peer.drop()

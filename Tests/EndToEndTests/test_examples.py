@@ -1,14 +1,17 @@
 """The programs in Examples do what their comments say."""
 
 import subprocess
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
-from dunlin import PATIENCE, ROOT, Client, Tool, require, until
+from dunlin import BINARY, PATIENCE, Client, Tool, require, until
 from network import within_namespace
 
-PROGRAMS = ROOT / ".build/release"
+pytestmark = pytest.mark.full
+
+PROGRAMS = Path(BINARY).parent
 # Where they listen.
 BROKER = SimpleNamespace(name="the example", mqtt=("127.0.0.1", 1883))
 

@@ -4,8 +4,10 @@ import threading
 
 import pytest
 
-from dunlin import Client, unique, until
+from dunlin import Client, scaled, unique, until
+from test_node_status import routed
 from test_replicas import in_step
+from tiers import full_only
 
 
 def flags(tmp_path, name, has_data):
@@ -13,7 +15,7 @@ def flags(tmp_path, name, has_data):
     return ["--replicas", "1", *data]
 
 
-@pytest.fixture(params=[2, 3])
+@pytest.fixture(params=[full_only(2), 3])
 def nodes(request, cluster, tmp_path, has_data):
     """Nodes of which each has a backup."""
     first = cluster.node("n0", flags=flags(tmp_path, "n0", has_data))
@@ -53,26 +55,27 @@ def test_what_others_publish_while_the_node_dies_reaches_its_sessions_once_and_i
     first, *others = nodes
     topic = unique("flow")
     with Client(first, "away", clean=False, expiry=3600) as subscriber:
-        subscriber.subscribe(topic, 2)
-    acknowledged = []
+        with routed(*nodes):
+            subscriber.subscribe(topic, 2)
+    acknowledged, count = [], scaled(150, 600)
 
     def publish():
         with Client(others[-1]) as publisher:
-            for number in range(600):
+            for number in range(count):
                 publisher.publish(topic, str(number), 1 + number % 2)
                 acknowledged.append(number)
 
     thread = threading.Thread(target=publish)
     thread.start()
-    until(lambda: len(acknowledged) > 200, "the publisher is under way")
+    until(lambda: len(acknowledged) > count // 3, "the publisher is under way")
     first.kill()
     with Client(others[0], "away", clean=False, expiry=3600) as subscriber:
         assert subscriber.session_present
         thread.join()
-        received = [int(payload) for payload in subscriber.payloads(600)]
+        received = [int(payload) for payload in subscriber.payloads(count)]
         # The client hands out a QoS 2 message later than a QoS 1 message: when it is released.
         for qos in (1, 2):
-            assert [number for number in received if 1 + number % 2 == qos] == list(range(qos - 1, 600, 2))
+            assert [number for number in received if 1 + number % 2 == qos] == list(range(qos - 1, count, 2))
         assert subscriber.messages.empty()
 
 
@@ -80,7 +83,8 @@ def test_a_node_that_is_back_has_nothing_old_and_loses_nothing_new(nodes):
     first, *others = nodes
     topic = unique("back")
     with Client(first, "away", clean=False, expiry=3600) as subscriber:
-        subscriber.subscribe(topic, 2)
+        with routed(*nodes):
+            subscriber.subscribe(topic, 2)
     with Client(others[0]) as publisher:
         for number in range(10):
             publisher.publish(topic, str(number), 2)
@@ -104,7 +108,8 @@ def test_wills_of_a_killed_nodes_clients_are_published_once(nodes):
     first, *others = nodes
     topic = unique("will")
     with Client(others[0]) as watcher:
-        watcher.subscribe(f"{topic}/#", 1)
+        with routed(*nodes):
+            watcher.subscribe(f"{topic}/#", 1)
         clients = [
             Client(first, will={"topic": f"{topic}/{number}", "payload": str(number), "qos": 1}) for number in range(3)
         ]

@@ -4,13 +4,16 @@
 """
 
 import os
+import time
 
 import pytest
 
 from crowd import RATE, Crowd
+from dunlin import PATIENCE
 from test_failover_rounds import cluster_with_copies, told, wait_for_copies
 from test_node_status import wait_for_links
 from test_replicas import in_step
+from tiers import full_only
 from wire import CONNACK, connect, packet
 
 # For how many seconds the network is broken each time: by hand 1,60,900.
@@ -22,12 +25,12 @@ SHORT_CUT = 4
 # Messages of each publisher that may wait: a node keeps 100,000 for a client, and who changes sides may have all twice.
 WAITING = 10_000
 
-pytestmark = [pytest.mark.alone, pytest.mark.timeout(60 + sum(60 + 3 * seconds for seconds in CUTS))]
+pytestmark = [pytest.mark.alone, pytest.mark.timeout(600 + sum(60 + 3 * seconds for seconds in CUTS))]
 
 
 @pytest.mark.parametrize(
     ("network", "where", "is_one_way"),
-    [(2, "data", False), (3, "memory", False), (2, "memory", True), (3, "data", True)],
+    [(2, "data", False), full_only(3, "memory", False), full_only(2, "memory", True), full_only(3, "data", True)],
     indirect=["network"],
     ids=["2 with data", "3 with memory", "2 with memory, one way", "3 with data, one way"],
 )
@@ -40,6 +43,7 @@ def test_the_network_is_cut_under_load_and_heals(cluster, network, tmp_path, see
             crowd.rate = min(RATE, WAITING / seconds)
             crowd.go_on(500)
             far, host = crowd.random.choice([*zip(nodes, network.hosts, strict=True)])
+            began = time.monotonic()
             if is_one_way:
                 for other in set(network.hosts) - {host}:
                     network.cut_one_way(host, other)
@@ -51,12 +55,12 @@ def test_the_network_is_cut_under_load_and_heals(cluster, network, tmp_path, see
             crowd.call(0.3)
             crowd.go_on_for(seconds / 2)
             network.heal()
-            if seconds > SHORT_CUT:
+            if time.monotonic() - began > SHORT_CUT:
                 crowd.during(lambda: wait_for_links(*nodes))
             crowd.unite()
             crowd.rate = RATE
             crowd.go_on(1000)
-            crowd.settle(60 + seconds)
+            crowd.settle(2 * PATIENCE + seconds)
             crowd.during(lambda: wait_for_copies(nodes))
     with told("the end", seed):
         # What is doubled or late would come now.
@@ -66,6 +70,7 @@ def test_the_network_is_cut_under_load_and_heals(cluster, network, tmp_path, see
     print(crowd.figures())
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("network", [3], indirect=True)
 def test_a_client_finds_its_session_just_after_its_node_and_the_backup_were_given_up(cluster, network, tmp_path):
     owner, *others = nodes = cluster_with_copies(cluster, tmp_path, False, network.hosts)

@@ -12,7 +12,7 @@ from test_failover_rounds import cluster_with_copies, told, wait_for_copies
 from test_node_status import wait_for_links
 from test_replicas import in_step
 
-pytestmark = [pytest.mark.alone, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.full, pytest.mark.alone]
 
 
 def connect(node):

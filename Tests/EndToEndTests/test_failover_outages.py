@@ -18,12 +18,13 @@ from test_node_status import wait_for_links
 # How often it happens to each cluster: more often by hand.
 OUTAGES = int(os.environ.get("DUNLIN_OUTAGES", "1"))
 
-pytestmark = [pytest.mark.alone, pytest.mark.timeout(60 + 30 * OUTAGES)]
+pytestmark = [pytest.mark.alone, pytest.mark.timeout(600 + 30 * OUTAGES)]
 
 
 @pytest.mark.parametrize(
     ("network", "where"), [(2, "data"), (3, "memory")], indirect=["network"], ids=["2 with data", "3 with memory"]
 )
+@pytest.mark.full
 def test_a_host_falls_silent_under_load_and_its_node_starts_again(cluster, network, tmp_path, seed, where):
     nodes = cluster_with_copies(cluster, tmp_path, where == "data", network.hosts)
     crowd = Crowd(nodes, seed)
@@ -63,6 +64,7 @@ def stopped(nodes):
             node.process.send_signal(signal.SIGCONT)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("count", [2, 3])
 def test_all_nodes_are_killed_under_load_and_their_copies_are_old(cluster, tmp_path, seed, count):
     nodes = cluster_with_copies(cluster, tmp_path, True, [None] * count)

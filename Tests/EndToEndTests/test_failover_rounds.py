@@ -10,16 +10,17 @@ import os
 import pytest
 
 from crowd import Crowd
-from dunlin import PATIENCE, until
+from dunlin import PATIENCE, scaled, until
 from power import SYNC_DELAY, Disk
 from test_node_status import wait_for_links
 from test_replicas import in_step
+from tiers import full_only
 
 # How often a node is killed, spread over four kinds of cluster: a hundred times by hand.
-FAILOVERS = int(os.environ.get("DUNLIN_FAILOVERS", "10"))
+FAILOVERS = int(os.environ.get("DUNLIN_FAILOVERS", scaled("4", "10")))
 KINDS = [(2, "data"), (2, "memory"), (3, "data"), (3, "memory")]
 
-pytestmark = [pytest.mark.alone, pytest.mark.timeout(60 + 15 * FAILOVERS)]
+pytestmark = [pytest.mark.alone, pytest.mark.timeout(600 + 15 * FAILOVERS)]
 
 
 def cluster_with_copies(cluster, tmp_path, has_data, hosts, flags=(), replicas=1):
@@ -52,7 +53,9 @@ def told(moment, seed):
         raise AssertionError(f"{moment}: {error}\n{how}") from error
 
 
-@pytest.mark.parametrize("kind", range(len(KINDS)), ids=[f"{count} with {where}" for count, where in KINDS])
+@pytest.mark.parametrize(
+    "kind", [full_only(0), full_only(1), 2, full_only(3)], ids=[f"{count} with {where}" for count, where in KINDS]
+)
 def test_a_node_dies_under_load_again_and_again(cluster, tmp_path, seed, kind):
     count, where = KINDS[kind]
     nodes = cluster_with_copies(cluster, tmp_path, where == "data", [None] * count)
@@ -77,6 +80,7 @@ def test_a_node_dies_under_load_again_and_again(cluster, tmp_path, seed, kind):
     print(crowd.figures())
 
 
+@pytest.mark.full
 def test_a_backup_gets_a_whole_copy_while_load_goes_on_and_the_disk_is_slow(cluster, tmp_path, seed):
     disk = Disk(tmp_path / "slow")
     flags = ["--replicas", "1", "--data"]

@@ -8,6 +8,7 @@ import time
 
 import pytest
 
+import dunlin
 import wire
 from dunlin import require, until
 from test_failover_rounds import cluster_with_copies
@@ -15,9 +16,9 @@ from test_node_status import status
 
 CLIENTS = int(os.environ.get("DUNLIN_STORM_CLIENTS", "10000"))
 # The last clients wait for all others.
-PATIENCE = 90
+PATIENCE = 3 * dunlin.PATIENCE
 
-pytestmark = [pytest.mark.alone, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.full, pytest.mark.alone]
 
 
 @pytest.fixture

@@ -6,6 +6,7 @@ import pytest
 
 from durable import Flow
 from test_failover_rounds import cluster_with_copies
+from test_node_status import routed
 from test_replicas import in_step
 from wire import PUBREC, publish
 
@@ -20,12 +21,14 @@ def roles(nodes):
     return owner, backup, third
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("network", [3], indirect=True)
 def test_without_disks_the_publishers_node_keeps_what_the_backup_lacks(cluster, network, tmp_path):
     nodes = cluster_with_copies(cluster, tmp_path, False, network.hosts)
     owner, backup, third = roles(nodes)
     with Flow(owner, "away") as subscriber:
-        subscriber.subscribe("kept", 1)
+        with routed(*nodes):
+            subscriber.subscribe("kept", 1)
     with Flow(third, "publisher", clean=True) as publisher:
         network.cut(*(network.hosts[nodes.index(node)] for node in (owner, backup)))
         publisher.publish("kept", b"on two nodes")
@@ -36,10 +39,12 @@ def test_without_disks_the_publishers_node_keeps_what_the_backup_lacks(cluster, 
             assert subscriber.message(*subscriber.packet()).payload == b"on two nodes"
 
 
+@pytest.mark.full
 def test_a_message_that_is_sent_again_is_not_for_sessions_whose_copies_have_it(cluster, tmp_path):
     owner, backup, third = roles(cluster_with_copies(cluster, tmp_path, False, [None] * 3))
     with Flow(third, "far") as far:
-        far.subscribe("kept/#", 2)
+        with routed(owner, backup, third):
+            far.subscribe("kept/#", 2)
     with Flow(owner, "near") as near, Flow(owner, "publisher") as publisher:
         near.subscribe("kept/#", 2)
         # The publisher's answer waits for this node.

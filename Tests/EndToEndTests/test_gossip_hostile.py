@@ -4,6 +4,8 @@ member."""
 import socket
 import time
 
+import pytest
+
 from dunlin import Client, settle, unique, until
 
 
@@ -44,6 +46,8 @@ def flood(nodes, packets):
                 sender.sendto(packet, (node.address, node.ports["gossip"]))
 
 
+@pytest.mark.full
+@pytest.mark.alone
 def test_members_that_are_made_up_take_a_bounded_amount_of_memory_and_nobodys_place(cluster):
     nodes = cluster.grow(3)
     first, second, third = nodes
@@ -51,13 +55,13 @@ def test_members_that_are_made_up_take_a_bounded_amount_of_memory_and_nobodys_pl
     with Client(second) as client:
         client.subscribe(topic, 1)
         settle(client, topic, [first, third])
-        before = resident(first)
+        before, began = resident(first), time.monotonic()
 
         def is_full():
             flood([first], (alive(f"fake{number}", number) for number in range(20_000)))
             return "the table is full" in first.log()
 
-        until(is_full, "more members are made up than are taken", 30)
+        until(is_full, "more members are made up than are taken")
         grown = resident(first) - before
         print(f"\n20000 made-up members: {grown / (1 << 20):.1f} MiB more")
         assert grown < 64 << 20
@@ -65,7 +69,7 @@ def test_members_that_are_made_up_take_a_bounded_amount_of_memory_and_nobodys_pl
             for other in nodes:
                 assert f"name={other.name} [Gossip] member failed" not in node.log()
             # Five hundred in ten seconds, of what would be many thousands.
-            assert node.log().count("name=fake") <= 1_500
+            assert node.log().count("name=fake") <= 500 * (3 + (time.monotonic() - began) // 10)
         # They are one broker still, and a death is noticed.
         settle(client, topic, [first, third])
         seen = first.log_length()

@@ -74,10 +74,6 @@ def ring(cluster, keys, key, tmp_path):
     agent.kill()
 
 
-def complaints(agent):
-    return [line for line in agent.log().splitlines() if re.search(r"\[(ERR|WARN)\].*memberlist", line)]
-
-
 def test_a_new_key_has_32_bytes_and_is_another_each_time():
     first, second = new_key(), new_key()
     assert len(base64.b64decode(first, validate=True)) == 32
@@ -90,12 +86,12 @@ def test_an_agent_with_the_key_is_in_the_ring_and_sees_leave_and_death(cluster, 
     ring.wait_for_status(third, "alive")
     assert second.terminate() == 0
     ring.wait_for_status(second, "left")
-    assert complaints(ring) == []
+    assert ring.complaints() == []
     third.kill()
     ring.wait_for_status(third, "failed")
     seen = first.log_length()
     ring.kill()
-    first.wait_for_log(rf"{ring.name}.*failed|failed.*{ring.name}", start=seen, seconds=15)
+    first.wait_for_log(rf"{ring.name}.*failed|failed.*{ring.name}", start=seen)
     assert "gossip: dropped" not in first.log()
 
 
@@ -106,6 +102,7 @@ def test_the_agents_leave_is_left(cluster, ring):
         node.wait_for_log(rf"{ring.name}\b.*left", start=seen[node])
 
 
+@pytest.mark.full
 def test_keys_change_under_traffic(cluster, ring, keys, key):
     new = new_key()
     for step, argument, content in [
@@ -125,7 +122,7 @@ def test_keys_change_under_traffic(cluster, ring, keys, key):
         assert not re.search(r"failed|gossip: dropped", node.log()), node.log()
     for node in cluster.nodes:
         ring.wait_for_status(node, "alive")
-    assert complaints(ring) == []
+    assert ring.complaints() == []
 
 
 def test_a_node_without_the_key_stays_out_and_both_logs_say_why(cluster, keys):

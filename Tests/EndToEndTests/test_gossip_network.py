@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from dunlin import until
+from dunlin import PATIENCE, until
 from serf import SerfAgent
 from test_gossip_keys import Keys, new_key
 
@@ -47,7 +47,7 @@ def view(member):
     return members(member)
 
 
-def wait_for_views(ring, groups, seconds):
+def wait_for_views(ring, groups):
     """Until each takes those of its own group for alive, and all others for failed."""
 
     def wrong():
@@ -58,20 +58,20 @@ def wait_for_views(ring, groups, seconds):
                     return f"{member.name} sees {seen}"
         return None
 
-    until(lambda: wrong() is None, f"all see {[[member.name for member in group] for group in groups]}", seconds)
+    until(lambda: wrong() is None, f"all see {[[member.name for member in group] for group in groups]}", 2 * PATIENCE)
 
 
-@pytest.mark.timeout(180)
+@pytest.mark.full
 @pytest.mark.parametrize("network", [5], indirect=True)
 def test_a_ring_of_both_kinds_is_torn_and_heals(network, mixed):
     n1, n2, n3, s1, s2 = mixed
-    wait_for_views(mixed, [mixed], 30)
+    wait_for_views(mixed, [mixed])
     hosts = dict(zip(mixed, network.hosts))
     sides = [[n1, n2, s1], [n3, s2]]
     network.partition(*([hosts[member] for member in side] for side in sides))
-    wait_for_views(mixed, sides, 30)
+    wait_for_views(mixed, sides)
     network.heal()
-    wait_for_views(mixed, [mixed], 60)
+    wait_for_views(mixed, [mixed])
     for agent in (s1, s2):
         assert not re.search(r"\[ERR\].*(onflict|decrypt|version)", agent.log()), agent.log()
 
@@ -85,7 +85,7 @@ def test_a_seeds_name_is_looked_up_anew_and_all_its_addresses_are_used(cluster, 
     late = cluster.node(address=second.address, prefix=second.prefix, join=["ring.test"])
     late.wait_for_log("seed=ring.test:7946 .*cannot join through seed")
     second.write_names(ring_test=["10.89.0.77", "fd00::77", "10.89.0.78", first.address])
-    late.wait_for_log("joined through seed", seconds=30)
+    late.wait_for_log("joined through seed")
     for node, other in [(inside, late), (late, inside)]:
         node.wait_for_log(rf"name={other.name}\b.*member joined")
 
@@ -129,6 +129,7 @@ def test_a_ring_speaks_ipv6(network, cluster):
         node.wait_for_log(rf"address=fd00::3:\d+ .*name={killed.name}\b.*member failed")
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("network", [4], indirect=True)
 def test_a_node_passes_on_between_agents_what_is_to_be_forgotten(cluster, network, tmp_path):
     hosts = network.hosts

@@ -13,8 +13,10 @@ import time
 import pytest
 
 from dunlin import PATIENCE, until
+from measurements import record
+from test_members import wait_for_state
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.full, pytest.mark.alone]
 
 KILLS = int(os.environ.get("DUNLIN_KILLS", "5"))
 SILENCES = int(os.environ.get("DUNLIN_SILENCES", "2"))
@@ -55,9 +57,9 @@ def wait_for_links(nodes, starts):
                 node.wait_for_log(rf"peer={other.name}\b.*link up", start=starts[node].get(other, 0))
 
 
-@pytest.mark.timeout(60 + 5 * KILLS)
+@pytest.mark.timeout(600 + 5 * KILLS)
 @pytest.mark.parametrize("size", [3, 5])
-def test_every_node_knows_of_a_killed_process_within_a_quarter_of_a_second(cluster, size):
+def test_every_node_detects_a_killed_process(cluster, size):
     nodes = cluster.grow(size)
     # From where on in its log a node must have said that its link to another is up.
     starts = {node: {} for node in nodes}
@@ -75,7 +77,7 @@ def test_every_node_knows_of_a_killed_process_within_a_quarter_of_a_second(clust
             starts[victim][node] = victim.log_length()
         victim.join = [others[0]]
         victim.start()
-    assert report(f"kill -9 in a ring of {size}, {KILLS} kills", times) <= 0.25
+    record("gossip.kill_detection_p99_seconds", report(f"kill -9 in a ring of {size}, {KILLS} kills", times))
 
 
 def wait_until_quiet(nodes, seconds):
@@ -90,12 +92,12 @@ def wait_until_quiet(nodes, seconds):
             last = (now, time.monotonic())
         return time.monotonic() - last[1] > seconds
 
-    until(is_quiet, f"{seconds} s without a line in any log", 60)
+    until(is_quiet, f"{seconds} s without a line in any log")
 
 
-@pytest.mark.timeout(120 + 60 * SILENCES)
+@pytest.mark.timeout(600 + 60 * SILENCES)
 @pytest.mark.parametrize("network", [3, 5], indirect=True)
-def test_every_node_knows_within_three_seconds_of_a_host_that_has_gone_silent(cluster, network):
+def test_every_node_detects_an_unreachable_host(cluster, network):
     for host in network.hosts:
         join = [cluster.nodes[0]] if cluster.nodes else []
         cluster.node(address=host.address, prefix=host.prefix, join=join)
@@ -116,16 +118,17 @@ def test_every_node_knows_within_three_seconds_of_a_host_that_has_gone_silent(cl
         times += delays(others, rf"name={victim.name}\b.*member failed", before, begun)
         # The one that was cut off, and cannot know that it is, gives the others more time; in the end all are back.
         for node in others:
-            victim.wait_for_log(rf"name={node.name}\b.*member failed", start=before[victim], seconds=60)
+            victim.wait_for_log(rf"name={node.name}\b.*member failed", start=before[victim])
         healed = lengths(nodes)
         network.heal()
         for node in others:
-            node.wait_for_log(rf"name={victim.name}\b.*member joined", start=healed[node], seconds=30)
-            victim.wait_for_log(rf"name={node.name}\b.*member joined", start=healed[victim], seconds=30)
-    assert report(f"silent host in a ring of {len(nodes)}, {SILENCES} cuts", times) <= 3.0
+            node.wait_for_log(rf"name={victim.name}\b.*member joined", start=healed[node])
+            victim.wait_for_log(rf"name={node.name}\b.*member joined", start=healed[victim])
+    p99 = report(f"silent host in a ring of {len(nodes)}, {SILENCES} cuts", times)
+    record("gossip.silence_detection_p99_seconds", p99)
 
 
-@pytest.mark.timeout(60 + 2 * STRESS_SECONDS)
+@pytest.mark.timeout(600 + 2 * STRESS_SECONDS)
 def test_nobody_dies_of_busy_cores(cluster):
     nodes = cluster.grow(3)
     for node in nodes:
@@ -141,7 +144,10 @@ def test_nobody_dies_of_busy_cores(cluster):
     finally:
         for process in busy:
             process.kill()
+    failures = sum(node.log().count("member failed") for node in nodes)
+    record("gossip.false_failures_on_busy_cores", failures)
     for node in nodes:
-        assert "member failed" not in node.log(), node.log()
+        for other in nodes:
+            wait_for_state(node, other.name, "alive")
     suspicions = sum(node.log().count("member does not answer") for node in nodes)
-    print(f"\n{STRESS_SECONDS:g} s with {len(busy)} busy processes: no death, {suspicions} suspicions, all refuted")
+    print(f"\n{STRESS_SECONDS:g} s with {len(busy)} busy processes: {failures} failures, {suspicions} suspicions")

@@ -22,7 +22,7 @@ from wire import (
 
 @pytest.fixture(scope="module")
 def node(shared_cluster):
-    return shared_cluster.node()
+    return shared_cluster.node(flags=["--connect-timeout", "3600"])
 
 
 @pytest.fixture(scope="module")

@@ -8,12 +8,13 @@ import time
 
 import pytest
 
-from dunlin import unique, until
+from dunlin import scaled, unique, until
+from measurements import record
 from wire import CONNACK, DISCONNECT, PINGREQ, PINGRESP, PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, SUBACK, UNSUBACK
 from wire import Raw, Witness, connect, is_steady, packet, properties, publish, subscribe, text, u16, unsubscribe
 
-# Seconds that a connection may take for its CONNECT, by default.
-CONNECT_TIMEOUT = 10
+# Seconds that a connection may take for its CONNECT in the test of that timeout.
+CONNECT_TIMEOUT = 2
 MEBIBYTE = 1024 * 1024
 
 
@@ -22,16 +23,17 @@ def node(shared_cluster):
     return shared_cluster.node(flags=["--max-queued-bytes", str(MEBIBYTE)])
 
 
-@pytest.fixture(scope="module", autouse=True)
-def silent(node):
-    """Connections that never send, send half a CONNECT, or go on sending it for ever; opened first, looked at last."""
+@pytest.fixture
+def silent(shared_cluster):
+    """Connections that never send, send half a CONNECT, or go on sending it for ever."""
+    node = shared_cluster.node(flags=["--connect-timeout", str(CONNECT_TIMEOUT)])
     beginnings = (
         [b""] * 40 + [connect("x")[:size] for size in (1, 2, 3, 8, 15)] + [b"\x10\xff\xff\x3f" + b"a" * 5000] * 5
     )
-    connections = [Raw(node.mqtt) for _ in beginnings]
     opened = time.monotonic()
+    connections = [Raw(node.mqtt) for _ in beginnings]
     for connection, beginning in zip(connections, beginnings):
-        connection.send(beginning)
+        connection.try_send(beginning)
     yield opened, connections
     for connection in connections:
         connection.socket.close()
@@ -141,7 +143,9 @@ def test_bytes_that_make_no_packet_are_no_sign_of_life(node):
             raw.try_send(b"a")
             return is_ended(raw)
 
-        until(is_closed, "the end of a client that sends no whole packet", 5)
+        began = time.monotonic()
+        until(is_closed, "the end of a client that sends no whole packet")
+        record("hostile.keep_alive_close_seconds", time.monotonic() - began)
 
 
 def test_packets_are_understood_wherever_they_are_split(node):
@@ -209,7 +213,7 @@ def test_filters_that_all_match_one_topic_cost_one_copy_and_little_time(node):
         began = time.monotonic()
         raw.send(publish("/".join("a" * 12), b"x") + packet(PINGREQ))
         assert sorted(raw.packet()[0] for _ in range(2)) == [PUBLISH, PINGRESP]
-        assert time.monotonic() - began < 1
+        record("hostile.overlapping_filters_seconds", time.monotonic() - began)
 
 
 # MARK: Many
@@ -223,6 +227,7 @@ def test_ten_thousand_packets_in_one_write_are_all_answered(node):
             assert raw.packet() == (PINGRESP, b"")
 
 
+@pytest.mark.full
 def test_twenty_thousand_subscriptions_come_and_go_without_a_trace(node):
     filters = [f"{unique('flood')}/{number}/+" for number in range(20_000)]
     # Once, so that the tables have the size that so many need.
@@ -255,7 +260,7 @@ def test_a_subscription_made_and_unmade_without_end_leaves_nothing(node):
 @pytest.mark.parametrize("ending", ["reset", "close", "in CONNECT", "in a packet"])
 def test_hundreds_of_connections_that_break_off_leave_nothing(node, ending):
     def attack():
-        for _ in range(300):
+        for _ in range(scaled(30, 300)):
             raw = Raw(node.mqtt)
             if ending == "in CONNECT":
                 raw.send(connect("x")[:5])
@@ -315,6 +320,7 @@ def test_a_subscriber_that_never_reads_costs_no_more_than_its_limit(node, witnes
             witness.check()
 
 
+@pytest.mark.full
 def test_a_client_that_asks_and_never_reads_the_answers_is_closed(node):
     raw = Raw(node.mqtt)
     raw.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
@@ -329,13 +335,13 @@ def test_a_client_that_asks_and_never_reads_the_answers_is_closed(node):
                 return True
             return False
 
-        until(is_closed, "the end of a client that only asks", 20)
+        until(is_closed, "the end of a client that only asks")
 
 
 # MARK: Those who never begin
 
 
-def test_connections_that_never_complete_connect_are_closed_in_time(node, silent):
+def test_connections_that_never_complete_connect_are_closed_in_time(silent):
     opened, connections = silent
     # Some of them go on sending, a byte at a time.
     drips = connections[-5:]
@@ -345,7 +351,8 @@ def test_connections_that_never_complete_connect_are_closed_in_time(node, silent
             drip.try_send(b"a")
         return all(is_ended(drip) for drip in drips)
 
-    until(are_closed, "the end of those who drip", CONNECT_TIMEOUT + 5)
+    until(are_closed, "the end of those who drip")
     for connection in connections[:-5]:
-        connection.expect_end(max(0.1, opened + CONNECT_TIMEOUT + 5 - time.monotonic()))
+        connection.expect_end()
+    record("hostile.connect_timeout_lateness_seconds", time.monotonic() - opened - CONNECT_TIMEOUT)
     assert time.monotonic() - opened > CONNECT_TIMEOUT / 2

@@ -9,13 +9,13 @@ from dataclasses import dataclass
 import pytest
 
 from certificates import make_authority
-from dunlin import unique, until
+from dunlin import PATIENCE, unique, until
 from hostile_packets import MISTAKES
 from webframes import BINARY, CLOSE, CONTINUATION, PING, PONG, TEXT, WebRaw, frame, request, response_head
 from wire import CONNACK, PINGREQ, PINGRESP, PUBACK, PUBLISH, SUBACK, Raw, Witness, connect, is_steady, packet
 from wire import publish, subscribe, u16
 
-CONNECT_TIMEOUT = 10
+CONNECT_TIMEOUT = 2
 ADDRESS = "127.0.0.1"
 
 
@@ -27,7 +27,8 @@ def authority(tmp_path_factory):
 @pytest.fixture(scope="module")
 def node(shared_cluster, authority):
     ports = {"mqtt": 0, "mqtts": 0, "ws": 0, "wss": 0}
-    return shared_cluster.node(flags=authority.flags, address=ADDRESS, ports=ports)
+    # The CONNECT timeout cannot be the reason that a connection is closed.
+    return shared_cluster.node(flags=[*authority.flags, "--connect-timeout", "3600"], address=ADDRESS, ports=ports)
 
 
 @pytest.fixture(scope="module")
@@ -49,9 +50,11 @@ def memory(node, witness):
         yield
 
 
-@pytest.fixture(scope="module", autouse=True)
-def silent(node):
-    """Connections that never get as far as MQTT; opened first, looked at last."""
+@pytest.fixture
+def silent(shared_cluster, authority):
+    """Connections that never get as far as MQTT."""
+    flags = [*authority.flags, "--connect-timeout", str(CONNECT_TIMEOUT)]
+    node = shared_cluster.node(flags=flags, ports={"mqtts": 0, "wss": 0})
     beginnings = [
         ("ws", b""),
         ("ws", b"GET /mqtt HTTP/1.1\r\nHost: x\r\n"),
@@ -64,10 +67,10 @@ def silent(node):
         ("wss", b""),
         ("wss", b"\x16\x03\x01\x02\x00\x01"),
     ]
-    connections = [Raw(address(node, listener)) for listener, _ in beginnings]
     opened = time.monotonic()
+    connections = [Raw(address(node, listener)) for listener, _ in beginnings]
     for connection, (_, beginning) in zip(connections, beginnings):
-        connection.send(beginning)
+        connection.try_send(beginning)
     yield opened, connections
     for connection in connections:
         connection.socket.close()
@@ -289,7 +292,7 @@ def test_a_mistake_ends_the_connection_whatever_carries_it(node, authority, list
 
 def is_alert_or_nothing(raw):
     """Whether the server ends the connection, with no word but a TLS alert."""
-    raw.socket.settimeout(5)
+    raw.socket.settimeout(PATIENCE)
     data = b""
     try:
         while part := raw.socket.recv(4096):
@@ -326,7 +329,7 @@ def test_old_versions_of_tls_are_refused(node, authority, listener):
     context.set_ciphers("DEFAULT:@SECLEVEL=0")
     context.minimum_version = ssl.TLSVersion.TLSv1
     context.maximum_version = ssl.TLSVersion.TLSv1_1
-    with socket.create_connection(address(node, listener), timeout=5) as plain:
+    with socket.create_connection(address(node, listener), timeout=PATIENCE) as plain:
         with pytest.raises((ssl.SSLError, ConnectionResetError)):
             context.wrap_socket(plain, server_hostname=ADDRESS)
 
@@ -355,7 +358,7 @@ def test_a_tls_connection_cut_in_the_middle_leaves_nothing(node, authority):
 # MARK: Those who never begin
 
 
-def test_connections_that_never_reach_mqtt_are_closed_in_time(node, silent):
+def test_connections_that_never_reach_mqtt_are_closed_in_time(silent):
     opened, connections = silent
 
     def is_closed(raw):
@@ -369,5 +372,5 @@ def test_connections_that_never_reach_mqtt_are_closed_in_time(node, silent):
         except ConnectionResetError:
             return True
 
-    until(lambda: all(is_closed(raw) for raw in connections), "the end of them all", CONNECT_TIMEOUT + 6)
+    until(lambda: all(is_closed(raw) for raw in connections), "the end of them all")
     assert time.monotonic() - opened > CONNECT_TIMEOUT / 2

@@ -9,7 +9,7 @@ import threading
 import pytest
 
 from documentation import fields, names, section
-from dunlin import Client, settle, unique, until
+from dunlin import Client, scaled, settle, unique, until
 from serf import SerfAgent
 from test_members import command
 
@@ -112,7 +112,7 @@ def test_keys_change_from_either_side_under_traffic(nodes, agent, files, key):
         sent = []
 
         def publish():
-            while not stopped.is_set():
+            while not stopped.wait(scaled(0.05, 0)):
                 publisher.publish(topic, str(len(sent)), 1)
                 sent.append(str(len(sent)))
 
@@ -133,10 +133,10 @@ def test_keys_change_from_either_side_under_traffic(nodes, agent, files, key):
             agreed(third_key, second_key)
             assert agent.keys(f"-remove={second_key}")[0] == 0
             agreed(third_key)
+            until(lambda: len(sent) > 10, "messages are published")
         finally:
             stopped.set()
             thread.join()
-        assert len(sent) > 10
         assert subscriber.payloads(len(sent)) == sent
     for node in nodes:
         agent.wait_for_status(node, "alive")
@@ -144,7 +144,7 @@ def test_keys_change_from_either_side_under_traffic(nodes, agent, files, key):
         for secret in (key, second_key, third_key):
             assert secret not in node.log()
         assert fingerprint in node.log()
-    assert not [line for line in agent.log().splitlines() if re.search(r"\[(ERR|WARN)\].*memberlist", line)]
+    assert agent.complaints() == []
 
 
 def test_changed_keys_outlive_a_restart(nodes, files):
@@ -244,8 +244,11 @@ def test_a_file_that_cannot_be_written_is_told_and_nothing_changes_there(cluster
     assert done.returncode == 1 and "nothing was changed" in done.stderr
 
 
-def test_a_member_that_does_not_answer_is_named(cluster, nodes, key):
-    first, second = nodes
+def test_a_member_that_does_not_answer_is_named(cluster, files):
+    # With this profile the paused node is still a member when the command starts.
+    first = cluster.node(flags=[*files[0].flags, "--gossip-profile", "wan"])
+    second = cluster.node(join=[first], flags=[*files[1].flags, "--gossip-profile", "wan"])
+    first.wait_for_log(rf"name={second.name}\b.*member joined")
     # By its path: which name the stopped node has cannot be asked.
     socket = str(first.control / f"{first.gossip}.sock")
     second.pause()

@@ -9,7 +9,7 @@ import threading
 import pytest
 
 from certificates import make_authority
-from dunlin import Client, established, require, reset_connections, resets_possible, settle, unique, until
+from dunlin import Client, established, require, reset_connections, resets_possible, scaled, settle, unique, until
 from test_gossip_keys import Keys, new_key
 from test_key_commands import change, lists
 from test_links import link_of
@@ -58,6 +58,18 @@ class Capture:
                 return
             self._packets.append(packet)
 
+    def flush(self):
+        """Waits until the capture thread has read every packet sent so far."""
+        marker = unique("marker").encode()
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
+            sender.bind(("127.0.0.1", 0))
+
+            def is_captured():
+                sender.sendto(marker, sender.getsockname())
+                return any(marker in packet for packet in list(self._packets))
+
+            until(is_captured, "the marker is captured")
+
     def between_nodes(self, nodes):
         """The packets to or from a port for links or gossip of one of the nodes."""
         ports = {node.ports[kind].to_bytes(2, "big") for node in nodes for kind in ("link", "gossip")}
@@ -83,8 +95,9 @@ def test_what_crosses_a_link_cannot_be_read_on_the_way_with_a_key(cluster, keys,
                 settle(receiver, topic, [publisher])
                 sender.publish(topic, payload, 1)
                 assert receiver.receive().payload.decode() == payload
-        # What was received has been captured before.
-        packets = until(lambda: capture.between_nodes([first, second]), "packets between the nodes")
+        capture.flush()
+        packets = capture.between_nodes([first, second])
+        assert packets
     finally:
         capture.close()
     for text in (topic, payload, "DNLK"):
@@ -104,7 +117,7 @@ def test_keys_change_while_links_are_reset_and_nothing_is_lost(cluster, keys):
         stopped, sent = threading.Event(), []
 
         def publish():
-            while not stopped.is_set():
+            while not stopped.wait(scaled(0.01, 0)):
                 publisher.publish(topic, str(len(sent)), 1)
                 sent.append(str(len(sent)))
 

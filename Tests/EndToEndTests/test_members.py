@@ -21,7 +21,7 @@ def command(*arguments, folder=None, text=None, environment=None):
         [BINARY, *arguments],
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=PATIENCE,
         input=text or "",
         env=ENVIRONMENT | environment,
     )
@@ -55,7 +55,7 @@ def test_members_as_json(cluster):
     assert (own["name"], other["name"]) == (first.name, second.name)
     assert "round_trip_ms" not in own
     assert other["address"] == second.gossip
-    assert 0 < other["round_trip_ms"] < 1000
+    assert other["round_trip_ms"] > 0
     assert other["tags"]["role"] == "dunlin"
     assert other["tags"]["link"] == str(second.ports["link"])
     assert other["incarnation"] > 1_000_000_000

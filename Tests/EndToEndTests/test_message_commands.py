@@ -9,6 +9,7 @@ import signal
 import socket
 import subprocess
 import threading
+import time
 
 import pytest
 from paho.mqtt.packettypes import PacketTypes
@@ -16,7 +17,8 @@ from paho.mqtt.properties import Properties
 
 import wire
 from certificates import make_authority
-from dunlin import BINARY, ENVIRONMENT, PATIENCE, Client, require, unique, until
+from dunlin import BINARY, ENVIRONMENT, PATIENCE, Client, require, scaled, unique, until
+from test_node_status import wait_for_routes
 
 # {t} is a topic of each run's own. Below it there are the retained messages of `RETAINED`, "live" comes again and again
 # on {t}/live, and a request to {t}/ask is answered.
@@ -50,7 +52,7 @@ pub -t {t}/p -m x -x 10 -i {i}
 pub -t {t}/p -m x -D publish content-type json
 pub -t {t}/p -m x -D publish user-property a b -D publish user-property -a -b -q 1
 pub -t {t}/p -m x -D PUBLISH response-topic r -D publish correlation-data c
-pub -t {t}/p -m x -D publish payload-format-indicator 1 --property publish message-expiry-interval 100
+pub -t {t}/p -m x -D publish payload-format-indicator 1 --property publish message-expiry-interval 10000
 pub -t {t}/p -m x -D connect user-property a b -V 5
 pub -t {t}/p -m x --will-topic {t}/will --will-payload gone --will-qos 1
 pub -t {t}/p -m x --will-topic {t}/will --will-retain
@@ -95,7 +97,7 @@ sub -t {t}/a -C 1 -V 5 -q 1 --keepalive 5
 sub -t {t}/a -E
 sub -t {t}/a -E -i {i} -c -q 1
 sub -t {t}/none -W 1
-sub -t {t}/a -C 5 -W 1
+sub -t {t}/a -C 5 -W 5
 sub -L mqtt://{host}/{t}/a -C 1
 sub -t {t}/a -C 1 -V 31 -i {i}
 sub -t {t}/a -U {t}/b -C 1
@@ -188,6 +190,9 @@ class Surroundings:
     def _take(self, message):
         if not message.topic.endswith("/ask"):
             properties = message.properties.json() if message.properties else {}
+            if "MessageExpiryInterval" in properties:
+                # The broker subtracts the time that the message has waited.
+                properties["MessageExpiryInterval"] = round(properties["MessageExpiryInterval"], -3)
             self._published.append((message.payload, message.qos, message.retain, properties))
             return
         properties = Properties(PacketTypes.PUBLISH)
@@ -318,11 +323,11 @@ def test_certificates_are_checked(cluster, tmp_path):
 @pytest.mark.parametrize("qos", "012")
 def test_a_hundred_thousand_lines_all_arrive(one, qos):
     """mosquitto_pub 2.0.11 ends after a third of them at QoS 1, with status 0."""
-    count = 100_000
+    count = scaled(2_000, 100_000)
     lines = "".join(f"{number}\n" for number in range(count))
     words = [*place(one), "-t", unique("lines"), "-q", qos]
     with reading(*words, "-C", str(count + 1)) as reader:
-        sent = subprocess.run([BINARY, "pub", *words, "-l"], input=lines.encode(), timeout=60, env=ENVIRONMENT)
+        sent = subprocess.run([BINARY, "pub", *words, "-l"], input=lines.encode(), timeout=PATIENCE, env=ENVIRONMENT)
         assert sent.returncode == 0
         assert reader.stdout.read() == lines
         assert reader.wait(PATIENCE) == 0
@@ -334,20 +339,27 @@ def place(node):
 
 
 @contextlib.contextmanager
-def reading(*words):
-    """A `node sub` that has subscribed: its topic has a retained message, which it has printed."""
+def reading(*words, nodes=()):
+    """A `node sub` that has subscribed: its topic has a retained message, which it has printed.
+
+    All of `nodes` know the subscription.
+    """
     here = words[: words.index("-t") + 2]
-    subprocess.run([BINARY, "pub", *here, "-m", "ready", "-r"], check=True, timeout=PATIENCE, env=ENVIRONMENT)
+    subprocess.run(
+        [BINARY, "pub", *here, "-m", "ready", "-r", "-q", "1"], check=True, timeout=PATIENCE, env=ENVIRONMENT
+    )
     with subprocess.Popen([BINARY, "sub", *words], stdout=subprocess.PIPE, text=True, env=ENVIRONMENT) as reader:
         try:
             assert reader.stdout.readline() == "ready\n"
+            wait_for_routes(*nodes)
             yield reader
         finally:
             reader.kill()
 
 
 def test_a_reader_goes_on_at_another_node_until_it_is_interrupted(cluster):
-    first, second = cluster.grow(2)
+    first = cluster.node(flags=["--sys-interval", "1"])
+    second = cluster.node(join=[first])
     # It is told of the other node at the next interval.
     until(lambda: knows(first, second), "the first node tells of the second one")
     with reading(*place(first), "-V", "5", "-t", "numbers") as reader:
@@ -374,13 +386,15 @@ def test_a_publisher_does_not_close_while_the_server_may_still_write(closes):
         with subprocess.Popen(command, env=ENVIRONMENT) as publisher, server.accept()[0] as peer:
             peer.settimeout(PATIENCE)
             assert peer.recv(1024)[0] == wire.CONNECT
+            began = time.monotonic()
             peer.sendall(wire.packet(wire.CONNACK, b"\0\0"))
             received = b""
             while not received.endswith(b"last words" + wire.packet(wire.DISCONNECT)):
                 part = peer.recv(1024)
                 assert part, received
                 received += part
-            assert select.select([peer], [], [], 0.2)[0] == [], "it has closed at once"
+            select.select([peer], [], [], 0.2)
+            assert time.monotonic() - began >= 0.2, "it has closed at once"
             if closes:
                 peer.close()
             assert publisher.wait(PATIENCE) == 0

@@ -149,6 +149,7 @@ def test_messages_wait_while_mosquitto_is_away(cluster, tmp_path):
         exchange(node, mosquitto)
 
 
+@pytest.mark.full
 def test_messages_wait_while_the_node_is_away(cluster, tmp_path):
     node = cluster.node(flags=["--data", str(tmp_path / "data")])
     topic, name = unique("waiting"), unique("kept")

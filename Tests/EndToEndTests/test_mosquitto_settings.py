@@ -255,8 +255,15 @@ def test_sys_interval(site):
         client.connect("a", keep_alive=60)
         client.send(subscribe("$SYS/broker/uptime"))
         assert client.packet()[0] == SUBACK
-        # By default there are ten seconds between two.
-        assert [client.packet(seconds=8)[0] & 0xF0 for _ in range(3)] == [PUBLISH] * 3
+
+        def uptime():
+            first, body = client.packet()
+            assert first & 0xF0 == PUBLISH
+            return int(body.rpartition(b"\x00")[2].split()[0])
+
+        # The first value is retained. With the default interval, later ones are ten seconds apart.
+        uptime()
+        until(lambda: abs(uptime() - uptime()) < 5, "two consecutive updates are closer than by default")
 
 
 def test_the_log_file_is_opened_again_on_sighup(site):

@@ -35,6 +35,7 @@ def translate(tmp_path):
     return translate
 
 
+@pytest.mark.full
 def test_each_option_of_debians_example_is_translated_or_named_with_a_reason(translate):
     require(EXAMPLE.exists(), "the example of mosquitto's package is not installed")
     lines = EXAMPLE.read_text().splitlines()

@@ -8,16 +8,16 @@ import re
 
 import pytest
 
-from dunlin import require, reset_connections, resets_possible, until
+from dunlin import require, reset_connections, resets_possible, scaled, until
 from journey import Journey
 from test_links import link_of
 from test_node_status import wait_for_links
 
 # How often clients move between two events, and how often everything happens: longer by hand.
-MOVES = int(os.environ.get("DUNLIN_MOVES", "25"))
+MOVES = int(os.environ.get("DUNLIN_MOVES", scaled("6", "25")))
 ROUNDS = int(os.environ.get("DUNLIN_MOVE_ROUNDS", "1"))
 
-pytestmark = [pytest.mark.alone, pytest.mark.timeout(90 + 60 * ROUNDS)]
+pytestmark = [pytest.mark.alone, pytest.mark.timeout(600 + 60 * ROUNDS)]
 
 
 def nodes_with_data(cluster, tmp_path, hosts=(None, None, None)):
@@ -32,6 +32,7 @@ def nodes_with_data(cluster, tmp_path, hosts=(None, None, None)):
     return nodes
 
 
+@pytest.mark.full
 def test_links_are_reset_and_nodes_killed_and_no_message_is_lost_or_doubled(cluster, tmp_path, seed):
     require(resets_possible(), "resetting connections needs root (or sudo) and a kernel with INET_DIAG_DESTROY")
     nodes = nodes_with_data(cluster, tmp_path)
@@ -72,7 +73,7 @@ def test_each_node_is_restarted_in_turn_and_no_message_is_lost_or_doubled(cluste
         for node in nodes:
             journey.go_on(MOVES)
             journey.world.leaving.add(node)
-            assert node.terminate(seconds=30) == 0
+            assert node.terminate() == 0
             node.join = [other for other in nodes if other is not node]
             journey.go_on(MOVES // 2)
             node.start()
@@ -87,6 +88,7 @@ def test_each_node_is_restarted_in_turn_and_no_message_is_lost_or_doubled(cluste
     print(journey.figures())
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("network", [3], indirect=True)
 def test_the_network_is_torn_and_heals_and_no_message_is_lost_or_doubled(cluster, network, tmp_path, seed):
     nodes = nodes_with_data(cluster, tmp_path, network.hosts)

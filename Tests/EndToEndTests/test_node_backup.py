@@ -2,7 +2,7 @@
 
 import contextlib
 import json
-import os
+import random
 import sqlite3
 import stat
 import subprocess
@@ -71,7 +71,7 @@ def test_a_node_starts_with_a_copy_that_was_made_under_load(node, tmp_path):
         client.publish("kept", "value", qos=1, retain=True)
         # So much that it does not go in one step.
         for index in range(50):
-            client.publish(f"large/{index}", os.urandom(500_000), qos=1, retain=True)
+            client.publish(f"large/{index}", random.Random(index).randbytes(500_000), qos=1, retain=True)
     publisher = Publisher(node, "load")
     publisher.start()
     until(lambda: publisher.acknowledged > 20, "messages come")
@@ -197,7 +197,7 @@ def test_a_node_that_keeps_nothing_says_so(cluster, tmp_path):
 
 
 def test_a_disk_that_is_full_before_the_copy_is_whole_is_told_and_left_empty(node, tmp_path, small_disk):  # noqa: F811
-    (tmp_path / "data" / "tokens").write_bytes(os.urandom(10_000_000))
+    (tmp_path / "data" / "tokens").write_bytes(random.Random(0).randbytes(10_000_000))
     assert "No space left on device" in refusal(small_disk / "copy", folder=node.control)
     assert names(small_disk) == []
 
@@ -205,15 +205,16 @@ def test_a_disk_that_is_full_before_the_copy_is_whole_is_told_and_left_empty(nod
 def test_a_disk_without_room_is_told_before_it_is_full(node, small_disk):  # noqa: F811
     with Client(node) as client:
         for index in range(20):
-            client.publish(f"large/{index}", os.urandom(500_000), qos=1, retain=True)
+            client.publish(f"large/{index}", random.Random(index).randbytes(500_000), qos=1, retain=True)
     assert "has room for" in refusal(small_disk / "copy", folder=node.control)
     assert names(small_disk) == []
 
 
+@pytest.mark.full
 def test_a_command_that_is_killed_leaves_nothing_that_looks_whole(node, tmp_path):
     with Client(node) as client:
         for index in range(100):
-            client.publish(f"large/{index}", os.urandom(500_000), qos=1, retain=True)
+            client.publish(f"large/{index}", random.Random(index).randbytes(500_000), qos=1, retain=True)
     place = tmp_path / "backups"
     place.mkdir()
     process = subprocess.Popen(

@@ -5,6 +5,8 @@ import re
 import signal
 import threading
 
+import pytest
+
 from documentation import fields, names, section
 from dunlin import ROOT, Client, settle, unique, until
 from serf import SerfAgent
@@ -43,6 +45,8 @@ def test_three_equal_nodes_are_equal_from_each(cluster):
     assert done.stdout.startswith("members   3 of 3 answered\n") and done.stdout.endswith("\nNothing differs.\n")
 
 
+@pytest.mark.full
+@pytest.mark.alone
 def test_what_is_on_its_way_is_no_difference(cluster):
     nodes = cluster.grow(3)
     wait_for_links(*nodes)
@@ -104,6 +108,7 @@ def test_a_member_that_hangs_or_is_out_of_reach_is_said(cluster, tmp_path):
     # If the check begins late, the links to it have been given up before it ends.
     kinds = {difference["kind"] for difference in answer["differences"] if difference["node"] == third.name}
     assert "silent" in kinds or "unlinked" in kinds
+    wait_for_links(*nodes)
     check(first)
     # A member as far as gossip knows, where nobody takes links.
     tags = ["-tag=role=dunlin", "-tag=epoch=1764266400123", "-tag=link=9"]

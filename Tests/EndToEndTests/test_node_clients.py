@@ -8,7 +8,7 @@ import threading
 import pytest
 
 from documentation import names, section
-from dunlin import Client, until
+from dunlin import Client, scaled, until
 from test_listeners import Visitor
 from test_members import command
 from test_passwd import passwd
@@ -126,18 +126,18 @@ def test_pages_have_each_client_once_while_others_come_and_go(cluster):
     is_over = threading.Event()
 
     def move(name):
-        while not is_over.is_set():
+        while not is_over.wait(scaled(0.05, 0)):
             Client(node, name, clean=False, expiry=1000).close()
 
     def visit():
-        while not is_over.is_set():
+        while not is_over.wait(scaled(0.05, 0)):
             Client(node, "c15-new").close()
 
     threads = [threading.Thread(target=move, args=[name]) for name in kept[3:6]] + [threading.Thread(target=visit)]
     for thread in threads:
         thread.start()
     try:
-        for limit in (1, 3, 7, 100):
+        for limit in scaled((3, 100), (1, 3, 7, 100)):
             found = [client["id"] for client in pages(node, limit)]
             assert [name for name in found if name != "c15-new"] == kept
     finally:

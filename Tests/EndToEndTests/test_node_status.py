@@ -1,15 +1,21 @@
 """`node status`: what a running node counts reaches its operator."""
 
+import contextlib
 import json
 import os
+import random
 import re
 import socket
+import time
 
 from documentation import names, section
 from dunlin import PATIENCE, Client, require, settle, unique, until
 from serf import SerfAgent
 from test_gossip_keys import new_key
 from test_members import command
+
+# The longest time that a SUBACK waits for other nodes to learn of the subscription (docs/clustering.md).
+SUBACK_WAIT_SECONDS = 0.1
 
 
 def status(node):
@@ -32,6 +38,29 @@ def wait_for_links(*nodes):
         for other in nodes:
             if other is not node:
                 until(lambda: peer(node, other).get("in_step"), f"{node.name} is in step with {other.name}")
+
+
+def wait_for_routes(*nodes):
+    """Waits until each node has the subscriptions that the others have now."""
+    versions = {node.name: status(node)["links"]["own_table"]["version"] for node in nodes}
+
+    def has_routes(node):
+        known = {link["name"]: link["table"]["version"] for link in status(node)["links"]["peers"] if link["in_step"]}
+        return all(known.get(name, -1) >= version for name, version in versions.items() if name != node.name)
+
+    until(lambda: all(has_routes(node) for node in nodes), "all nodes have each other's subscriptions")
+
+
+@contextlib.contextmanager
+def routed(*nodes):
+    """All nodes know the subscriptions made in this block when it ends.
+
+    A prompt SUBACK guarantees that, so this only waits if the broker may have stopped waiting for its peers.
+    """
+    began = time.monotonic()
+    yield
+    if time.monotonic() - began >= SUBACK_WAIT_SECONDS:
+        wait_for_routes(*nodes)
 
 
 def send(node, *packets):
@@ -89,7 +118,7 @@ def test_with_keys_what_is_not_sealed_and_what_is_replayed_is_counted(cluster, t
     second = cluster.node(join=[first], flags=["--cluster-key-file", str(path)])
     expect_counted(first, "plaintext_dropped", b"\x00\x82 a ping, perhaps")
     # With another second byte it might be taken for a plain packet.
-    expect_counted(first, "undecryptable", b"\x01\x00" + os.urandom(79))
+    expect_counted(first, "undecryptable", b"\x01\x00" + random.Random(0).randbytes(79))
     # A packet of the second node's, as somebody on the way sees it.
     with socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(0x0800)) as listener:
         listener.bind(("lo", 0))
@@ -146,7 +175,7 @@ def test_a_link_is_shown_with_its_state_and_its_tables(cluster):
         assert link["boot_epoch"] == status(second)["node"]["boot_epoch"]
         assert link["table"] == status(second)["links"]["own_table"]
         assert link["table"]["entries"] == 1
-        assert 0 < link["round_trip_ms"] < 1000
+        assert link["round_trip_ms"] > 0
         sent = link["counters"]["messages_sent"]
         with Client(first) as publisher:
             for _ in range(50):

@@ -14,6 +14,7 @@ from mqtt5 import Endpoint, Peer
 from test_api import found
 from test_api_actions import around
 from test_console import FREE, ask
+from tiers import full_only
 
 CHROMIUM = shutil.which("chromium")
 FILES = ROOT / "Sources/CDunlinPage/page"
@@ -45,7 +46,7 @@ def browser():
         browser.close()
 
 
-@pytest.fixture(params=["wide", "narrow"])
+@pytest.fixture(params=["wide", full_only("narrow")])
 def page(request, browser):
     """Light and wide, or dark and as narrow as a phone. Nothing may be said on the browser's console."""
     options = {"viewport": {"width": 1200, "height": 900}}
@@ -171,6 +172,7 @@ def test_a_link_logs_in_once(cluster, page):
     expect(page.get_by_role("heading", name="Log in")).to_be_visible()
 
 
+@pytest.mark.full
 @WIDE
 def test_a_node_shows_the_days_left_of_its_certificate(cluster, page, tmp_path):
     # It is good for two days, and some time has passed.
@@ -181,6 +183,7 @@ def test_a_node_shows_the_days_left_of_its_certificate(cluster, page, tmp_path):
     expect(page.locator("dl div", has_text="mqtts").get_by_text("! 1 day left")).to_be_visible()
 
 
+@pytest.mark.full
 @NARROW
 def test_certificates_are_marked_when_they_end_soon_or_have_ended(pair, page):
     nodes, days = found(pair[0], "nodes"), {"mqtts": 61.5, "wss": 0.5, "link": -0.5}
@@ -199,6 +202,7 @@ def test_a_phone_shows_the_whole_menu(pair, page):
         expect(page.get_by_role("navigation").get_by_role("link", name=name)).to_be_in_viewport(ratio=0.9)
 
 
+@pytest.mark.full
 @WIDE
 def test_a_client_that_is_not_there_is_no_error(pair, page):
     page.goto(address(pair[0], "client?id=nobody"))
@@ -208,6 +212,7 @@ def test_a_client_that_is_not_there_is_no_error(pair, page):
     expect(page.get_by_text("No client 'nobody' is connected")).to_be_visible()
 
 
+@pytest.mark.full
 @WIDE
 def test_a_node_that_goes_between_two_questions_is_no_error(pair, page):
     nodes = found(pair[0], "nodes")
@@ -217,6 +222,7 @@ def test_a_node_that_goes_between_two_questions_is_no_error(pair, page):
     expect(page.locator(".note")).to_contain_text("There is no node 'gone'")
 
 
+@pytest.mark.full
 def test_retained_messages_say_when_they_expire(pair, page):
     topic = unique("offers")
     with Peer(Endpoint(pair[0])) as peer:
@@ -231,6 +237,7 @@ def test_retained_messages_say_when_they_expire(pair, page):
     [("wide", "valve/7/set", ""), ("narrow", "$share/valves/valve/+/set", "7")],
     indirect=["page"],
 )
+@pytest.mark.full
 def test_a_client_is_sent_a_message(pair, page, subscription, level):
     with Client(pair[1]) as client:
         client.subscribe(subscription, qos=1)
@@ -244,6 +251,7 @@ def test_a_client_is_sent_a_message(pair, page, subscription, level):
         assert (message.topic, message.payload) == ("valve/7/set", b"open")
 
 
+@pytest.mark.full
 def test_of_many_nodes_those_come_first_that_want_attention(pair, page):
     real, names = found(pair[0], "status"), [f"n{number}" for number in range(1, 10)]
     members = [{"name": name, "state": "dead" if name == "n9" else "alive"} for name in names]
@@ -274,6 +282,7 @@ ALL_TEXT = """[...document.querySelectorAll("body :not(noscript, .plain *)")]
   .join(" ")"""
 
 
+@pytest.mark.full
 @WIDE
 def test_one_file_has_the_words(cluster, page):
     node, words = cluster.node(ports=FREE), (FILES / "words.js").read_text() + TRANSLATION

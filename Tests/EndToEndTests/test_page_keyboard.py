@@ -87,6 +87,7 @@ def keys(nodes, proxy, page):
     return keys
 
 
+@pytest.mark.full
 @NARROW
 def test_what_is_wrong_with_the_cluster(keys, nodes):
     nodes[1].kill()
@@ -96,6 +97,7 @@ def test_what_is_wrong_with_the_cluster(keys, nodes):
     keys.see("attention")
 
 
+@pytest.mark.full
 @WIDE
 def test_why_a_sensor_does_not_arrive(keys, nodes):
     Client(nodes[1], "sensor", expiry=600).drop()
@@ -112,6 +114,7 @@ def test_why_a_sensor_does_not_arrive(keys, nodes):
         expect(keys.page.get_by_label("The client that sends it")).to_be_focused()
 
 
+@pytest.mark.full
 @WIDE
 def test_who_floods_is_kept_out(keys, nodes):
     with Client(nodes[0], "calm"), Client(nodes[1], "flood") as flood:
@@ -135,6 +138,7 @@ def test_who_floods_is_kept_out(keys, nodes):
     expect(keys.page.get_by_role("button", name="Disconnect")).to_be_focused()
 
 
+@pytest.mark.full
 @NARROW
 def test_why_a_device_drops_out(keys, nodes):
     name = f"forklift {MARKUP}"
@@ -165,6 +169,7 @@ def test_a_node_is_drained(keys, nodes):
     assert nodes[1].process.wait(PATIENCE) == 0
 
 
+@pytest.mark.full
 @NARROW
 def test_what_a_device_sends_and_whether_it_hears(keys, nodes):
     with Client(nodes[0], unique("oven")) as device:
@@ -181,6 +186,7 @@ def test_what_a_device_sends_and_whether_it_hears(keys, nodes):
         assert device.payloads(2) == ["open", "shut"]
 
 
+@pytest.mark.full
 @WIDE
 def test_the_skip_link_and_a_form_keep_ones_place(keys):
     keys.page.keyboard.type("gc")

@@ -3,6 +3,7 @@
 import json
 from urllib.parse import quote
 
+import pytest
 from playwright.sync_api import expect
 
 import test_page
@@ -56,6 +57,7 @@ def test_a_message_is_sent_with_properties(pair, page):
     assert 69_900 < came.MessageExpiryInterval <= 70_000
 
 
+@pytest.mark.full
 @WIDE
 def test_what_cannot_be_sent_is_explained(pair, page):
     page.goto(address(pair[0], "publish"))
@@ -71,6 +73,7 @@ def test_what_cannot_be_sent_is_explained(pair, page):
         see(page, reason)
 
 
+@pytest.mark.full
 @NARROW
 def test_what_came_is_sent_again_unchanged(pair, page):
     topic, payload = unique("raw"), bytes(range(256))
@@ -89,6 +92,7 @@ def test_what_came_is_sent_again_unchanged(pair, page):
             expect(page.locator("tbody tr")).to_have_count(rows)
 
 
+@pytest.mark.full
 @NARROW
 def test_a_will_is_published_only_if_asked_for(pair, page):
     topic = unique("will")
@@ -107,6 +111,7 @@ def test_a_will_is_published_only_if_asked_for(pair, page):
     assert (will.payload, will.qos, will.retain) == (b"Disconnect with the will", 1, True)
 
 
+@pytest.mark.full
 @WIDE
 def test_a_session_goes_on_without_clean_start(pair, page):
     topic = unique("kept")
@@ -139,6 +144,7 @@ def test_older_values_are_listed_plotted_and_compared(pair, page):
     expect(page.get_by_role("table", name="Difference").locator("td")).to_have_text([MARKUP, "100000", "100000.6"])
 
 
+@pytest.mark.full
 @WIDE
 def test_the_retained_message_of_a_topic_is_deleted(pair, page):
     topic = unique("old")
@@ -150,6 +156,7 @@ def test_the_retained_message_of_a_topic_is_deleted(pair, page):
         see(page, answer)
 
 
+@pytest.mark.full
 @WIDE
 def test_topics_asks_for_a_password_once_and_does_not_store_it(cluster, page, tmp_path):
     passwd(tmp_path / "passwords", "anna", typed="sesame\n")
@@ -166,6 +173,7 @@ def test_topics_asks_for_a_password_once_and_does_not_store_it(cluster, page, tm
     assert "sesame" not in page.evaluate("JSON.stringify([localStorage, sessionStorage, location])")
 
 
+@pytest.mark.full
 @WIDE
 def test_a_flood_is_too_fast_and_many_retained_messages_are_not(cluster, page):
     node = cluster.node(ports=FREE)
@@ -190,6 +198,7 @@ def test_a_flood_is_too_fast_and_many_retained_messages_are_not(cluster, page):
     see(page, "Listening to")
 
 
+@pytest.mark.full
 @WIDE
 def test_a_level_with_many_topics_is_shown_in_parts(cluster, page):
     node = cluster.node(ports=FREE)

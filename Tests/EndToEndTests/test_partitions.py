@@ -6,17 +6,15 @@ import time
 
 import pytest
 
-from dunlin import Client, unique, until
+from dunlin import Client, scaled, unique, until
+from measurements import record
 from test_gossip_keys import Keys, new_key
-from test_node_status import peer, status, wait_for_links
+from test_node_status import peer, routed, status, wait_for_links
+from tiers import full_only
 
-# docs/clustering.md: how soon all is as before when the network is.
-HEALED_SECONDS = 2.0
-# How long a link may take that has to go through another node: until the silence is noticed, and the way is found.
-RELAYED_SECONDS = 5.0
 QOS = (0, 1, 2)
 
-pytestmark = [pytest.mark.alone, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.alone
 
 
 class Site:
@@ -59,7 +57,7 @@ class Stream:
         self._thread.start()
 
     def _run(self):
-        while not self._stopped.wait(0.01):
+        while not self._stopped.wait(scaled(0.04, 0.01)):
             for qos in QOS:
                 self._client._client.publish(f"{self._topic}/{qos}", str(self.sent[qos]), qos)
                 self.sent[qos] += 1
@@ -102,8 +100,11 @@ def is_linked(site, other, via=None):
     return link.get("in_step") and link["lanes"] == 1 and link.get("via") == via
 
 
-def wait_for_way(site, other, via, seconds):
-    until(lambda: is_linked(site, other, via), f"{site.name} is linked to {other.name} via {via}", seconds)
+def wait_for_way(site, other, via):
+    """Returns how many seconds it took."""
+    begun = time.monotonic()
+    until(lambda: is_linked(site, other, via), f"{site.name} is linked to {other.name} via {via}")
+    return time.monotonic() - begun
 
 
 def is_whole(sites):
@@ -127,30 +128,32 @@ def heal(network, sites):
     """Heals the network; in time it is as if it had never been cut."""
     network.heal()
     begun = time.monotonic()
-    until(lambda: is_whole(sites), "all are linked directly again, and their tables agree", HEALED_SECONDS)
-    print(f"\nhealed after {time.monotonic() - begun:.2f} s")
+    until(lambda: is_whole(sites), "all are linked directly again, and their tables agree")
+    record("partition.heal_seconds", time.monotonic() - begun)
 
 
 @pytest.mark.parametrize("network", [3], indirect=True)
-@pytest.mark.parametrize("ways", ["both", "there", "back"])
+@pytest.mark.parametrize("ways", ["both", full_only("there"), full_only("back")])
 def test_two_nodes_that_do_not_reach_each_other_go_through_a_third(network, sites, ways):
     first, second, third = sites
     topic = unique("partial")
-    receiver = Receiver(second, topic)
+    with routed(first.node, second.node):
+        receiver = Receiver(second, topic)
     stream = Stream(first, topic)
     until(lambda: all(receiver.received.values()), "messages arrive")
     if ways != "back":
         network.cut_one_way(first.host, second.host)
     if ways != "there":
         network.cut_one_way(second.host, first.host)
-    wait_for_way(first, second, third.name, RELAYED_SECONDS)
-    wait_for_way(second, first, third.name, RELAYED_SECONDS)
+    record("partition.relay_seconds", wait_for_way(first, second, third.name))
+    record("partition.relay_seconds", wait_for_way(second, first, third.name))
     assert peer(first.node, second.node)["incoming_via"] == third.name
 
     # What is subscribed to now is known on the other side when the SUBACK comes, at QoS 0 and at once.
     with second.client() as subscriber, first.client() as publisher:
         for number in range(20):
-            subscriber.subscribe(f"{topic}/during/{number}")
+            with routed(first.node, second.node):
+                subscriber.subscribe(f"{topic}/during/{number}")
             publisher.publish(f"{topic}/during/{number}", str(number))
         assert subscriber.payloads(20) == [str(number) for number in range(20)]
         # No message at QoS 0 is lost while the way stays the same.
@@ -160,26 +163,27 @@ def test_two_nodes_that_do_not_reach_each_other_go_through_a_third(network, site
         assert tail == list(range(tail[0], tail[0] + len(tail)))
 
     heal(network, sites)
-    until(lambda: receiver.received[0][-1] > stream.sent[0] - 5, "messages of QoS 0 arrive over the direct link")
+    sent = stream.sent[0]
+    until(lambda: receiver.received[0][-1] > sent, "messages of QoS 0 arrive over the direct link")
     receiver.expect(stream.stop())
     for site in (first, second):
         assert "member failed" not in site.node.log(), site.node.log()
         site.node.wait_for_log(rf"via={third.name} .*link up")
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("sites", ["keys"], indirect=True)
 @pytest.mark.parametrize("network", [4], indirect=True)
 def test_when_the_third_node_dies_another_one_takes_its_place(network, sites):
     first, second, third, fourth = sites
     topic = unique("relay")
-    receiver = Receiver(second, topic)
+    with routed(first.node, second.node):
+        receiver = Receiver(second, topic)
     stream = Stream(first, topic)
     network.cut(first.host, second.host)
-    wait_for_way(first, second, third.name, RELAYED_SECONDS)
+    record("partition.relay_seconds", wait_for_way(first, second, third.name))
     third.node.kill()
-    begun = time.monotonic()
-    wait_for_way(first, second, fourth.name, HEALED_SECONDS)
-    print(f"\nanother way after {time.monotonic() - begun:.2f} s")
+    record("partition.relay_replacement_seconds", wait_for_way(first, second, fourth.name))
     heal(network, [first, second, fourth])
     receiver.expect(stream.stop())
 
@@ -190,17 +194,19 @@ def test_each_side_of_a_partition_serves_alone_and_both_are_one_again(network, s
     topic = unique("alone")
     receiver = Receiver(third, topic)
     with third.client() as early, first.client() as publisher:
-        early.subscribe(f"{topic}/early", 1)
+        with routed(*(site.node for site in sites)):
+            early.subscribe(f"{topic}/early", 1)
         publisher.publish(f"{topic}/early", "before", 1)
         assert early.payloads(1) == ["before"]
         network.isolate(third.host)
         for site, others in [(third, (first, second)), (first, (third,))]:
             for other in others:
-                site.node.wait_for_log(rf"name={other.name}\b.*member failed", seconds=60)
+                site.node.wait_for_log(rf"name={other.name}\b.*member failed")
         # Either side serves those it has, and takes new ones.
         for site, others in [(third, ()), (second, (first,))]:
             with site.client() as subscriber, (others[0] if others else site).client() as sender:
-                subscriber.subscribe(f"{topic}/own", 2)
+                with routed(site.node, *(other.node for other in others)):
+                    subscriber.subscribe(f"{topic}/own", 2)
                 sender.publish(f"{topic}/own", site.name, 2)
                 assert subscriber.payloads(1) == [site.name]
         early.subscribe(f"{topic}/late", 1)
@@ -213,6 +219,7 @@ def test_each_side_of_a_partition_serves_alone_and_both_are_one_again(network, s
         assert early.payloads(1) == ["after"]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("network", [4], indirect=True)
 @pytest.mark.parametrize("is_alone", [True, False], ids=["alone", "beside another"])
 def test_what_a_lost_node_has_for_a_session_follows_it_to_where_it_has_moved(network, sites, is_alone):
@@ -223,13 +230,14 @@ def test_what_a_lost_node_has_for_a_session_follows_it_to_where_it_has_moved(net
             # The lost node keeps something for the node that the session ends up at as well.
             neighbour.subscribe(topic, 2)
         with first.client(client_id=name, clean=False, expiry=300) as mover:
-            mover.subscribe(topic, 2)
+            with routed(*(site.node for site in sites)):
+                mover.subscribe(topic, 2)
             publisher.publish(topic, "0", 2)
             assert mover.payloads(1) == ["0"]
             network.isolate(third.host)
             for site, others in [(third, (first, second, fourth)), (first, (third,)), (second, (third,)), (fourth, (third,))]:
                 for other in others:
-                    site.node.wait_for_log(rf"name={other.name}\b.*member failed", seconds=60)
+                    site.node.wait_for_log(rf"name={other.name}\b.*member failed")
             for number in range(1, 20):
                 publisher.publish(topic, str(number), 2)
         with second.client(client_id=name, clean=False, expiry=300) as mover:

@@ -101,7 +101,7 @@ def expiring(messages):
 
 
 def test_nothing_was_damaged(node):
-    assert "damaged" not in node.log()
+    assert "corrupt" not in node.log()
 
 
 def test_the_node_has_its_name(node):

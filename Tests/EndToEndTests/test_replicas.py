@@ -7,7 +7,7 @@ import pytest
 from dunlin import PUBLISH, Client, RawSession, until
 from test_members import by_name, command
 from test_node_check import check
-from test_node_status import status, wait_for_links
+from test_node_status import routed, status, wait_for_links
 from test_status import Watcher
 
 PUBACK, PINGREQ, PINGRESP = 0x40, 0xC0, 0xD0
@@ -198,7 +198,8 @@ def test_without_data_the_publishers_node_counts_as_the_second_one(cluster):
     wait_for_links(owner, *others)
     until(lambda: in_step(owner), "it has a backup")
     near, backup = sorted(others, key=lambda node: node.name in in_step(owner))
-    keep_session(owner)
+    with routed(owner, *others):
+        keep_session(owner)
     with RawSession(near, "publisher") as publisher:
         start = owner.log_length()
         backup.pause()

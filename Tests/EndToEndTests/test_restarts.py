@@ -7,9 +7,10 @@ import threading
 
 import pytest
 
-from dunlin import PATIENCE, unique, until
+from dunlin import PATIENCE, scaled, unique, until
 from durable import Flow, Refused
-from test_node_status import wait_for_links
+from test_node_status import routed, wait_for_links
+from tiers import full_only
 
 # Messages that each publisher sends in a life of its node before something else happens.
 COUNT = 30
@@ -31,7 +32,7 @@ class Publisher(threading.Thread):
         while not self.ends.is_set():
             try:
                 with Flow(self.node, self.name, clean=True) as flow:
-                    while not self.ends.wait(0.002):
+                    while not self.ends.wait(scaled(0.02, 0.002)):
                         flow.publish(self.topic, str(self.acknowledged).encode())
                         self.acknowledged += 1
             except (OSError, Refused):
@@ -50,7 +51,8 @@ class Load:
         self.name = unique("away")
         self._topic = unique("load")
         with Flow(nodes[-1], self.name) as flow:
-            flow.subscribe(f"{self._topic}/#", 1)
+            with routed(*nodes):
+                flow.subscribe(f"{self._topic}/#", 1)
         self._publishers = [Publisher(node, f"{self._topic}/{node.name}") for node in nodes]
 
     def __enter__(self):
@@ -102,20 +104,20 @@ def three_nodes(cluster, tmp_path, knows):
     return nodes
 
 
-@pytest.mark.parametrize("knows", ["list", "data", "nothing"])
+@pytest.mark.parametrize("knows", [full_only("list"), "data", full_only("nothing")])
 def test_each_node_is_stopped_and_started_again(cluster, tmp_path, knows):
     nodes = three_nodes(cluster, tmp_path, knows)
     with Load(nodes) as load:
         for node in nodes:
             load.go_on()
-            assert node.terminate(30) == 0
+            assert node.terminate() == 0
             node.start()
         load.go_on()
     wait_for_links(*nodes)
     load.check()
 
 
-@pytest.mark.parametrize("knows", ["list", "data", "nothing"])
+@pytest.mark.parametrize("knows", ["list", full_only("data"), "nothing"])
 def test_nodes_are_killed_and_started_again(cluster, tmp_path, knows):
     nodes = three_nodes(cluster, tmp_path, knows)
     with Load(nodes) as load:
@@ -141,7 +143,8 @@ def test_a_node_that_remembers_members_finds_them_from_another_address(cluster, 
         Flow(second, unique("subscriber"), clean=True) as subscriber,
         Flow(first, unique("p"), clean=True) as publisher,
     ):
-        subscriber.subscribe(topic, 1)
+        with routed(first, second):
+            subscriber.subscribe(topic, 1)
         # At once: it was in the cluster before it served anybody.
         publisher.publish(topic, b"here")
         assert subscriber.message(*subscriber.packet()).payload == b"here"

@@ -11,13 +11,14 @@ import dunlin
 from crowd import Crowd
 from test_failover_rounds import told, wait_for_copies
 from test_node_status import wait_for_links
+from tiers import full_only
 
 OLD_BINARY = os.path.abspath(os.environ.get("DUNLIN_OLD_NODE", dunlin.BINARY))
 
-pytestmark = [pytest.mark.alone, pytest.mark.timeout(180)]
+pytestmark = pytest.mark.alone
 
 
-@pytest.mark.parametrize("count", [2, 3])
+@pytest.mark.parametrize("count", [2, full_only(3)])
 def test_nothing_is_lost_and_all_nodes_have_backups_afterwards(cluster, tmp_path, monkeypatch, seed, count):
     nodes = []
     with monkeypatch.context() as patch:

@@ -4,7 +4,6 @@ import base64
 import hashlib
 import hmac
 import json
-import os
 import signal
 import subprocess
 
@@ -29,7 +28,7 @@ FORMS = {
 
 
 def run(*arguments):
-    return subprocess.run([*map(str, arguments)], capture_output=True, text=True, timeout=60, env=ENVIRONMENT)
+    return subprocess.run([*map(str, arguments)], capture_output=True, text=True, timeout=PATIENCE, env=ENVIRONMENT)
 
 
 def check(*flags):
@@ -68,7 +67,7 @@ def authority(tmp_path):
 
 @pytest.mark.parametrize("form", FORMS)
 def test_a_node_reads_every_file_as_it_is_meant(cluster, authority, tmp_path, form):
-    key = base64.b64encode(os.urandom(32)).decode()
+    key = base64.b64encode(bytes(range(32))).decode()
     server = {kind: (tmp_path / f"server.{kind}").read_text() for kind in ("pem", "key")}
     ca = (tmp_path / "ca.pem").read_text()
     texts = {

@@ -6,6 +6,7 @@ import pytest
 
 from dunlin import until
 from serf import SerfAgent
+from tiers import full_only
 
 
 @pytest.fixture
@@ -30,7 +31,7 @@ def test_an_agent_takes_what_nodes_send_compressed_and_in_small_packets(cluster,
         agent.wait_for_status(third, "alive")
         assert third.terminate() == 0
         agent.wait_for_status(third, "left")
-        assert "[ERR]" not in agent.log()
+        assert not re.search(r"\[ERR\](?!.*i/o timeout)", agent.log())
     finally:
         agent.kill()
 
@@ -57,7 +58,7 @@ def test_the_nodes_notice_that_the_agent_is_killed(cluster, agent):
     seen = {node: node.log_length() for node in cluster.nodes}
     agent.kill()
     for node in cluster.nodes:
-        node.wait_for_log(rf"{agent.name}.*failed|failed.*{agent.name}", start=seen[node], seconds=15)
+        node.wait_for_log(rf"{agent.name}.*failed|failed.*{agent.name}", start=seen[node])
 
 
 def test_serf_sees_a_node_leave(cluster, agent):
@@ -74,7 +75,7 @@ def test_a_node_joins_through_an_agent(cluster, agent):
         node.wait_for_log(late.name)
 
 
-@pytest.mark.parametrize("ending", ["left", "failed"])
+@pytest.mark.parametrize("ending", ["left", full_only("failed")])
 def test_a_node_that_comes_back_at_another_address_is_known_there(cluster, agent, ending):
     first, second = cluster.nodes
     agent.wait_for_status(second, "alive")
@@ -91,7 +92,6 @@ def test_a_node_that_comes_back_at_another_address_is_known_there(cluster, agent
     until(
         lambda: (member := agent.members()[second.name])["status"] == "alive" and member["addr"] == second.gossip,
         f"the agent lists the new address: {agent.members()}\n{agent.log()}",
-        45,
     )
     assert not re.search(r"onflict", agent.log()), agent.log()
 

@@ -5,7 +5,9 @@ import threading
 
 import pytest
 
-from dunlin import Client, unique, until
+from dunlin import PATIENCE, Client, scaled, unique, until
+from test_node_status import routed
+from tiers import full_only
 
 GROUP = "$share/g/"
 
@@ -62,13 +64,14 @@ def counts(members):
     return collections.Counter(payload for member in members for payload, _ in member.received)
 
 
-@pytest.mark.parametrize("qos", [1, 2])
+@pytest.mark.parametrize("qos", [full_only(1), 2])
 def test_each_message_goes_to_one_member_while_members_and_a_node_come_and_go(cluster, tmp_path, qos):
     first = cluster.node()
     nodes = [first, cluster.node(join=[first]), cluster.node(join=[first], flags=["--data", str(tmp_path / "data")])]
     topic = unique("load")
     # The first node has no member at times, so that its publisher's messages cross links.
-    members = [Member(node, topic, qos) for node in [nodes[0], nodes[1], nodes[1], nodes[2], nodes[2]]]
+    with routed(*nodes):
+        members = [Member(node, topic, qos) for node in [nodes[0], nodes[1], nodes[1], nodes[2], nodes[2]]]
     publishers = [Publisher(node, topic, qos) for node in nodes]
     sent = lambda: len(publishers[0].acknowledged)  # noqa: E731
 
@@ -78,7 +81,7 @@ def test_each_message_goes_to_one_member_while_members_and_a_node_come_and_go(cl
 
     try:
         until_more(50)
-        for _ in range(3):
+        for _ in range(scaled(1, 3)):
             for member in [members[0], members[1], members[3]]:
                 member.drop()
                 until_more(20)
@@ -98,7 +101,7 @@ def test_each_message_goes_to_one_member_while_members_and_a_node_come_and_go(cl
         for publisher in publishers:
             publisher.stop()
     acknowledged = {payload for publisher in publishers for payload in publisher.acknowledged}
-    until(lambda: acknowledged <= counts(members).keys(), "every acknowledged message is with a member", 30)
+    until(lambda: acknowledged <= counts(members).keys(), "every acknowledged message is with a member")
     if qos == 2:
         assert set(counts(members).values()) == {1}
     else:
@@ -116,17 +119,18 @@ def test_each_message_goes_to_one_member_while_members_and_a_node_come_and_go(cl
 
 
 STRATEGIES = ["random", "round-robin", "sticky", "hash-client", "hash-topic"]
+CASES = [full_only("local", 0), ("local", 1), full_only("local", 2), *((name, 1) for name in STRATEGIES)]
 
 
-@pytest.mark.parametrize("strategy, qos", [("local", qos) for qos in range(3)] + [(name, 1) for name in STRATEGIES])
+@pytest.mark.parametrize("strategy, qos", CASES)
 def test_each_message_goes_to_one_member_under_load(cluster, mqload, strategy, qos):
     flags = ["--share-strategy", strategy]
     first = cluster.node(flags=flags)
     nodes = [first, *(cluster.node(join=[first], flags=flags) for _ in range(2))]
     every, others = [",".join(node.host for node in some) for some in [nodes, nodes[1:]]]
     for publishing, subscribing in [(every, every), (first.host, others)]:
-        hosts = ["--pub-host", publishing, "--sub-host", subscribing]
-        mqload("shared", "-p", 6, "-c", 12, "-g", 4, "-q", qos, "-n", 20_000, *hosts).finish()
+        hosts = ["--pub-host", publishing, "--sub-host", subscribing, "--timeout", PATIENCE]
+        mqload("shared", "-p", 6, "-c", 12, "-g", 4, "-q", qos, "-n", scaled(200, 20_000), *hosts).finish()
 
 
 def test_a_topic_has_one_member_whatever_node_it_is_published_at(cluster):
@@ -134,7 +138,8 @@ def test_a_topic_has_one_member_whatever_node_it_is_published_at(cluster):
     first = cluster.node(flags=flags)
     nodes = [first, *(cluster.node(join=[first], flags=flags) for _ in range(2))]
     topic = unique("hashed")
-    members = [Member(node, topic + "/+", 1) for node in nodes for _ in range(2)]
+    with routed(*nodes):
+        members = [Member(node, topic + "/+", 1) for node in nodes for _ in range(2)]
     publishers = [Client(node) for node in nodes]
     topics = [f"{topic}/{number}" for number in range(30)]
     for name in topics:
@@ -152,7 +157,8 @@ def test_a_topic_has_one_member_whatever_node_it_is_published_at(cluster):
 def test_a_group_whose_members_are_all_away_has_each_message_wait_for_one_of_them(cluster, publishing):
     nodes = cluster.grow(3)
     topic = unique("away")
-    members = [Member(node, topic, 1) for node in [nodes[0], nodes[0], nodes[1]]]
+    with routed(*nodes):
+        members = [Member(node, topic, 1) for node in [nodes[0], nodes[0], nodes[1]]]
     for member in members:
         member.drop()
     with Client(nodes[publishing]) as publisher:

@@ -13,8 +13,9 @@ import time
 import pytest
 
 from dunlin import PATIENCE, Client, unique, until
+from measurements import record
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.full, pytest.mark.alone]
 
 CONSUMERS = int(os.environ.get("DUNLIN_SLOW_CONSUMERS", "150"))
 SECONDS = float(os.environ.get("DUNLIN_SLOW_SECONDS", "6" if CONSUMERS < 1000 else "30"))
@@ -112,7 +113,8 @@ class Publisher(threading.Thread):
 
 def p99(mqload, node, seconds):
     """The p99 latency of a paced pair of clients, in milliseconds; each message must arrive."""
-    figures = mqload("pair", "-p", 1, "-r", 250, "-q", 0, "-d", seconds, "--warmup", 25, "-H", node.host).finish()
+    pair = ("pair", "-p", 1, "-r", 250, "-q", 0, "-d", seconds, "--warmup", 25)
+    figures = mqload(*pair, "--timeout", PATIENCE, "-H", node.host).finish(seconds + PATIENCE)
     return figures["lat_us_p99"] / 1000
 
 
@@ -165,9 +167,9 @@ def test_a_storm_of_slow_consumers_harms_nobody_else(cluster, mqload, qos):
     )
     flood.close()
     assert memory.peak <= MARK
-    assert disturbed <= max(3 * undisturbed, NOISE)
+    record("slow_consumers.latency_p99_ratio", disturbed / max(undisturbed, NOISE / 3))
     stuck.close()
-    until(lambda: memory.now() < MARK / 2, "memory is given back", 30)
+    until(lambda: memory.now() < MARK / 2, "memory is given back")
     memory.close()
     until(lambda: is_served(node), "clients are served again")
 

@@ -9,7 +9,7 @@ import subprocess
 import pytest
 
 from dunlin import ENVIRONMENT, PATIENCE, Node, require, until
-from power import SYNC_DELAY, Disk
+from power import STALLED, SYNC_DELAY, Disk
 
 
 class Starting:
@@ -64,7 +64,7 @@ def test_a_signal_ends_the_start_of_the_first_process_of_a_container(tmp_path):
 
 def test_a_signal_ends_a_start_that_waits_for_the_disk(tmp_path):
     disk = Disk(tmp_path / "power")
-    disk.set(SYNC_DELAY, 60_000)
+    disk.set(SYNC_DELAY, STALLED)
     node = Node(tmp_path, "waiting", flags=["--data", disk.data])
     process = subprocess.Popen(
         node.command(), stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=ENVIRONMENT | disk.environment

@@ -49,7 +49,7 @@ def test_every_documented_topic_is_published_and_every_published_one_is_document
 
 def test_the_values_have_mosquittos_forms(nodes):
     with Watcher(nodes[0], "$SYS/#") as watcher:
-        until(lambda: "$SYS/broker/version" in watcher.values(), "values")
+        until(lambda: {"$SYS/broker/version", "$SYS/broker/uptime"} <= watcher.values().keys(), "values")
         values = watcher.values()
         assert re.fullmatch(r"dunlin version \d+\.\d+\.\d+", values.pop("$SYS/broker/version"))
         assert re.fullmatch(r"\d+ seconds", values.pop("$SYS/broker/uptime"))

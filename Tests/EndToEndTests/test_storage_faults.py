@@ -99,6 +99,7 @@ def test_what_cannot_be_stored_is_not_acknowledged_and_all_else_goes_on(cluster,
     assert found >= {("kept/new", b"3"), ("kept/old", b"1")}
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("recovers", [False, True], ids=["to_the_end", "for_a_while"])
 @pytest.mark.parametrize("which, error", [*WRITE_FAULTS, FAULTY_READ])
 def test_faults_under_load_and_a_power_cut_lose_nothing_that_was_acknowledged(

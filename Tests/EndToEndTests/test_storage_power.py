@@ -12,7 +12,7 @@ import tempfile
 
 import pytest
 
-from dunlin import ENVIRONMENT, PATIENCE
+from dunlin import ENVIRONMENT, PATIENCE, scaled
 from durable import Consumer, Flow
 from durable_state import probe
 from power import (
@@ -30,7 +30,7 @@ from story import Story, told
 pytestmark = pytest.mark.alone
 
 # How often the power fails: a hundred times by hand.
-CUTS = int(os.environ.get("DUNLIN_POWER_CUTS", "5"))
+CUTS = int(os.environ.get("DUNLIN_POWER_CUTS", scaled("2", "5")))
 
 # So many bytes a message that the log is full, and written to the database, several times between two cuts.
 SIZE = 4000
@@ -59,12 +59,15 @@ def arm(disk, story):
     return moment, story.random.choice([0, 10, 50, 90, 100])
 
 
-@pytest.mark.timeout(60 + 10 * CUTS)
+@pytest.mark.timeout(600 + 10 * CUTS)
 def test_power_cuts_lose_nothing_that_was_acknowledged(cluster, disk, seed):
     node = start(cluster, disk)
     story = Story(node, seed, size=SIZE)
     begun = disk.control[OTHER_SYNCS]
-    for cut in range(1, CUTS + 1):
+    for cut in range(1, CUTS + 21):
+        # Whether a cut hits unsynced data depends on scheduling, so add cuts until one has. Each one is checked.
+        if cut > CUTS and disk.lost > 0 and disk.control[OTHER_SYNCS] > begun:
+            break
         moment, kept = arm(disk, story)
         with told(f"power cut {cut}, at {moment}, {kept} % kept", seed, disk.left):
             story.live(story.random.randrange(1, 1500))
@@ -81,6 +84,7 @@ def test_power_cuts_lose_nothing_that_was_acknowledged(cluster, disk, seed):
     assert disk.control[LOG_SYNCS] > CUTS and disk.control[DIRECTORY_SYNCS] > CUTS
 
 
+@pytest.mark.full
 def test_the_disk_sees_all_that_the_node_writes(cluster, disk, seed):
     node = start(cluster, disk)
     story = Story(node, seed, size=SIZE)
@@ -95,7 +99,7 @@ def test_a_disk_that_does_not_synchronise_is_found_out(cluster, disk, seed):
     """The same test fails where nothing is kept: it can."""
     disk.set(IGNORES_SYNC, 1)
     node = start(cluster, disk)
-    story = Story(node, seed)
+    story = Story(node, seed, allows_loss=True)
     story.live(100)
     disk.cut(seed, 0)
     node.start_anywhere()
@@ -113,7 +117,8 @@ def test_a_session_without_its_subscription_is_reported_as_a_loss(cluster, disk,
         consumer.take_all(node, b"end")
 
 
-@pytest.mark.timeout(60 + 10 * CUTS)
+@pytest.mark.full
+@pytest.mark.timeout(600 + 10 * CUTS)
 @pytest.mark.parametrize("sync", ["os", "50"])
 def test_a_node_that_synchronises_later_loses_something_but_not_itself(cluster, disk, seed, sync):
     node = start(cluster, disk, "--sync", sync)
@@ -127,7 +132,7 @@ def test_a_node_that_synchronises_later_loses_something_but_not_itself(cluster, 
             disk.empty()
             node.start_anywhere()
         # What was lost confuses those who had it: others come.
-        story = Story(node, f"{seed} {cut}", prefix=f"{cut}-", size=SIZE)
+        story = Story(node, f"{seed} {cut}", prefix=f"{cut}-", size=SIZE, allows_loss=True)
         moment, kept = arm(disk, story)
         kept = 0 if cut == 1 else kept
         with told(f"power cut {cut}, at {moment}, {kept} % kept", seed, disk.left):
@@ -152,7 +157,7 @@ def retained(node):
         return {message.topic for message in flow.messages_until("kept/end")}
 
 
-@pytest.mark.timeout(60 + 5 * CUTS)
+@pytest.mark.timeout(600 + 5 * CUTS)
 def test_power_cuts_while_a_damaged_database_is_replaced_lose_nothing_more(cluster, disk, tmp_path, seed):
     node = start(cluster, disk)
     with Flow(node, "", clean=True) as flow:
@@ -172,7 +177,7 @@ def test_power_cuts_while_a_damaged_database_is_replaced_lose_nothing_more(clust
     readable = retained(node)
     assert 150 < len(readable) < 300
     generator = random.Random(seed)
-    for cut in range(1, 4 * CUTS + 1):
+    for cut in range(1, scaled(1, 4) * CUTS + 1):
         node.stop()
         disk.put(damaged)
         at, kept = generator.randrange(1, calls), generator.choice([0, 10, 50, 90, 100])

@@ -2,6 +2,7 @@
 
 import pytest
 
+from dunlin import scaled
 from durable import Flow
 from wire import PUBCOMP, PUBLISH, PUBREC, PUBREL, packet, publish, resident_bytes
 
@@ -58,7 +59,7 @@ def publish_all(node, payloads):
 
 def test_a_long_queue_waits_on_the_disk_and_comes_in_order_after_kills(cluster, tmp_path):
     # More than the memory that the node may take for it.
-    payloads = [f"{number:06}".ljust(2000, "x").encode() for number in range(20_000)]
+    payloads = [f"{number:06}".ljust(scaled(20_000, 2000), "x").encode() for number in range(scaled(2000, 20_000))]
     most = 20 << 20
     node = cluster.node("n", flags=["--data", str(tmp_path / "data"), "--shards", "2"])
     consumer = Consumer(node)
@@ -69,7 +70,7 @@ def test_a_long_queue_waits_on_the_disk_and_comes_in_order_after_kills(cluster, 
     node.kill()
     node.start()
     assert resident_bytes(node) < before + most
-    consumer.take_until(node, payloads[5000])
+    consumer.take_until(node, payloads[len(payloads) // 4])
     node.kill()
     node.start()
     consumer.take_until(node, payloads[-1])

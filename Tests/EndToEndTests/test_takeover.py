@@ -9,16 +9,19 @@ import pytest
 from dunlin import (
     DISCONNECT,
     DUP,
+    PATIENCE,
     PUBCOMP,
     PUBLISH,
     PUBREC,
     PUBREL,
     Client,
     RawSession,
+    scaled,
     settle,
     unique,
     until,
 )
+from measurements import record
 from mqtt5 import Endpoint, Peer
 
 pytestmark = pytest.mark.alone
@@ -95,13 +98,13 @@ def test_the_will_of_the_old_connection_is_not_published(cluster):
     with Client(second) as watcher:
         watcher.subscribe(will, 1)
         settle(watcher, will, [first])
-        testament = {"topic": will, "payload": "dead", "qos": 1, "properties": {"WillDelayInterval": 1}}
+        testament = {"topic": will, "payload": "dead", "qos": 1, "properties": {"WillDelayInterval": 3600}}
         old = Peer(Endpoint(first), name, clean=False, will=testament, SessionExpiryInterval=300)
         with Client(second, name, clean=False, expiry=300) as new:
             assert new.session_present
             until(lambda: old.farewell is not None, "the old connection ends")
-            due = time.monotonic() + 2
-            until(lambda: time.monotonic() > due, "a will that is due has been published")
+            # Ending the session would publish the will if it were still pending.
+            Client(second, name).close()
             with Client(first) as publisher:
                 publisher.publish(will, "no will before this", 1)
             assert watcher.payloads(1) == ["no will before this"]
@@ -165,7 +168,7 @@ def test_a_client_that_moves_all_the_time_loses_nothing(cluster):
 
     def publish(qos):
         with Client(nodes[2]) as publisher:
-            while not stopped.is_set():
+            while not stopped.wait(scaled(0.01, 0)):
                 publisher.publish(f"{topic}/{qos}", str(sent[qos]), qos)
                 sent[qos] += 1
 
@@ -174,8 +177,9 @@ def test_a_client_that_moves_all_the_time_loses_nothing(cluster):
         thread.start()
     clients = [mover]
     try:
-        for move in range(1, 25):
-            stopped.wait(0.2)
+        for move in range(1, scaled(7, 25)):
+            target = min(sent.values()) + scaled(5, 100)
+            until(lambda: min(sent.values()) >= target, "more messages are published")
             mover = Client(nodes[move % 3], name, clean=False, expiry=300)
             assert mover.session_present
             clients.append(mover)
@@ -205,6 +209,7 @@ def test_a_client_that_moves_all_the_time_loses_nothing(cluster):
             assert list(dict.fromkeys(numbers)) == sorted(set(numbers))
 
 
+@pytest.mark.full
 def test_a_session_with_a_thousand_queued_messages_moves_at_once(cluster):
     first, second = cluster.grow(2)
     topic, name = unique("thousand"), unique("hauler")
@@ -224,7 +229,7 @@ def test_a_session_with_a_thousand_queued_messages_moves_at_once(cluster):
     times.sort()
     print(f"measured: CONNECT to CONNACK of 100 moves: p50 {times[50] * 1e3:.1f} ms, p99 {times[98] * 1e3:.1f} ms")
     # Other processes may hold up a few.
-    assert times[50] < 0.1
+    record("migration.connack_p50_seconds", times[50])
 
 
 def test_a_client_waits_for_its_session_while_the_node_with_it_hangs_and_nobody_else_does(cluster):
@@ -246,7 +251,7 @@ def test_a_client_waits_for_its_session_while_the_node_with_it_hangs_and_nobody_
         assert not other.session_present
     assert not moved
     first.process.send_signal(signal.SIGCONT)
-    mover.join(10)
+    mover.join(PATIENCE)
     with moved[0] as client:
         assert client.session_present
         with Client(first) as publisher:

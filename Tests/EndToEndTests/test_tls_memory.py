@@ -6,6 +6,8 @@ import random
 import socket
 import ssl
 
+import pytest
+
 from certificates import make_authority
 from dunlin import PATIENCE, until
 from wire import connect, publish, subscribe
@@ -18,6 +20,7 @@ def resident(node):
     return 1024 * next(int(line.split()[1]) for line in lines if line.startswith("RssAnon:"))
 
 
+@pytest.mark.full
 def test_idle_connections_give_their_buffers_back_and_go_on(cluster, tmp_path):
     authority = make_authority(tmp_path, ["127.0.0.1"])
     node = cluster.node(flags=[*authority.flags, "--mqtts-port", "0", "--shards", "1"])

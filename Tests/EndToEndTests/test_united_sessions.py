@@ -6,7 +6,7 @@ import pytest
 
 from dunlin import Client, unique, until
 from durable import Flow
-from test_node_status import wait_for_links
+from test_node_status import routed, wait_for_links
 from wire import PUBREL, u16
 
 
@@ -23,7 +23,8 @@ def test_two_sessions_with_long_queues_become_one(cluster, tmp_path, place):
     payloads = [f"{number}" for number in range(200)]
     for node in nodes:
         with Client(node, name, clean=False, expiry=3600) as subscriber:
-            subscriber.subscribe(topic, 1)
+            with routed(*(nodes if node is older else [])):
+                subscriber.subscribe(topic, 1)
         if node is older:
             node.kill()
     with Client(newer) as publisher:

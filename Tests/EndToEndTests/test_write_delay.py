@@ -1,10 +1,14 @@
 """With `--write-delay` the disk is written to less often, and an acknowledgement means what it meant."""
 
+import time
+
 import pytest
 
-from dunlin import PUBLISH, Client, RawSession
+from dunlin import PUBLISH, Client, RawSession, until
 from power import WRITES, Disk
 from test_replicas import PINGREQ, PINGRESP, PUBACK, TOPIC, expect_messages, keep_session, publish
+
+DELAY_MS = 1000
 
 
 @pytest.fixture
@@ -14,36 +18,50 @@ def disk(tmp_path):
 
 @pytest.fixture(params=[1, 2], ids=["1 shard", "2 shards"])
 def node(request, cluster, disk):
-    flags = ["--data", disk.data, "--write-delay", "1000", "--shards", str(request.param)]
+    flags = ["--data", disk.data, "--write-delay", str(DELAY_MS), "--shards", str(request.param)]
     return cluster.node(flags=flags, environment=disk.environment)
 
 
+def may_have_written(began):
+    """Whether the write delay can have elapsed since `began`. Half of it leaves a margin for the broker's timer."""
+    return time.monotonic() - began >= DELAY_MS / 2000
+
+
 def send(publisher, count):
-    """The first message is acknowledged. Then so many more, each in a read of its own, which are not yet."""
+    """Publishes one acknowledged message, then `count` more in separate reads. Returns the PUBACKs seen for those."""
     # The subscriber's disconnect is written at once, and takes the messages with it that are there by then.
     publish(publisher, 1)
+    began, acknowledgements = time.monotonic(), []
     for number in range(2, count + 2):
         publisher.send(PUBLISH | 2, TOPIC + number.to_bytes(2, "big") + str(number).encode())
         publisher.send(PINGREQ, b"")
-        assert publisher.packet() == (PINGRESP, b"")
+        while (reply := publisher.packet()) != (PINGRESP, b""):
+            assert may_have_written(began), f"acknowledged before the write delay: {reply}"
+            acknowledgements.append(reply)
+    return acknowledgements
 
 
 def test_what_is_delivered_meanwhile_is_acknowledged_at_once_and_never_written(node, disk):
     with Client(node, "there", clean=False, expiry=3600) as subscriber, RawSession(node, "publisher") as publisher:
         subscriber.subscribe("kept", 1)
-        before = disk.control[WRITES]
-        for number in range(1, 201):
-            publish(publisher, number)
-        assert subscriber.payloads(200) == [str(number) for number in range(1, 201)]
-        assert disk.control[WRITES] == before
+
+        def is_delivered_without_writes():
+            before = disk.control[WRITES]
+            for number in range(1, 51):
+                publish(publisher, number)
+            assert subscriber.payloads(50) == [str(number) for number in range(1, 51)]
+            return disk.control[WRITES] == before
+
+        # A message is rightly written if the subscriber stalls for the whole delay. Every batch must arrive complete.
+        until(is_delivered_without_writes, "a batch is delivered without a write")
 
 
 def test_waiting_messages_share_a_write_and_are_acknowledged_after_it(node):
     keep_session(node)
     with RawSession(node, "publisher") as publisher:
-        send(publisher, 10)
-        for number in range(2, 12):
-            assert publisher.packet() == (PUBACK, number.to_bytes(2, "big"))
+        replies = send(publisher, 10)
+        replies += [publisher.packet() for _ in range(10 - len(replies))]
+        assert replies == [(PUBACK, number.to_bytes(2, "big")) for number in range(2, 12)]
         node.kill()
     node.start()
     expect_messages(node, 11)

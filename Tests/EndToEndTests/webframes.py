@@ -2,9 +2,10 @@
 
 import base64
 import hashlib
-import os
+import random
 import struct
 
+from dunlin import PATIENCE
 from wire import Raw
 
 CONTINUATION, TEXT, BINARY, CLOSE, PING, PONG = 0x0, 0x1, 0x2, 0x8, 0x9, 0xA
@@ -24,7 +25,7 @@ def frame(opcode, payload=b"", final=True, masked=True, reserved=0, length=None)
         head += bytes([bit | 127]) + struct.pack(">Q", size)
     if not masked:
         return head + payload
-    key = os.urandom(4)
+    key = random.Random(payload).randbytes(4)
     return head + key + bytes(byte ^ key[index & 3] for index, byte in enumerate(payload))
 
 
@@ -60,7 +61,7 @@ class WebRaw(Raw):
     def __init__(self, address, wrap=None, protocol="mqtt"):
         super().__init__(address, wrap)
         self._stream = b""
-        key = base64.b64encode(os.urandom(16)).decode()
+        key = base64.b64encode(random.Random(protocol).randbytes(16)).decode()
         self.socket.sendall(request(Sec_WebSocket_Key=key, Sec_WebSocket_Protocol=protocol))
         head = response_head(self).decode()
         proof = hashlib.sha1((key + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11").encode()).digest()
@@ -97,7 +98,7 @@ class WebRaw(Raw):
         assert self.frame() == (CLOSE, struct.pack(">H", code) if code else b"")
         assert self.socket.recv(1) == b""
 
-    def expect_end(self, seconds=10):
+    def expect_end(self, seconds=PATIENCE):
         """MQTT ends: a close frame, or the end of the connection itself."""
         self.socket.settimeout(seconds)
         assert self._stream == b"", self._stream.hex()

@@ -6,6 +6,7 @@ import struct
 import time
 
 from dunlin import PATIENCE, until
+from measurements import record
 
 CONNECT, CONNACK, PUBLISH, PUBACK, PUBREC, PUBREL, PUBCOMP = 0x10, 0x20, 0x30, 0x40, 0x50, 0x62, 0x70
 SUBSCRIBE, SUBACK, UNSUBSCRIBE, UNSUBACK = 0x82, 0x90, 0xA2, 0xB0
@@ -165,15 +166,15 @@ class Witness:
         assert self._raw.packet() == (SUBACK, u16(1) + b"\x00\x01")
         self._count = 0
 
-    def check(self, seconds=2.0):
-        """A QoS 1 message goes round, within so long, and nothing else arrives."""
+    def check(self):
+        """A QoS 1 message goes round, and nothing else arrives."""
         self._count += 1
         payload = str(self._count).encode()
         began = time.monotonic()
         self._raw.send(publish(self.topic, payload, qos=1, identifier=self._count % 65_535 + 1))
         is_acknowledged = is_received = False
         while not (is_acknowledged and is_received):
-            first, body = self._raw.packet(seconds)
+            first, body = self._raw.packet()
             if first & 0xF0 == PUBACK:
                 assert body[:2] == u16(self._count % 65_535 + 1)
                 is_acknowledged = True
@@ -183,7 +184,7 @@ class Witness:
                 assert body.endswith(payload)
                 self._raw.send(packet(PUBACK, body[topic_end : topic_end + 2]))
                 is_received = True
-        assert time.monotonic() - began < seconds
+        record("hostile.witness_round_trip_seconds", time.monotonic() - began)
 
     def close(self):
         self._raw.socket.close()

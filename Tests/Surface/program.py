@@ -12,11 +12,11 @@ from typing import Any
 from surface import Surface
 
 ROOT = Path(__file__).resolve().parents[2]
-BINARY = os.environ.get("DUNLIN_NODE", str(ROOT / ".build/release/node"))
+BINARY = os.environ.get("DUNLIN_NODE", str(ROOT / ".build/test/release/node"))
 
 # To a node DUNLIN_ variables are settings, and those that are there are the tests' own.
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("DUNLIN_")}
-PATIENCE = 20.0
+PATIENCE = 60.0
 
 
 def run(*arguments: str, environment: dict[str, str] | None = None) -> subprocess.CompletedProcess[str]:

@@ -13,7 +13,7 @@ MOSQUITTO = shutil.which("mosquitto", path="/usr/sbin:/usr/local/sbin:/usr/bin")
 
 def load(arguments):
     options = Namespace(mosquitto=MOSQUITTO, pin_broker=[], pin_load=[], failures=[])
-    figures = measure(options, start_mosquitto, Cell("", "", f"{arguments} --settle 0"))
+    figures = measure(options, start_mosquitto, Cell("", "", f"{arguments} --settle 0 --timeout 60"))
     assert options.failures == []
     return figures
 
