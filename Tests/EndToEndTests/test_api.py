@@ -53,7 +53,7 @@ def test_answers_are_as_the_document_says(three):
             schema = answers["application/json"]["schema"]
             Draft202012Validator(schema | {"components": document["components"]}).validate(answer)
             assert answer.get("items") != [] or path in ["/trace"], path
-    documented = names((ROOT / "docs/api.md").read_text(), "path below `/api/v1/`")
+    documented = names((ROOT / "docs/reference/http-api.md").read_text(), "path below `/api/v1/`")
     assert {f"/{path}" for path in documented} == set(document["paths"])
     status, problem = get(three[0], "clients", limit=0)
     assert status == 400

@@ -111,7 +111,9 @@ def test_events_and_packets_are_streamed_and_a_reader_goes_on_where_it_was(pair)
     events.close()
     event, _ = read(listen(f"events?client={name}", last), lambda _event: True)
     assert event["kind"] == "disconnected"
-    assert any("serves clients" in line["line"] for line in found(pair[0], "log", search="serves clients")["items"])
+    assert any(
+        "accepting clients" in line["line"] for line in found(pair[0], "log", search="accepting clients")["items"]
+    )
 
 
 def test_commands_show_who_is_busy_and_what_a_client_sends(pair):

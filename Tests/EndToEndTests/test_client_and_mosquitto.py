@@ -117,7 +117,7 @@ def test_a_sensor_loses_nothing_while_its_disk_is_full(broker, tmp_path):
             with Tool(program("Sensor", host), cwd=disk.path, stderr=errors) as sensor:
                 written = sensor.lines(3)
                 disk.fill()
-                until(lambda: "nothing is sent until it can be" in log.read_text(), "the client says what is wrong")
+                until(lambda: "sending is paused; retrying" in log.read_text(), "the client says what is wrong")
                 disk.free()
                 written += sensor.lines(5)
             assert reader.payloads(len(written)) == written

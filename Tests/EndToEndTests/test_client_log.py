@@ -29,12 +29,12 @@ from wire import (
 SESSION_EXPIRY = b"\x11" + u32(300)
 
 STRANGERS = {
-    "HTTP": (b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", "looks like HTTP.*--ws-port"),
-    "TLS": (bytes.fromhex("16030100a5010000a10303"), "looks like TLS.*--mqtts-port"),
-    "SSH": (b"SSH-2.0-x\r\n", "looks like SSH"),
+    "HTTP": (b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", "received HTTP.*--ws-port"),
+    "TLS": (bytes.fromhex("16030100a5010000a10303"), "received TLS.*--mqtts-port"),
+    "SSH": (b"SSH-2.0-x\r\n", "received SSH"),
     "a proxy's header": (b"PROXY TCP4 10.0.0.7 10.0.0.1 5000 1883\r\n" + connect("x"), "--mqtt-proxy-protocol"),
-    "MQTT without CONNECT": (packet(PINGREQ), "does not begin with MQTT's CONNECT.*0xc0"),
-    "one letter": (b"G", "does not begin with MQTT's CONNECT.*0x47"),
+    "MQTT without CONNECT": (packet(PINGREQ), "expected an MQTT CONNECT packet.*0xc0"),
+    "one letter": (b"G", "expected an MQTT CONNECT packet.*0x47"),
 }
 
 
@@ -56,7 +56,7 @@ def test_what_is_no_mqtt_is_closed_at_once(node, name):
     node.wait_for_log(f"info .*{line}", start=seen)
 
 
-@pytest.mark.parametrize("data, line", [(connect("x"), "--mqtt-port"), (STRANGERS["HTTP"][0], "looks like HTTP")])
+@pytest.mark.parametrize("data, line", [(connect("x"), "--mqtt-port"), (STRANGERS["HTTP"][0], "received HTTP")])
 def test_what_is_no_tls_is_closed_at_once_where_that_is_spoken(node, data, line):
     seen = node.log_length()
     with Raw((node.address, node.ports["mqtts"])) as raw:
@@ -92,7 +92,7 @@ def test_a_client_that_comes_and_goes_is_told_at_debug(node):
         raw.connect(name, version=4)
         port = raw.socket.getsockname()[1]
         node.wait_for_log(f"debug .*:{port} client={name} .*client connected", start=seen)
-    node.wait_for_log(f"debug .*:{port} client={name} .*client disconnected: the connection was lost", start=seen)
+    node.wait_for_log(f"debug .*:{port} client={name} .*client disconnected: connection lost", start=seen)
 
 
 def test_a_takeover_names_both_ends(two):

@@ -53,7 +53,7 @@ def test_setting_the_clock_of_a_running_node_ends_nothing(cluster, tmp_path, ste
     fill(node)
     clock.set(step)
     # It looks at its clock each second, and lets go then what has expired.
-    node.wait_for_log("the clock of this machine was set")
+    node.wait_for_log("system clock changed")
     expect_all(node)
 
 
@@ -115,7 +115,7 @@ def test_a_wrong_clock_is_named(cluster, tmp_path):
     first = cluster.node()
     second = cluster.node(join=[first])
     wrong = cluster.node(join=[first], environment=WallClock(tmp_path, "wrong", 2 * DAY).environment)
-    first.wait_for_log(f"peer={wrong.name} .*the clocks of two nodes differ")
+    first.wait_for_log(f"peer={wrong.name} .*clock skew between nodes;")
 
     def ask(*question):
         command = [BINARY, *question, "--node", first.name]
@@ -127,8 +127,8 @@ def test_a_wrong_clock_is_named(cluster, tmp_path):
             env=ENVIRONMENT | {"DUNLIN_CONTROL_SOCKET": f"{first.control}/"},
         ).stdout
 
-    until(lambda: f"{wrong.name}: its clock is" in ask("status"), "node status names the node with the wrong clock")
-    assert f"{second.name}: its clock is" not in ask("status")
+    until(lambda: f"{wrong.name}: clock is" in ask("status"), "node status names the node with the wrong clock")
+    assert f"{second.name}: clock is" not in ask("status")
     peers = {peer["name"]: peer["clock_ahead_ms"] for peer in json.loads(ask("status", "--json"))["links"]["peers"]}
     assert abs(peers[wrong.name] - 2 * DAY * 1_000) < 30_000 and abs(peers[second.name]) < 30_000
     differences = json.loads(ask("check", "--json"))["differences"]

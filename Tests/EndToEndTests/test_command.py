@@ -35,7 +35,10 @@ def settings(done):
 
 @functools.cache
 def flags_of(*command):
-    return set(re.findall(r"--[a-z][a-z0-9-]+", run(*command, "--help").stdout))
+    text = run(*command, "--help").stdout
+    if not command:
+        text += run("--help-hidden").stdout
+    return set(re.findall(r"--[a-z][a-z0-9-]+", text))
 
 
 def test_the_ready_line_names_the_node_and_its_addresses(cluster):
@@ -66,19 +69,19 @@ def all_flags():
 
 def documented(pattern, *pages):
     """What the first cells of the tables on some pages name; one cell may name several."""
-    text = "".join((ROOT / "docs" / page).read_text() for page in pages or ["configuration.md"])
+    text = "".join((ROOT / "docs/reference" / page).read_text() for page in pages or ["admin-commands.md"])
     cells = re.findall(r"^\| ((?:\*\*)?`[^|]*)\|", text, re.MULTILINE)
     return {name for cell in cells for name in re.findall(pattern, cell)}
 
 
 def test_every_flag_is_documented_and_every_documented_flag_exists():
-    names = documented(r"`(--[a-z][a-z0-9-]+)", "configuration.md", "commands.md")
+    names = documented(r"`(--[a-z][a-z0-9-]+)", "configuration.md", "admin-commands.md", "client-commands.md")
     # What takes back a yes is described once for all.
     assert all_flags() - {f"--no-{flag[2:]}" for flag in names} == names
 
 
 def test_every_command_is_documented():
-    clients = documented(r"\*\*`([a-z]+)", "commands.md")
+    clients = documented(r"\*\*`([a-z]+)", "client-commands.md")
     assert clients == {"pub", "sub", "rr"}
     assert set(commands()) == documented(r"`node ([a-z]+)") - {"help"} | clients
     assert set(commands("key")) == documented(r"`node key ([a-z]+)")
@@ -88,7 +91,7 @@ def test_every_setting_has_its_flag_and_its_place_in_the_sample_file():
     keys = set(settings(run("config")))
     assert {f"--{key}" for key in keys} == {
         flag for flag in flags_of() if not flag.startswith("--no-")
-    } - {"--help", "--version"}
+    } - {"--help", "--help-hidden", "--version"}
     sample = (ROOT / "deploy/dunlin.yaml").read_text()
     assert set(re.findall(r"^#?([a-z][a-z0-9-]+):", sample, re.MULTILINE)) == keys - {"config"}
 
@@ -147,7 +150,7 @@ def test_wrong_settings_keep_a_node_from_starting_and_are_all_told(tmp_path):
         assert done.returncode == 64
         for culprit in (f"{path} line 1: mqtt-port: 'many'", f"{path} line 2", "gossip-port?", "DUNLIN_SHARDS: '0'"):
             assert culprit in done.stderr
-        assert done.stderr.count("it takes a number from") == 2
+        assert done.stderr.count("expected a number from") == 2
         assert "ready" not in done.stdout
 
 
@@ -214,7 +217,7 @@ def test_bash_completes_commands_flags_and_values():
 def test_flags_in_the_documentation_are_real():
     # Every command of this parser has it, and none lists it.
     flags = all_flags() | {"--generate-completion-script"}
-    pages = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
+    pages = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
     for page in pages:
         for line in re.findall(r"^.*(?:\bnode|scripts/run) +(--.*)$", page.read_text(), re.MULTILINE):
             for flag in re.findall(r"--[a-z][a-z0-9-]+", line):
@@ -229,10 +232,10 @@ def test_flags_in_the_documentation_are_real():
         (["--mqtt-port", "many"], "many"),
         (["--advertise", "127.0.0.1:port"], "127.0.0.1:port"),
         (["--join", "127.0.0.1:99999"], "127.0.0.1:99999"),
-        (["--log-level", "chatty"], "--log-level: 'chatty' is not valid; it takes trace, debug"),
+        (["--log-level", "chatty"], "--log-level: 'chatty' is not valid; expected trace, debug"),
         (["--mqtt-bind", "127.0.0.1:1883"], "an address of this host without a port"),
-        (["--join", "n1,n2"], "for several repeat the flag"),
-        (["config", "--client-byte-rate", "fast"], "as in 64K"),
+        (["--join", "n1,n2"], "repeat the flag for multiple values"),
+        (["config", "--client-byte-rate", "fast"], "such as 64K"),
         (["--max-queued-bytes", "9223372036854775807"], "from 1024 to 1099511627776"),
         (["--tls-client-certificates", "required"], "set tls-cert and tls-key"),
     ],
@@ -258,9 +261,9 @@ def test_each_setting_that_does_not_take_every_text_says_what_it_takes():
                 done = run(environment={f"DUNLIN_{key.replace('-', '_').upper()}": ", ?"})
             else:
                 done = run(f"--{key}={wrong}")
-                assert done.stderr.startswith(f"Error: --{key}: '{wrong}' is not valid; it takes "), done.stderr
+                assert done.stderr.startswith(f"Error: --{key}: '{wrong}' is not valid; expected "), done.stderr
             assert done.returncode == 64
-            assert "is not valid; it takes " in done.stderr
+            assert "is not valid; expected " in done.stderr
 
 
 def test_an_address_that_is_not_this_machines_is_named():
@@ -273,7 +276,7 @@ def test_an_address_that_is_not_this_machines_is_named():
 def test_a_host_that_does_not_exist_is_told_in_plain_words():
     done = run("--mqtt-bind", "no-such-host.invalid", "--bind", "127.0.0.1", *NO_PORTS)
     assert done.returncode == 1
-    assert "there is no host named no-such-host.invalid" in done.stderr
+    assert "cannot resolve host name no-such-host.invalid" in done.stderr
 
 
 @pytest.mark.parametrize("listener", ["mqtt", "ws", "gossip", "link"])
@@ -328,7 +331,7 @@ def test_sigterm_ends_a_node_that_still_waits_for_others(tmp_path):
         process.send_signal(signal.SIGTERM)
         assert process.wait(PATIENCE) == 0
     assert process.stdout.read() == ""
-    assert "serving clients" not in log.read_text()
+    assert "accepting clients" not in log.read_text()
 
 
 def test_a_node_whose_name_is_taken_ends_without_serving_anybody(cluster):
@@ -336,7 +339,7 @@ def test_a_node_whose_name_is_taken_ends_without_serving_anybody(cluster):
     done = run("--bind", "127.0.0.1", *NO_PORTS, "--name", holder.name, "--join", holder.gossip)
     assert (done.returncode, done.stdout) == (1, "")
     assert f"a live node named {holder.name}" in done.stderr and "--name" in done.stderr
-    assert "serving clients" not in done.stderr
+    assert "accepting clients" not in done.stderr
 
 
 def test_a_start_logs_its_version_and_where_clients_are_served(cluster):

@@ -25,15 +25,15 @@ def check(*arguments):
 @pytest.mark.parametrize(
     "flags, culprit",
     [
-        (["--data", "{file}"], "no directory"),
+        (["--data", "{file}"], "not a directory"),
         (["--data", "{folder}/a/b"], "does not exist"),
         # Of a network for documentation: no host has it.
         (["--mqtt-port", "0", "--bind", "192.0.2.1"], "clients on 192.0.2.1"),
         (["--gossip-port", "0", "--bind", "192.0.2.1"], "gossip on 192.0.2.1"),
         (["--gossip-port", "0", "--link-port", "0", "--bind", "192.0.2.1"], "links on 192.0.2.1"),
         (["--control-socket", "{folder}/absent/n.sock"], "No such file"),
-        (["--control-socket", "{file}"], "no socket"),
-        (["--control-socket", "{file}/"], "no folder"),
+        (["--control-socket", "{file}"], "not a socket"),
+        (["--control-socket", "{file}/"], "not a directory"),
     ],
 )
 def test_a_check_ends_as_the_start_would_for_what_is_no_file_of_settings(tmp_path, flags, culprit):
@@ -76,7 +76,7 @@ def test_a_node_that_runs_with_the_settings_is_no_reason_against_them_and_anothe
     done = check(*node.command()[1:], *control)
     assert done.returncode == 0, done.stderr
     assert "the data directory is in use" in done.stderr
-    assert f"the node {node.name} has these ports" in done.stderr
+    assert f"node {node.name} is using these ports" in done.stderr
     assert sorted(os.listdir(data)) == before
     other = check("--name", "other", "--bind", node.address, "--mqtt-port", node.ports["mqtt"], *control)
     assert (other.returncode, f"{node.host}: the address is in use" in other.stderr) == (1, True), other.stderr
@@ -87,7 +87,7 @@ def test_a_control_socket_of_another_node_is_taken(cluster, tmp_path):
     node = cluster.node(environment={"DUNLIN_CONTROL_SOCKET": str(path)})
     assert check("--name", node.name, "--control-socket", path).returncode == 0
     done = check("--name", "other", "--control-socket", path)
-    assert (done.returncode, "another process listens there" in done.stderr) == (1, True), done.stderr
+    assert (done.returncode, "the socket is in use by another process" in done.stderr) == (1, True), done.stderr
 
 
 @pytest.fixture
@@ -114,7 +114,7 @@ def test_root_may_ask_for_another_user(open_folder):
     done = check(*flags, "--user", "nobody")
     assert (
         done.returncode,
-        f"{data} cannot be used: it, or something in it, cannot be read or written to" in done.stderr,
+        f"{data} cannot be used: the directory or a file in it is not readable and writable" in done.stderr,
     ) == (1, True), done.stderr
     shutil.chown(data, "nobody")
     assert check(*flags, "--user", "nobody").returncode == 0
@@ -146,7 +146,7 @@ def test_a_user_who_cannot_be_asked_for_is_named(open_folder):
     binary = open_folder / "node"
     shutil.copy(BINARY, binary)
     done = check("--user", "no-such-user")
-    assert (done.returncode, done.stderr) == (1, "Error: there is no user no-such-user\n")
+    assert (done.returncode, done.stderr) == (1, "Error: user no-such-user does not exist\n")
     nobody = ["setpriv", "--reuid=nobody", "--clear-groups"]
     done = subprocess.run(
         [*nobody, binary, "config", "--check", "--user", "root"],
@@ -156,7 +156,7 @@ def test_a_user_who_cannot_be_asked_for_is_named(open_folder):
         env=ENVIRONMENT,
         cwd="/",
     )
-    assert (done.returncode, done.stderr) == (1, "Error: only root can judge for another user; run this as root\n")
+    assert (done.returncode, done.stderr) == (1, "Error: only root can check as another user; run this as root\n")
     without_check = subprocess.run(
         [BINARY, "config", "--user", "root"], capture_output=True, text=True, timeout=PATIENCE, env=ENVIRONMENT
     )

@@ -74,7 +74,7 @@ def test_each_metric_is_documented_and_each_documented_one_is_there(nodes):
     with Client(nodes[0]) as client:
         client.publish(unique("topic"), "x", qos=1)
         until(lambda: 'dunlin_peer_round_trip_seconds{peer="n2"}' in metrics(nodes[0]), "a round trip")
-    documented = names(section("metrics.md", "Metrics"), "metric")
+    documented = names(section("operations/monitoring.md", "Metrics"), "metric")
     assert {series.partition("{")[0] for series in metrics(nodes[0])} == documented
     used = re.findall(r"\b(?:dunlin|process)_[a-z_]+", RULES.read_text() + DASHBOARD.read_text())
     assert set(used) <= documented
@@ -142,7 +142,7 @@ def test_who_may_read_the_metrics(cluster, tmp_path):
         answer, text = ask(node, "/metrics", headers)
         assert answer == status and set(json.loads(text)) == {"type", "title", "detail"}
         assert ask(node, "/readyz", headers)[0] == 200
-    node.wait_for_log("a request was refused: wrong-host")
+    node.wait_for_log("HTTP request refused: wrong-host")
     strict = cluster.node(
         ports=FREE, flags=["--console-token-file", str(tokens), "--password-file", str(tmp_path / "passwords")]
     )
@@ -157,7 +157,7 @@ def test_who_may_read_the_metrics(cluster, tmp_path):
     start = strict.log_length()
     tokens.write_text("metrics short\n")
     strict.process.send_signal(signal.SIGHUP)
-    strict.wait_for_log("line 1 has a token of less than 32 characters", start)
+    strict.wait_for_log("line 1 has a token shorter than 32 characters", start)
     assert ask(strict, "/metrics", {"Authorization": f"Bearer {other}"})[0] == 200
 
 
@@ -190,11 +190,11 @@ def test_a_port_that_is_taken_ends_only_a_node_that_was_asked_for_it(cluster):
         env=ENVIRONMENT,
     )
     assert node.returncode == 1
-    assert f"port {port} on {address} cannot be opened" in node.stderr and "console-port" in node.stderr
+    assert f"cannot listen on {address} port {port}" in node.stderr and "console-port" in node.stderr
     with socket.create_server(("127.0.0.99", 7948)):
         other = cluster.node(address="127.0.0.99")
         assert other.ready["console"] == "off"
-        other.wait_for_log("--console-port sets another port")
+        other.wait_for_log("set another port with --console-port")
 
 
 @pytest.mark.full

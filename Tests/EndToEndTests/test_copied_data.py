@@ -6,7 +6,7 @@ import pytest
 
 from dunlin import Client
 
-MISSING = "without its log"
+MISSING = "without its write-ahead log"
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""docs/conformance.md names statements, files and tests: all of them exist, and no statement that the sources name lacks."""
+"""docs/reference/conformance.md names statements, files and tests: all of them exist, and no statement that the sources name lacks."""
 
 import re
 
@@ -6,7 +6,7 @@ import pytest
 
 from dunlin import ROOT
 
-PAGE = (ROOT / "docs/conformance.md").read_text()
+PAGE = (ROOT / "docs/reference/conformance.md").read_text()
 STATEMENT = r"MQTT3?-\d+(?:\.\d+)+-\d+"
 ROWS = [
     [cell.strip() for cell in re.split(r"(?<!\\)\|", line)[1:-1]]

@@ -89,7 +89,7 @@ def test_a_second_interrupt_ends_the_drain_and_all_is_stored(cluster, tmp_path):
     other = cluster.node(join=[node])
     sessions = [RawSession(node, unique("c"), version=5) for _ in range(5)]
     interrupt(node)
-    node.wait_for_log("sending clients to other nodes.*second")
+    node.wait_for_log("draining clients to other nodes.*again to skip the wait")
     interrupt(node)
     assert node.process.wait(PATIENCE) == 0
     assert {goodbye(session) for session in sessions} == {(USE_ANOTHER_SERVER, other.host)}
@@ -120,7 +120,7 @@ def test_a_command_stops_a_node_in_the_same_way(cluster):
         assert goodbye(session) == (USE_ANOTHER_SERVER, second.host)
     assert first.process.wait(PATIENCE) == 0
     text = command("drain", folder=second.control)
-    assert text.stdout == f"{second.name} closes the connections of 0 clients and stops\n"
+    assert text.stdout == f"{second.name} is disconnecting 0 clients and shutting down\n"
     assert second.process.wait(PATIENCE) == 0
 
 
@@ -135,7 +135,7 @@ def test_sessions_of_clients_that_are_away_are_given_to_the_other_nodes(cluster)
         for number in range(100):
             publisher.publish(topic, str(number), 1)
     assert nodes[0].terminate() == 0
-    nodes[0].wait_for_log(f"left=0 offered={len(names)} .*other nodes have the sessions of clients that are away")
+    nodes[0].wait_for_log(f"left=0 offered={len(names)} .*finished migrating offline sessions to other nodes")
     with Client(nodes[1]) as publisher:
         publisher.publish(topic, "afterwards", 1)
     for name in names:

@@ -99,7 +99,7 @@ def test_member_joins_a_node(cluster, network):
     first, second = network.hosts
     node = cluster.node(address=first.address, prefix=first.prefix, ports={"gossip": 7946})
     with Tool([*second.prefix, *program("Member", first.address)]) as member:
-        name = member.line().removeprefix("serves clients as ").split(" ")[0]
+        name = member.line().removeprefix("accepting clients as ").split(" ")[0]
         with within_namespace(first.prefix), Client(node) as client:
             client.subscribe(f"nodes/{name}")
             until(lambda: sorted(client.receive().payload.decode().split()) == sorted([node.name, name]), "both nodes")

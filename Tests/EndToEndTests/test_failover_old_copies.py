@@ -62,7 +62,7 @@ def test_an_old_copy_brings_nothing_back(cluster, network, tmp_path, seed, where
         crowd.during(lambda: expect_new_only(former))
         crowd.go_on(1000)
         crowd.settle()
-        assert "its clients find their sessions here" not in former.log()
+        assert "replica promoted" not in former.log()
     with told("the end", seed):
         crowd.start(owner)
         crowd.during(lambda: wait_for_copies(nodes))

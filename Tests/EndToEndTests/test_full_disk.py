@@ -12,8 +12,8 @@ from test_members import command
 from wire import PUBACK, PUBLISH, SUBACK, Raw, publish, subscribe, u16, u32
 
 QUOTA_EXCEEDED = 0x97
-FAILS = r"nothing can be stored"
-WORKS = r"storing works again"
+FAILS = r"storage write failed"
+WORKS = r"storage writes recovered"
 
 
 class SmallDisk:
@@ -123,7 +123,7 @@ def test_a_node_starts_on_a_full_disk_with_all_that_is_stored(small_disk, cluste
     node.kill()
     node.start_anywhere()
     assert stored(node) >= {"kept/before", "kept/after"} | taken
-    assert "damaged" not in node.log()
+    assert "corrupt" not in node.log()
 
 
 def test_a_node_starts_on_a_disk_that_has_become_read_only(small_disk, cluster):
@@ -147,6 +147,6 @@ def test_the_first_start_on_a_full_disk_says_so(small_disk, cluster, tmp_path):
     command = Node(tmp_path, "n", flags=flags).command()
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, env=ENVIRONMENT)
     assert (done.returncode, done.stdout) == (1, "")
-    assert "the file system is full" in done.stderr and "make room" in done.stderr
+    assert "the file system is full" in done.stderr and "free up disk space" in done.stderr
     small_disk.free()
     assert keep(cluster.node("n", flags=flags), "kept/first") == 0

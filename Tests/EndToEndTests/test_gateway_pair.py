@@ -1,4 +1,4 @@
-"""A pair of gateways with keepalived, set up word by word as docs/failover.md has it. Whatever happens to one of them,
+"""A pair of gateways with keepalived, set up word by word as docs/operations/gateway-pair.md has it. Whatever happens to one of them,
 clients go on at the same address."""
 
 import concurrent.futures
@@ -82,7 +82,7 @@ class Gateway(Machine):
     def set_up(self, first, second):
         subprocess.run([*self.prefix, "sh", "-euc", OWN_RUN, "sh", self._folder / "upper"], check=True)
         self.run(documented_steps()[0])
-        steps = section("failover.md", "A pair of gateways")
+        steps = section("operations/gateway-pair.md", "Setup")
         install, restart = re.findall(r"^```sh\n(.*?)^```", steps, re.MULTILINE | re.DOTALL)
         # The package is there.
         self.run(install.replace("apt-get install", "true"))

@@ -59,7 +59,7 @@ def test_members_that_are_made_up_take_a_bounded_amount_of_memory_and_nobodys_pl
 
         def is_full():
             flood([first], (alive(f"fake{number}", number) for number in range(20_000)))
-            return "the table is full" in first.log()
+            return "member limit reached" in first.log()
 
         until(is_full, "more members are made up than are taken")
         grown = resident(first) - before
@@ -91,7 +91,7 @@ def test_obituaries_that_are_made_up_kill_nobody(cluster):
         flood(nodes, [dead(node.name.encode(), number) for number in incarnations for node in nodes])
         settle(client, topic, [first, third])
     for node in nodes:
-        node.wait_for_log("this node was accused of being dead; refuted")
+        node.wait_for_log("refuted a report that this node had failed")
         assert node.process.poll() is None
     late = cluster.node(join=[third])
     for other in nodes:

@@ -46,7 +46,7 @@ class Keys:
         for node in nodes:
             node.process.send_signal(signal.SIGHUP)
         for node in nodes:
-            node.wait_for_log("read again: cluster keys", start=seen[node])
+            node.wait_for_log("reloaded cluster keys", start=seen[node])
 
 
 @pytest.fixture
@@ -119,7 +119,7 @@ def test_keys_change_under_traffic(cluster, ring, keys, key):
         for node in cluster.nodes[:-1]:
             node.wait_for_log(late.name)
     for node in cluster.nodes:
-        assert not re.search(r"failed|gossip: dropped", node.log()), node.log()
+        assert not re.search(r"(?<!this node had )failed|gossip: dropped", node.log()), node.log()
     for node in cluster.nodes:
         ring.wait_for_status(node, "alive")
     assert ring.complaints() == []
@@ -128,13 +128,13 @@ def test_keys_change_under_traffic(cluster, ring, keys, key):
 def test_a_node_without_the_key_stays_out_and_both_logs_say_why(cluster, keys):
     inside = cluster.node(flags=keys.flags)
     outside = cluster.node(join=[inside])
-    inside.wait_for_log("not encrypted, and this node has a key")
-    outside.wait_for_log("encrypted, and this node has no key")
+    inside.wait_for_log("not encrypted, but this node has a cluster key")
+    outside.wait_for_log("encrypted, but this node has no cluster key")
     other = Keys(keys.path.with_name("other.keys"))
     other.write(new_key())
     stranger = cluster.node(join=[inside], flags=other.flags)
-    inside.wait_for_log("key that this node does not have")
-    stranger.wait_for_log("key that this node does not have")
+    inside.wait_for_log("encrypted with an unknown key")
+    stranger.wait_for_log("encrypted with an unknown key")
     assert outside.name not in inside.log()
     assert stranger.name not in inside.log()
 
@@ -145,8 +145,8 @@ def test_a_label_keeps_clusters_apart(cluster):
     first.wait_for_log(rf"name={second.name}\b.*joined")
     other = cluster.node(join=[first], flags=["--gossip-label", "plant8"])
     unlabelled = cluster.node(join=[first])
-    first.wait_for_log("does not have the label of this node")
-    until(lambda: "closed without an answer" in other.log(), "the other is told nothing")
+    first.wait_for_log("gossip label does not match this node's")
+    until(lambda: "closed without a response" in other.log(), "the other is told nothing")
     assert other.name not in first.log()
     assert unlabelled.name not in first.log()
 
@@ -187,6 +187,6 @@ def test_the_keyring_file_of_an_agent_is_understood(cluster, keys, key):
 
 
 def test_a_file_that_everybody_may_read_is_warned_of(cluster, keys):
-    assert "every user" not in cluster.node(flags=keys.flags).log()
+    assert "world-readable" not in cluster.node(flags=keys.flags).log()
     keys.path.chmod(0o644)
-    cluster.node(flags=keys.flags).wait_for_log("every user of this host may read the cluster keys")
+    cluster.node(flags=keys.flags).wait_for_log("the cluster key file is world-readable")

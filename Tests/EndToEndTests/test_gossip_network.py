@@ -97,7 +97,7 @@ def test_a_host_with_public_addresses_only_advertises_one_and_says_what_it_takes
     host.ip("addr", "add", "203.0.113.5/24", "dev", "eth0")
     node = cluster.node(address="0.0.0.0", prefix=host.prefix)
     assert node.ready["gossip"].startswith("203.0.113.5:")
-    node.wait_for_log("address=203.0.113.5:.*without a key other nodes ignore it: set --cluster-key-file")
+    node.wait_for_log("address=203.0.113.5:.*other nodes ignore it without a cluster key; set --cluster-key-file")
 
 
 @pytest.mark.parametrize("network", [1], indirect=True)
@@ -107,7 +107,7 @@ def test_a_node_bound_to_ipv4_neither_advertises_nor_tries_ipv6(cluster, network
     host.write_names(ring_test=["fd00::5"])
     node = cluster.node(address="0.0.0.0", prefix=host.prefix, join=["ring.test"])
     assert node.ready["gossip"].startswith(f"{host.address}:")
-    node.wait_for_log("it has IPv6 addresses only, and gossip is bound to IPv4: set --bind")
+    node.wait_for_log("the host has only IPv6 addresses, but gossip is bound to IPv4; set --bind")
 
 
 @pytest.mark.parametrize("network", [3], indirect=True)

@@ -1,6 +1,6 @@
 """How soon a ring knows of a death, and that it does not make one up.
 
-A few rounds each; CONTRIBUTING.md says how to make it as many as the figures in docs/gossip.md come from.
+A few rounds each; CONTRIBUTING.md says how to make it as many as the figures in docs/internals/gossip.md come from.
 """
 
 import math
@@ -149,5 +149,5 @@ def test_nobody_dies_of_busy_cores(cluster):
     for node in nodes:
         for other in nodes:
             wait_for_state(node, other.name, "alive")
-    suspicions = sum(node.log().count("member does not answer") for node in nodes)
+    suspicions = sum(node.log().count("member is unresponsive") for node in nodes)
     print(f"\n{STRESS_SECONDS:g} s with {len(busy)} busy processes: {failures} failures, {suspicions} suspicions")

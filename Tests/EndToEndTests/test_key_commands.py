@@ -140,7 +140,7 @@ def test_keys_change_from_either_side_under_traffic(nodes, agent, files, key):
         assert subscriber.payloads(len(sent)) == sent
     for node in nodes:
         agent.wait_for_status(node, "alive")
-        assert not re.search(r"failed|suspected|gossip: dropped", node.log()), node.log()
+        assert not re.search(r"(?<!this node had )failed|suspected|gossip: dropped", node.log()), node.log()
         for secret in (key, second_key, third_key):
             assert secret not in node.log()
         assert fingerprint in node.log()
@@ -160,7 +160,7 @@ def test_changed_keys_outlive_a_restart(nodes, files):
     assert len(lists(second)) == 2
     # SIGHUP reads what the command has written, and changes nothing.
     first.process.send_signal(signal.SIGHUP)
-    first.wait_for_log("read again: cluster keys", start=seen)
+    first.wait_for_log("reloaded cluster keys", start=seen)
     assert lists(first) == lists(second)
 
 
@@ -170,14 +170,14 @@ def test_keys_are_named_by_fingerprints(nodes):
     fingerprint = change(first, "add", new)
     assert re.fullmatch(r"[0-9a-f]{8}", fingerprint)
     done = key_command(second, "use", fingerprint)
-    assert (done.returncode, done.stdout) == (0, f"{fingerprint} made the first at 2 of 2 members\n")
+    assert (done.returncode, done.stdout) == (0, f"{fingerprint} made primary on 2 of 2 members\n")
     done = key_command(second, "list")
     heading, *rows = done.stdout.splitlines()
-    assert re.split(r"  +", heading) == ["key", "encrypts at", "members that have it"]
+    assert re.split(r"  +", heading) == ["key", "primary on", "installed on"]
     assert re.split(r"  +", rows[0]) == [fingerprint, "2", "2 of 2"]
     old = rows[1].split()[0]
     done = key_command(first, "remove", old)
-    assert (done.returncode, done.stdout) == (0, f"{old} removed at 2 of 2 members\n")
+    assert (done.returncode, done.stdout) == (0, f"{old} removed on 2 of 2 members\n")
 
 
 def test_what_makes_no_sense_is_refused_and_changes_nothing(nodes, files, key):
@@ -185,14 +185,14 @@ def test_what_makes_no_sense_is_refused_and_changes_nothing(nodes, files, key):
     before = lists(first)
     unknown = new_key()
     for arguments, reason in [
-        (["add", "AAAA"], "not the base64 of 16, 24 or 32 bytes"),
-        (["add", key[:-2]], "not the base64"),
-        (["use", unknown], "does not have it"),
-        (["use", unknown, "--force"], "there is no such key"),
+        (["add", "AAAA"], "must be 16, 24 or 32 bytes, base64-encoded"),
+        (["add", key[:-2]], "bytes, base64-encoded"),
+        (["use", unknown], "does not have the key"),
+        (["use", unknown, "--force"], "the key is not installed"),
         (["use", "00000000"], "has no key 00000000"),
-        (["use", "nothing"], "not the base64"),
-        (["remove", key], "encrypts with it"),
-        (["remove", key, "--force"], "the one that encrypts"),
+        (["use", "nothing"], "bytes, base64-encoded"),
+        (["remove", key], "uses it as its primary key"),
+        (["remove", key, "--force"], "the primary key cannot be removed"),
     ]:
         done = key_command(first, *arguments)
         assert (done.returncode, done.stdout) == (1, ""), done
@@ -214,10 +214,10 @@ def test_a_key_that_a_member_lacks_is_not_made_the_first(nodes, files, key):
     files[0].path.write_text(f"{key}\n{new}\n")
     seen = first.log_length()
     first.process.send_signal(signal.SIGHUP)
-    first.wait_for_log("read again: cluster keys", start=seen)
+    first.wait_for_log("reloaded cluster keys", start=seen)
     done = key_command(first, "use", new)
     assert done.returncode == 1
-    assert f"{second.name} does not have it" in done.stderr and "--force" in done.stderr
+    assert f"{second.name} does not have the key" in done.stderr and "--force" in done.stderr
     assert files[0].keys()[0] == key
     change(second, "add", new)
     change(second, "use", new)
@@ -236,8 +236,8 @@ def test_a_file_that_cannot_be_written_is_told_and_nothing_changes_there(cluster
     outcomes = {member["name"]: member for member in json.loads(done.stdout)["members"]}
     assert outcomes[first.name]["outcome"] == outcomes[second.name]["outcome"] == "done"
     assert outcomes[third.name]["outcome"] == "refused"
-    assert "cannot be changed: File name too long" in outcomes[third.name]["message"]
-    assert f"{third.name}: its file" in done.stderr
+    assert re.search(r"cannot update the key file .*: File name too long", outcomes[third.name]["message"])
+    assert f"{third.name}: cannot update the key file" in done.stderr
     assert len(lists(first)[third.name]) == 1
     assert stuck.keys() == [key]
     done = key_command(third, "add", new)
@@ -257,19 +257,19 @@ def test_a_member_that_does_not_answer_is_named(cluster, files):
     finally:
         second.process.send_signal(signal.SIGCONT)
     assert done.returncode == 1
-    assert "added at 1 of 2 members" in done.stdout
-    assert f"{second.name}: it did not answer" in done.stderr
+    assert "added on 1 of 2 members" in done.stdout
+    assert f"{second.name}: no response" in done.stderr
 
 
 def test_without_keys_it_says_so(cluster):
     node = cluster.node()
     done = key_command(node, "list")
     assert done.returncode == 1
-    assert "started without keys" in done.stderr
+    assert "started without cluster keys" in done.stderr
 
 
 def test_the_schema_is_documented(nodes):
     answer = json.loads(key_command(nodes[0], "add", "-", "--json", text=new_key()).stdout)
     listed = json.loads(key_command(nodes[0], "list", "--json").stdout)
     found = fields(answer, "members") | fields(listed, "members") | {"members[].message"}
-    assert names(section("operations.md", "Keys"), "field") == found
+    assert names(section("reference/admin-commands.md", "Keys"), "field") == found

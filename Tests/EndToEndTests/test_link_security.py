@@ -174,11 +174,11 @@ def test_links_with_certificates_carry_messages_and_new_ones_are_read(cluster, k
     seen = first.log_length()
     authority.sign("n1", ["127.0.0.1"])
     first.process.send_signal(signal.SIGHUP)
-    first.wait_for_log("read again: certificate of links", start=seen)
+    first.wait_for_log("reloaded link certificate", start=seen)
     seen = first.log_length()
     (authority.directory / "n1.key").write_text("no key")
     first.process.send_signal(signal.SIGHUP)
-    first.wait_for_log("certificate of links.*n1.key holds no PEM private key", start=seen)
+    first.wait_for_log("link certificate.*n1.key contains no PEM private key", start=seen)
 
 
 def test_nodes_that_protect_links_differently_get_no_link_and_both_logs_say_why(cluster, keys, authority, tmp_path):
@@ -190,11 +190,11 @@ def test_nodes_that_protect_links_differently_get_no_link_and_both_logs_say_why(
     )
     third = cluster.node(join=[first], flags=keys.flags)
     for node in (first, second):
-        node.wait_for_log("is of no authority in --link-tls-ca")
-        node.wait_for_log("does not take this node's certificate|is of no authority")
-        node.wait_for_log("does not use certificates for links; has it a cluster key only")
+        node.wait_for_log("is not signed by a CA in --link-tls-ca")
+        node.wait_for_log("rejected this node's certificate|is not signed by a CA")
+        node.wait_for_log("does not use link certificates; check whether it has only a cluster key")
         assert "link up" not in node.log()
-    third.wait_for_log("does not use a cluster key for links; has it certificates")
+    third.wait_for_log("does not use a cluster key for links; check whether it uses certificates")
     assert "link up" not in third.log()
     for node in (first, second, third):
         failures = status(node)["links"]["failures"]
@@ -221,5 +221,5 @@ def test_nodes_at_public_addresses_need_a_key(cluster, network, keys, has_key):
         dial = f"import socket; s = socket.create_connection(('203.0.113.1', {first.ports['link']})); print(s.recv(1))"
         done = subprocess.run([*network.hosts[1].prefix, "python3", "-c", dial], capture_output=True, text=True)
         assert done.stdout.strip() == "b''" or "ConnectionResetError" in done.stderr
-        first.wait_for_log("links from public addresses need a key or certificates: set --cluster-key-file")
+        first.wait_for_log("links from public addresses require a cluster key or certificates; set the same --cluster-key-file")
         assert "link up" not in first.log() + second.log()

@@ -94,22 +94,22 @@ def test_a_socket_is_taken_from_a_dead_node_only(start, tmp_path):
     succeed("mosquitto_pub", "--unix", path, "-t", "a", "-n", "-q", 1)
     assert node.terminate() == 0 and not path.exists()
     path.write_text("mine")
-    assert "no socket" in run(*node.command()).stderr and path.read_text() == "mine"
+    assert "not a socket" in run(*node.command()).stderr and path.read_text() == "mine"
 
 
 @pytest.mark.parametrize(
     ("yaml", "words"),
     [
         ("listeners:\n  port: 1", "line 1: listeners takes a list"),
-        ("listeners:\n- port: 1\n  prot: 2", "line 3: there is no setting prot of a listener; did you mean port?"),
+        ("listeners:\n- port: 1\n  prot: 2", "line 3: unknown setting prot for a listener; did you mean port?"),
         ("listeners:\n- mount-point: a/+/", "line 2: mount-point: 'a/+/' is not valid"),
         ("listeners:\n- tls-cert: a", "line 2: tls-cert needs the transport mqtts or wss"),
         ("listeners:\n- transport: wss", "line 2: the transport wss needs a certificate"),
-        ("listeners:\n- {socket: /a, port: 1}", "port has no effect beside socket"),
+        ("listeners:\n- {socket: /a, port: 1}", "port cannot be combined with socket"),
         ("listeners: [{name: a, port: 1}, {name: a, port: 2}]", "two listeners have the name a"),
         ("listeners: [{port: 1}, {port: 1}]", "listeners.mqtt2.port and listeners.mqtt.port are both 1"),
-        ("listeners: [{anonymous: nobody}]", "listeners.mqtt.anonymous nobody serves no client"),
-        ("mqtt-bind: 127.0.0.1\nlisteners: [{port: 1}]", "mqtt-bind has no effect beside listeners"),
+        ("listeners: [{anonymous: nobody}]", "listeners.mqtt.anonymous is set to nobody but no authentication"),
+        ("mqtt-bind: 127.0.0.1\nlisteners: [{port: 1}]", "mqtt-bind has no effect with a listeners list"),
     ],
 )
 def test_a_mistake_is_named(tmp_path, yaml, words):
@@ -119,7 +119,9 @@ def test_a_mistake_is_named(tmp_path, yaml, words):
 
 
 def test_the_manuals_example_is_right(tmp_path):
-    example = re.search(r"```yaml\n(listeners:.*?)```", (ROOT / "docs/configuration.md").read_text(), re.DOTALL)
+    example = re.search(
+        r"```yaml\n(listeners:.*?)```", (ROOT / "docs/reference/configuration.md").read_text(), re.DOTALL
+    )
     (tmp_path / "n.yaml").write_text(example[1])
     assert "listeners.hall2.mount-point" in succeed(BINARY, "config", "--config", tmp_path / "n.yaml")
 
@@ -132,7 +134,10 @@ def test_the_longest_list_fits_into_gossip(cluster, tmp_path):
 
 @pytest.mark.parametrize(
     ("flag", "name", "words"),
-    [("--tls-crl", "ca.pem", "it holds no list"), ("--log-file", "missing/log", "it needs a folder")],
+    [
+        ("--tls-crl", "ca.pem", "no revocation list found"),
+        ("--log-file", "missing/log", "check that its directory exists"),
+    ],
 )
 def test_a_file_that_cannot_be_used_is_named_by_a_check_and_by_a_start(tmp_path, flag, name, words):
     authority = make_authority(tmp_path, [HOST])

@@ -119,7 +119,7 @@ def test_a_new_certificate_is_used_after_sighup_and_a_wrong_one_is_not(cluster, 
         paths[0].write_text("nonsense")
         seen = node.log_length()
         node.process.send_signal(signal.SIGHUP)
-        node.wait_for_log("stays in force", start=seen)
+        node.wait_for_log("keeping the previous version", start=seen)
         assert fingerprint(node) == after
         assert visitor.is_connected()
 
@@ -168,7 +168,7 @@ def test_a_check_ends_as_the_start_would_for_each_kind_of_file(tmp_path, certifi
         (["--jwt-key-file", file("keys", "{}")], "keys"),
         (["--console-token-file", file("tokens", "metrics short\n")], "line 1"),
         (["--jwt-secret-file", file("secret", "short")], "32 bytes"),
-        (["--mqtts-port", "0", "--tls-cert", other, "--tls-key", key], "does not belong"),
+        (["--mqtts-port", "0", "--tls-cert", other, "--tls-key", key], "does not match"),
     ):
         started, checked = start_and_check(*flags)
         assert started == checked

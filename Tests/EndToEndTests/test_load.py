@@ -58,7 +58,7 @@ def test_subscriptions_that_change_without_end_do_not_hold_up_the_links(cluster,
     load.finish()
     record("links.route_under_churn_seconds", slowest)
     for node in (first, second):
-        assert "silence" not in node.log()
+        assert "peer unresponsive" not in node.log()
 
 
 @pytest.mark.full
