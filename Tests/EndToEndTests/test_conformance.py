@@ -1,4 +1,5 @@
-"""Statements of the specification that no client library shows, packet by packet. `docs/reference/conformance.md` names them."""
+"""Statements of the specification that no client library shows, packet by packet. `docs/reference/conformance.md` names
+them."""
 
 import time
 

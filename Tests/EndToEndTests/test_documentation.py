@@ -1,4 +1,5 @@
-"""docs/reference/conformance.md names statements, files and tests: all of them exist, and no statement that the sources name lacks."""
+"""docs/reference/conformance.md names statements, files and tests: all of them exist, and no statement that the sources
+name lacks."""
 
 import re
 

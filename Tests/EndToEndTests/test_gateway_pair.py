@@ -1,5 +1,5 @@
-"""A pair of gateways with keepalived, set up word by word as docs/operations/gateway-pair.md has it. Whatever happens to one of them,
-clients go on at the same address."""
+"""A pair of gateways with keepalived, set up word by word as docs/operations/gateway-pair.md has it. Whatever happens
+to one of them, clients go on at the same address."""
 
 import concurrent.futures
 import contextlib

@@ -221,5 +221,7 @@ def test_nodes_at_public_addresses_need_a_key(cluster, network, keys, has_key):
         dial = f"import socket; s = socket.create_connection(('203.0.113.1', {first.ports['link']})); print(s.recv(1))"
         done = subprocess.run([*network.hosts[1].prefix, "python3", "-c", dial], capture_output=True, text=True)
         assert done.stdout.strip() == "b''" or "ConnectionResetError" in done.stderr
-        first.wait_for_log("links from public addresses require a cluster key or certificates; set the same --cluster-key-file")
+        first.wait_for_log(
+            "links from public addresses require a cluster key or certificates; set the same --cluster-key-file"
+        )
         assert "link up" not in first.log() + second.log()
