@@ -65,7 +65,7 @@ def test_the_schema_is_documented(cluster):
     first, second = cluster.grow(2)
     wait_for_state(first, second.name, "alive")
     until(lambda: "round_trip_ms" in by_name(first)[second.name], "the round trip is measured")
-    assert names(section("operations.md", "Members"), "field") == fields(members(first), "members")
+    assert names(section("reference/admin-commands.md", "Members"), "field") == fields(members(first), "members")
 
 
 def test_members_as_a_table_and_how_they_end(cluster, tmp_path):
@@ -85,7 +85,7 @@ def test_members_as_a_table_and_how_they_end(cluster, tmp_path):
         [second.name, second.gossip, "dead"],
         [third.name, third.gossip, "left"],
     ]
-    assert f"Seen by {first.name}, whose health score is" in done.stdout
+    assert f"Reported by {first.name}, whose health score is" in done.stdout
 
 
 def test_a_serf_agent_is_listed_with_its_tags(cluster, tmp_path):
@@ -104,7 +104,7 @@ def test_of_several_nodes_one_is_chosen(cluster):
     assert first.control == second.control
     done = command("members", folder=first.control)
     assert (done.returncode, done.stdout) == (1, "")
-    assert "several nodes run" in done.stderr and "--node" in done.stderr
+    assert "several nodes are running" in done.stderr and "--node" in done.stderr
     for node in (first, second):
         assert re.search(rf"{node.name} .*gossip={re.escape(node.gossip)}", done.stderr)
         for name in (node.name, node.address, node.gossip, node.host):
@@ -122,17 +122,17 @@ def test_of_several_nodes_one_is_chosen(cluster):
 def test_without_a_node_it_says_so(cluster, tmp_path):
     done = command("members", folder=tmp_path)
     assert (done.returncode, done.stdout) == (1, "")
-    assert done.stderr.startswith("Error: no node of this user runs on this host") and str(tmp_path) in done.stderr
+    assert done.stderr.startswith("Error: no running node found for this user") and str(tmp_path) in done.stderr
     done = command("members", "--node", f"{tmp_path}/none.sock")
     assert (done.returncode, done.stdout) == (1, "")
-    assert f"no node runs at {tmp_path}/none.sock" in done.stderr
+    assert f"no node is running at {tmp_path}/none.sock" in done.stderr
 
 
 def test_a_killed_node_is_not_found_and_its_socket_is_taken_over(cluster):
     node = cluster.node()
     node.kill()
     assert [path.name for path in node.control.iterdir()] == [f"{node.gossip}.sock"]
-    assert "no node" in command("members", folder=node.control).stderr
+    assert "no running node" in command("members", folder=node.control).stderr
     node.start()
     assert members(node)["node"] == node.name
     assert node.terminate() == 0
@@ -179,7 +179,7 @@ def test_without_any_setting_node_and_command_meet(cluster, tmp_path):
     done = command("members", "--json", "--node", node.name, environment=session)
     assert done.returncode == 0, done.stderr
     assert json.loads(done.stdout)["node"] == node.name
-    path = node.wait_for_log(r"ask this node at (\S+)").group(1)
+    path = node.wait_for_log(r"control socket listening at (\S+)").group(1)
     assert path.endswith(f"/dunlin/{node.gossip}.sock")
     assert node.terminate() == 0
     assert not os.path.exists(path)
@@ -194,9 +194,9 @@ def test_a_folder_that_others_may_write_to_is_refused(tmp_path):
     folder.chmod(0o777)
     done = command("--bind", "127.0.0.9", *NO_PORTS, "--control-socket", f"{folder}/")
     assert (done.returncode, done.stdout) == (1, "")
-    assert "other users may write" in done.stderr
+    assert "is writable by other users" in done.stderr
     (folder / "x.sock").touch()
-    assert "no node" in command("members", folder=folder).stderr
+    assert "no running node" in command("members", folder=folder).stderr
 
 
 @pytest.mark.skipif(not os.path.exists("/usr/bin/setpriv"), reason="no setpriv")

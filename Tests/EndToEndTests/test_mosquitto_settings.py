@@ -362,7 +362,12 @@ def test_the_old_broker_brings_its_retained_messages_over_as_the_manual_says(tmp
     access = [old.rules("user bridge", "topic #", "user anna", "topic #"), old.passwords("anna")]
     succeed("mosquitto_passwd", "-b", old.folder / "passwords", "bridge", "secret")
     storage = ["persistence true", f"persistence_location {old.folder}/"]
-    bridge = (ROOT / "docs/from-mosquitto.md").read_text().partition("\nconnection dunlin\n")[2].partition("```")[0]
+    bridge = (
+        (ROOT / "docs/guides/migrating-from-mosquitto.md")
+        .read_text()
+        .partition("\nconnection dunlin\n")[2]
+        .partition("```")[0]
+    )
     try:
         old.serve(old.listener(), *access, *storage)
         assert old.publish("kept", "-r", user="anna")

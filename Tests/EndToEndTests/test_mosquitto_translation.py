@@ -47,7 +47,7 @@ def test_each_option_of_debians_example_is_translated_or_named_with_a_reason(tra
         for form in {line, filled}:
             yaml, _ = translate("\n".join([*lines[:index], form, *lines[index + 1 :]]))
             assert re.search(rf"  # {option}$|line {index + 1}, {option}: \w", yaml, re.MULTILINE), yaml
-            assert "misspelt" not in yaml, yaml
+            assert "check the spelling" not in yaml, yaml
 
 
 def test_debians_configuration_serves_its_own_host_only(translate, tmp_path):
@@ -121,12 +121,12 @@ def test_included_files_count_in_mosquittos_order(translate, tmp_path):
 def test_a_listener_that_would_be_more_open_stays_closed(translate, lines):
     yaml, settings = translate(f"per_listener_settings true\n{OPEN}acl_file /acl\n{OPEN.replace('3', '4')}{lines}")
     assert [value for key, value in settings.items() if key.endswith(".port")] == ["1883"]
-    assert "This listener stays closed" in yaml and "#  port: 1884" in yaml
+    assert "This listener is disabled" in yaml and "#  port: 1884" in yaml
 
 
 def test_secrets_of_bridges_and_plugins_are_not_copied(translate):
     yaml, _ = translate("connection cloud\nremote_password hunter2\nauth_opt_pass hunter2\npasword hunter2")
-    assert "line 1, connection: a node opens no bridges" in yaml and "line 4, pasword:" in yaml
+    assert "line 1, connection: outgoing bridges are not supported" in yaml and "line 4, pasword:" in yaml
     assert "hunter2" not in yaml
 
 
@@ -134,13 +134,17 @@ def test_the_files_that_it_names_are_judged_too(translate, tmp_path):
     (tmp_path / "p").write_text("anna:$argon2id$v=19$m=47104,t=1,p=1$c2FsdA$aGFzaA\n")
     (tmp_path / "acl").write_text("topic a\ntopic read a/#/b\n")
     yaml, _ = translate(f"{OPEN}password_file {tmp_path}/p\nacl_file {tmp_path}/acl\ncertfile {tmp_path}/gone")
-    assert "the user 'anna' cannot log in" in yaml
-    assert "acl cannot be used: line 2" in yaml
-    assert "gone cannot be used: No such file" in yaml
+    assert "user 'anna' cannot log in" in yaml
+    assert f"cannot load {tmp_path}/acl: line 2" in yaml
+    assert f"cannot load {tmp_path}/gone: No such file" in yaml
 
 
 @pytest.mark.parametrize(
-    ("text", "words"), [("include_dir /no/such", "line 1: the folder /no/such"), ("anna:$7$1$a$b", "has no option")]
+    ("text", "words"),
+    [
+        ("include_dir /no/such", "line 1: cannot read the directory /no/such"),
+        ("anna:$7$1$a$b", "contains no mosquitto options"),
+    ],
 )
 def test_what_cannot_be_read_whole_is_not_translated(tmp_path, text, words):
     (tmp_path / "m.conf").write_text(text)
@@ -152,5 +156,5 @@ def test_no_file_is_overwritten(tmp_path):
     path = tmp_path / "m.conf"
     path.write_text(OPEN)
     done = run(BINARY, "config", "--from", path, "--write", path)
-    assert done.returncode == 1 and "is there already" in done.stderr
+    assert done.returncode == 1 and "already exists" in done.stderr
     assert path.read_text() == OPEN

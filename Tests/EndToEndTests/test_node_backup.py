@@ -87,7 +87,7 @@ def test_a_node_starts_with_a_copy_that_was_made_under_load(node, tmp_path):
     assert stat.S_IMODE(copy.stat().st_mode) == 0o700
     assert stat.S_IMODE((copy / "dunlin.db").stat().st_mode) == 0o600
     restart(node, copy)
-    assert "damaged" not in node.log()
+    assert "corrupt" not in node.log()
     with Flow(node, "away") as flow:
         assert flow.session_present
         with Client(node) as client:
@@ -122,7 +122,7 @@ def test_the_directory_is_relative_to_who_gives_the_command(node, tmp_path):
     )
     assert (done.returncode, done.stderr) == (0, "")
     first, second, *_ = done.stdout.splitlines()
-    assert first.startswith(f"{here}/monday has the data of n, ")
+    assert first.startswith(f"Backed up n to {here}/monday (")
     assert second.endswith(f"node --data {here}/monday")
     assert names(here) == ["monday"]
 
@@ -180,9 +180,9 @@ def test_a_place_that_cannot_be_taken_is_named_and_nothing_is_left_there(node, t
     full.mkdir()
     (full / "letter").write_text("mine")
     at = {"folder": node.control}
-    assert f"{full} is there already" in refusal(full, **at)
-    assert "is there already" in refusal(tmp_path / "data", **at)
-    assert "lies in the data directory" in refusal(tmp_path / "data" / "copy", **at)
+    assert f"{full} already exists" in refusal(full, **at)
+    assert "already exists" in refusal(tmp_path / "data", **at)
+    assert "is inside the data directory" in refusal(tmp_path / "data" / "copy", **at)
     assert "No such file or directory" in refusal(tmp_path / "no" / "copy", **at)
     assert names(full) == ["letter"]
     assert not [name for name in names(tmp_path) + names(tmp_path / "data") if "part" in name or "copy" in name]
@@ -192,7 +192,7 @@ def test_a_place_that_cannot_be_taken_is_named_and_nothing_is_left_there(node, t
 
 def test_a_node_that_keeps_nothing_says_so(cluster, tmp_path):
     node = cluster.node()
-    assert "keeps nothing on disk" in refusal(tmp_path / "copy", folder=node.control)
+    assert "has no data directory" in refusal(tmp_path / "copy", folder=node.control)
     assert not (tmp_path / "copy").exists()
 
 
@@ -206,7 +206,7 @@ def test_a_disk_without_room_is_told_before_it_is_full(node, small_disk):  # noq
     with Client(node) as client:
         for index in range(20):
             client.publish(f"large/{index}", random.Random(index).randbytes(500_000), qos=1, retain=True)
-    assert "has room for" in refusal(small_disk / "copy", folder=node.control)
+    assert "not enough disk space" in refusal(small_disk / "copy", folder=node.control)
     assert names(small_disk) == []
 
 

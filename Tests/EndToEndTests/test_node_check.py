@@ -42,7 +42,7 @@ def test_three_equal_nodes_are_equal_from_each(cluster):
             assert answer["differences"] == []
     done = command("check", "--node", nodes[0].name, folder=nodes[0].control)
     assert done.returncode == 0
-    assert done.stdout.startswith("members   3 of 3 answered\n") and done.stdout.endswith("\nNothing differs.\n")
+    assert done.stdout.startswith("members   3 of 3 responded\n") and done.stdout.endswith("\nNo differences found.\n")
 
 
 @pytest.mark.full
@@ -86,11 +86,12 @@ def test_retained_messages_that_a_node_has_no_room_for_are_a_difference(cluster)
     assert answer["retained"] == tally(2, 3)
     (difference,) = answer["differences"]
     assert (difference["kind"], difference["node"], difference["other"]) == ("retained", full.name, second.name)
-    assert re.search(r"it has 10, the other 20, and they differ in \d+ of 256", difference["message"])
+    counts = rf"{full.name} \(10 messages\) and {second.name} \(20 messages\) in \d+ of 256"
+    assert re.search(counts, difference["message"])
     assert (answer["links"], answer["tables"]) == (tally(6), tally(6))
     text = command("check", "--node", full.name, folder=full.control)
     assert text.returncode == 1
-    assert f"\n{first.name} does not have the same retained messages as {full.name}: it has 20" in text.stdout
+    assert f"\nretained messages differ between {first.name} (20 messages) and {full.name} (" in text.stdout
 
 
 def test_a_member_that_hangs_or_is_out_of_reach_is_said(cluster, tmp_path):
@@ -140,14 +141,14 @@ def test_a_node_alone_is_equal_to_itself_and_one_without_a_ring_has_nothing_to_a
 def test_without_a_node_there_is_an_error_and_no_answer(tmp_path):
     done = command("check", folder=tmp_path)
     assert (done.returncode, done.stdout) == (2, "")
-    assert "no node" in done.stderr
+    assert "no running node" in done.stderr
 
 
 def test_every_field_and_kind_is_documented(cluster):
     first, second = cluster.grow(2)
     wait_for_links(first, second)
     answer = check(first)
-    page = section("operations.md", "Check")
+    page = section("reference/admin-commands.md", "Check")
     of_one = ["kind", "node", "other", "message", "table", "other_table"]
     assert names(page, "field") == fields(answer, "differences") | {f"differences[].{field}" for field in of_one}
     source = (ROOT / "Sources/Control/CheckQuestion.swift").read_text()

@@ -81,7 +81,7 @@ def test_connected_and_kept_clients_as_json(cluster, tmp_path):
 
 
 def test_the_schema_is_documented():
-    documented = names(section("operations.md", "Clients"), "field")
+    documented = names(section("reference/admin-commands.md", "Clients"), "field")
     assert documented == {"items", "next"} | {f"items[].{field}" for field in FIELDS}
 
 
@@ -163,11 +163,11 @@ def test_the_longest_identifiers_neither_end_the_list_nor_fill_it(cluster):
 @pytest.mark.parametrize(
     "flags, culprit",
     [
-        (["--limit", "0"], "'--limit' is from 1 to 10000"),
-        (["--limit", "10001"], "'--limit' is from 1 to 10000"),
+        (["--limit", "0"], "'--limit' must be from 1 to 10000"),
+        (["--limit", "10001"], "'--limit' must be from 1 to 10000"),
         (["--state", "gone"], "connected"),
-        (["--after", "?"], "'--after' takes"),
-        (["--search", "x" * 2000], "'--search' has at most"),
+        (["--after", "?"], "'--after' must be the 'next' value"),
+        (["--search", "x" * 2000], "'--search' must be at most"),
     ],
 )
 def test_what_makes_no_sense_is_refused(flags, culprit):
@@ -179,4 +179,4 @@ def test_what_makes_no_sense_is_refused(flags, culprit):
 def test_without_a_node_it_says_so(tmp_path):
     done = command("clients", folder=tmp_path)
     assert (done.returncode, done.stdout) == (1, "")
-    assert "no node of this user runs" in done.stderr
+    assert "no running node found for this user" in done.stderr

@@ -14,7 +14,7 @@ from serf import SerfAgent
 from test_gossip_keys import new_key
 from test_members import command
 
-# The longest time that a SUBACK waits for other nodes to learn of the subscription (docs/clustering.md).
+# The longest time a SUBACK waits for other nodes to learn of the subscription (docs/guides/delivery-guarantees.md).
 SUBACK_WAIT_SECONDS = 0.1
 
 
@@ -270,7 +270,7 @@ def test_every_field_is_documented_and_every_documented_field_is_there(cluster, 
         lambda: (answer := status(first))["replicas"]["backups"] and answer["replicas"]["copies"] and answer,
         "each is the other's backup",
     )
-    page = section("monitoring.md", "Figures")
+    page = section("reference/statistics.md", "Topics and fields")
     # The two are linked and directly, so there is no reason for anything else.
     missing = {f"links.peers[].{field}" for field in ("reason", "via", "incoming_via")}
     # No node has died, so none is stood in for.

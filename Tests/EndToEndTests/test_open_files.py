@@ -46,7 +46,7 @@ def test_listeners_rest_and_all_who_are_connected_go_on(cluster, tmp_path):
         try:
             for _ in range(2 * LIMIT):
                 crowd.append(socket.create_connection(node.mqtt, PATIENCE))
-            node.wait_for_log("as many files and connections open as it may, 128.*ulimit -n")
+            node.wait_for_log(r"process open file limit reached \(128\).*ulimit -n")
             until(lambda: open_files(node) == LIMIT, "no more files can be opened")
             # Others wait at all other listeners.
             for listener in ("ws", "gossip", "link"):
@@ -66,4 +66,4 @@ def test_listeners_rest_and_all_who_are_connected_go_on(cluster, tmp_path):
             first_byte, body = late.packet()
             assert (first_byte, body[1]) == (CONNACK, 0)
     # The warning is logged at most once a minute.
-    assert node.log().count("as many files and connections open") <= 1 + (time.monotonic() - started) // 60
+    assert node.log().count("process open file limit reached") <= 1 + (time.monotonic() - started) // 60

@@ -14,6 +14,7 @@ from mqtt5 import Endpoint, Peer
 from test_api import found
 from test_api_actions import around
 from test_console import FREE, ask
+from test_node_status import wait_for_links
 from tiers import full_only
 
 CHROMIUM = shutil.which("chromium")
@@ -86,7 +87,7 @@ def test_the_overview_says_whether_all_is_well(cluster, page):
     first = cluster.node(ports=FREE)
     second = cluster.node(join=[first], ports=FREE)
     page.goto(address(first))
-    expect(page.get_by_role("heading", name="All is well: 2 nodes")).to_be_visible()
+    expect(page.get_by_role("heading", name="Healthy: 2 nodes")).to_be_visible()
     second.process.kill()
     expect(page.get_by_role("heading", name="attention")).to_be_visible()
     page.get_by_role("link", name=f"{second.name} ").first.click()
@@ -99,25 +100,25 @@ def test_why_a_message_does_not_arrive(pair, page):
     page.keyboard.press("/")
     page.keyboard.type(topic)
     page.keyboard.press("Enter")
-    expect(page.get_by_text("Nobody has subscribed to this topic. ← here it stops")).to_be_visible()
+    expect(page.get_by_text("This topic has no subscribers. ← delivery stops here")).to_be_visible()
     with Client(pair[1], client_id=unique("db")) as receiver:
         receiver.subscribe(topic, qos=1)
-        page.get_by_label("The client that sends it").fill(sender)
+        page.get_by_label("Publisher's client ID").fill(sender)
         page.keyboard.press("Enter")
-        expect(page.get_by_text(f"No node knows a client {sender}.")).to_be_visible()
+        expect(page.get_by_text(f"Client {sender} was not found on any node.")).to_be_visible()
         with Client(pair[1], client_id=sender):
-            page.get_by_role("button", name="Look").click()
-            expect(page.get_by_text("Nothing stops it now")).to_be_visible()
+            page.get_by_role("button", name="Check").click()
+            expect(page.get_by_text("No delivery problems found")).to_be_visible()
 
 
 def test_a_client_is_found_seen_at_work_and_thrown_out(pair, page):
     name = unique(f"press {MARKUP}")
     with Client(pair[1], client_id=name) as client:
         page.goto(address(pair[0], "clients"))
-        page.get_by_label("Identifier").fill(name)
+        page.get_by_label("Client ID").fill(name)
         page.keyboard.press("Enter")
         page.get_by_role("link", name=name).click()
-        expect(page.get_by_text(f"is connected to {pair[1].name}")).to_be_visible()
+        expect(page.get_by_text(f"Connected to {pair[1].name} for")).to_be_visible()
         page.get_by_role("button", name="Start").click()
         lines = page.locator(".lines")
 
@@ -127,9 +128,9 @@ def test_a_client_is_found_seen_at_work_and_thrown_out(pair, page):
 
         until(traced, "the trace shows what it sends")
         assert MARKUP in lines.inner_text()
-        page.get_by_label("and keep it out for").select_option("1 minute")
+        page.get_by_label("Ban duration").select_option("1 minute")
         page.get_by_role("button", name="Disconnect").click()
-        expect(page.get_by_text("It was disconnected.")).to_be_visible()
+        expect(page.get_by_text("Client disconnected.")).to_be_visible()
         expect(page.get_by_text("by the broker").first).to_be_visible()
 
 
@@ -142,22 +143,22 @@ def test_a_message_goes_out_and_comes_back(pair, page):
     page.get_by_label("Topic", exact=True).fill(topic)
     page.get_by_label("Payload").fill('{"temp": 21.5, "text": "<b>hot</b>"}')
     page.get_by_label("Retain", exact=True).check()
-    page.get_by_role("button", name="Send").click()
+    page.get_by_role("button", name="Send", exact=True).click()
     expect(page.get_by_role("cell", name="<b>hot</b>")).to_be_visible()
     # It is listed with its value, and listened to.
     page.goto(address(pair[1], "topics"))
     page.get_by_role("link", name=topic.split("/")[0]).click()
     expect(page.get_by_role("cell", name="<b>hot</b>")).to_be_visible()
     page.goto(address(pair[1], f"retained?filter={topic.split('/')[0]}/%23"))
-    page.get_by_label("Choose").check()
-    page.get_by_role("button", name="Delete the chosen one").click()
-    expect(page.get_by_text("There are none.")).to_be_visible()
+    page.get_by_label("Select").check()
+    page.get_by_role("button", name="Delete 1 selected").click()
+    expect(page.get_by_text("No matching retained messages.")).to_be_visible()
 
 
 def test_whether_a_node_may_be_restarted(pair, page):
     with Client(pair[1], client_id=unique("c")):
         page.goto(address(pair[0], f"node?name={pair[1].name}"))
-        expect(page.get_by_text(f"Yes: {pair[0].name} takes its 1 client.")).to_be_visible()
+        expect(page.get_by_text(f"Yes: {pair[0].name} can take over its 1 client.")).to_be_visible()
         expect(page.get_by_role("cell", name="command line").first).to_be_visible()
 
 
@@ -166,7 +167,7 @@ def test_a_link_logs_in_once(cluster, page):
     command = [BINARY, "console", "--node", node.name]
     link = subprocess.run(command, check=True, capture_output=True, text=True, env=around(node)).stdout.strip()
     page.goto(link)
-    expect(page.get_by_role("heading", name="All is well")).to_be_visible()
+    expect(page.get_by_role("heading", name="Healthy:")).to_be_visible()
     assert "key" not in page.url
     page.get_by_role("button", name="Log out").click()
     expect(page.get_by_role("heading", name="Log in")).to_be_visible()
@@ -206,10 +207,10 @@ def test_a_phone_shows_the_whole_menu(pair, page):
 @WIDE
 def test_a_client_that_is_not_there_is_no_error(pair, page):
     page.goto(address(pair[0], "client?id=nobody"))
-    expect(page.get_by_text("No node knows this client now")).to_be_visible()
+    expect(page.get_by_text("This client has no connection or session on any node")).to_be_visible()
     page.get_by_label("Topic", exact=True).fill("plant/1")
-    page.get_by_role("button", name="Ask").click()
-    expect(page.get_by_text("No client 'nobody' is connected")).to_be_visible()
+    page.get_by_role("button", name="Check").click()
+    expect(page.get_by_text("Client 'nobody' is not connected")).to_be_visible()
 
 
 @pytest.mark.full
@@ -246,7 +247,7 @@ def test_a_client_is_sent_a_message(pair, page, subscription, level):
         expect(page.get_by_role("textbox", name="Topic" if level else "Payload", exact=True)).to_be_focused()
         page.keyboard.type(level)
         page.get_by_label("Payload").fill("open")
-        page.get_by_role("button", name="Send").click()
+        page.get_by_role("button", name="Send", exact=True).click()
         message = client.receive()
         assert (message.topic, message.payload) == ("valve/7/set", b"open")
 
@@ -263,7 +264,23 @@ def test_of_many_nodes_those_come_first_that_want_attention(pair, page):
     page.route("**/api/v1/members", lambda route: route.fulfill(json={"members": members}))
     page.goto(address(pair[0]))
     expect(page.locator("td a")).to_have_text(["n9", "n5", "n1", "n2", "n3", "n4", "n6", "n7", "n8"])
-    expect(page.locator("td[data-label=State]")).to_have_text(2 * ["! wants attention"] + 7 * ["well"])
+    expect(page.locator("td[data-label=State]")).to_have_text(2 * ["! needs attention"] + 7 * ["healthy"])
+
+
+@WIDE
+@pytest.mark.parametrize(("skew_ms", "warns"), [(59_999, False), (60_000, False), (60_001, True), (-60_001, True)])
+def test_the_overview_warns_about_clock_skew_above_60_seconds(pair, page, skew_ms, warns):
+    wait_for_links(*pair)
+    nodes = found(pair[0], "nodes")
+    first, second = sorted(node.name for node in pair)
+    for item in nodes["items"]:
+        (peer,) = item["links"]["peers"]
+        peer["clock_ahead_ms"] = skew_ms if peer["name"] == second else -skew_ms
+    page.route("**/api/v1/nodes", lambda route: route.fulfill(json=nodes))
+    page.goto(address(pair[0]))
+    expect(page.get_by_role("heading", name="1 issue needs attention" if warns else "Healthy: 2 nodes")).to_be_visible()
+    warning = page.get_by_role("link", name=f"The clocks of {first} and {second} differ by more than a minute")
+    expect(warning).to_have_count(1 if warns else 0)
 
 
 # A language without Latin letters.

@@ -31,7 +31,7 @@ def nodes(cluster, tmp_path):
 def proxy(nodes, tmp_path):
     """The page's address at an nginx that is set up as the documentation says."""
     require(NGINX, "there is no nginx here")
-    location = re.search(r"```nginx\n(.*?)```", (ROOT / "docs/console.md").read_text(), re.DOTALL)[1]
+    location = re.search(r"```nginx\n(.*?)```", (ROOT / "docs/guides/web-console.md").read_text(), re.DOTALL)[1]
     location = location.replace("127.0.0.1:7948", nodes[0].ready["console"])
     paths = "".join(f"{kind}_temp_path {kind};" for kind in ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"])
     # Bound but not listening: nginx can have the port, and nobody else is given it meanwhile.
@@ -83,7 +83,7 @@ def keys(nodes, proxy, page):
     link = subprocess.check_output([BINARY, "console", "--node", nodes[0].name], text=True, env=around(nodes[0]))
     page.goto(f"{proxy}#{link.strip().split('#')[1]}")
     keys = Keys(page)
-    keys.see("All is well: 2 nodes")
+    keys.see("Healthy: 2 nodes")
     return keys
 
 
@@ -106,12 +106,12 @@ def test_why_a_sensor_does_not_arrive(keys, nodes):
         receiver.publish("plant/1", MARKUP, qos=1, retain=True)
         keys.press("/")
         keys.enter("plant/1")
-        keys.see("the sender may be away")
+        keys.see("the publisher may be offline")
         keys.see(f"The last retained value is {MARKUP}")
-        keys.reach("textbox", "The client that sends it")
+        keys.reach("textbox", "Publisher's client ID")
         keys.enter("sensor")
-        keys.see(re.compile("sensor is away.*here it stops"))
-        expect(keys.page.get_by_label("The client that sends it")).to_be_focused()
+        keys.see(re.compile("sensor has been offline.*delivery stops here"))
+        expect(keys.page.get_by_label("Publisher's client ID")).to_be_focused()
 
 
 @pytest.mark.full
@@ -123,18 +123,18 @@ def test_who_floods_is_kept_out(keys, nodes):
             flood.publish("noise", "x" * 10_000, qos=1)
             return keys.page.locator("td a").all_text_contents() == ["flood", "calm"]
 
-        keys.use("link", "Who sends most?")
+        keys.use("link", "Top publishers")
         until(is_first, "it leads the list", 3 * PATIENCE)
         keys.use("link", "flood", "ArrowDown")
-        keys.reach("combobox", "and keep it out for")
+        keys.reach("combobox", "Ban duration")
         keys.press("ArrowDown")
         keys.use("button", "Disconnect", "Shift+Tab")
-        keys.see("It was disconnected.")
+        keys.see("Client disconnected.")
         assert flood.ended.wait(PATIENCE)
     with Client(nodes[0], "flood") as again:
         assert again.connack[0] >= 0x80
     # The view has been drawn anew when this is there.
-    keys.see("No node knows this client now")
+    keys.see("This client has no connection or session on any node")
     expect(keys.page.get_by_role("button", name="Disconnect")).to_be_focused()
 
 
@@ -145,10 +145,10 @@ def test_why_a_device_drops_out(keys, nodes):
     Client(nodes[1], name).drop()
     keys.press("/")
     keys.enter("fork")
-    keys.use("link", "It may have left")
+    keys.use("link", "The client may have disconnected")
     keys.use("link", f"disconnected: {name[:8]}")
     expect(keys.page.get_by_role("heading", name=name)).to_be_visible()
-    keys.see("the connection was lost")
+    keys.see("connection lost without DISCONNECT")
     with Client(nodes[1], name) as device:
         keys.use("button", "Start")
 
@@ -162,9 +162,9 @@ def test_why_a_device_drops_out(keys, nodes):
 @WIDE
 def test_a_node_is_drained(keys, nodes):
     keys.use("link", "n2")
-    keys.see("Yes: it has no clients.")
+    keys.see("Yes: this node has no clients.")
     keys.use("button", "Drain and stop")
-    keys.see("It sends its clients away")
+    keys.see("The node is draining")
     keys.press("Escape")
     assert nodes[1].process.wait(PATIENCE) == 0
 
@@ -177,7 +177,7 @@ def test_what_a_device_sends_and_whether_it_hears(keys, nodes):
         keys.use("link", "Topics")
         keys.use("link", re.compile("^oven$"), "ArrowDown")
         keys.use("link", "oven/door", "ArrowDown")
-        keys.use("button", "Publish it again")
+        keys.use("button", "Republish")
         expect(keys.page.get_by_label("Payload")).to_be_focused()
         device.subscribe("oven/door")
         keys.press("Control+a")
@@ -190,11 +190,11 @@ def test_what_a_device_sends_and_whether_it_hears(keys, nodes):
 @WIDE
 def test_the_skip_link_and_a_form_keep_ones_place(keys):
     keys.page.keyboard.type("gc")
-    keys.see("No client is like that")
+    keys.see("No matching clients")
     keys.use("link", "Skip to the content", "Shift+Tab")
     keys.press("Tab")
-    expect(keys.page.get_by_label("Identifier")).to_be_focused()
-    keys.reach("combobox", "Order")
+    expect(keys.page.get_by_label("Client ID")).to_be_focused()
+    keys.reach("combobox", "Sort by")
     for order in ["received", "sent"]:
         keys.press("ArrowDown")
         expect(keys.page.locator(f"select:focus option[selected][value={order}]")).to_be_attached()

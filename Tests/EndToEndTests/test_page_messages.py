@@ -37,7 +37,7 @@ def subscribe(page, topic):
 
 def listen(page, node, topic):
     page.goto(address(node, f"topics?filter={quote(topic)}"))
-    see(page, f"Listening to {topic}")
+    see(page, f"Subscribed to {topic}")
 
 
 @WIDE
@@ -49,7 +49,7 @@ def test_a_message_is_sent_with_properties(pair, page):
         page.get_by_text("Properties", exact=True).click()
         write(page, {"Content type": "text/plain", "Response topic": "answer", "Correlation data": "ä"})
         write(page, {"Message expiry in seconds": "70000", "User properties": "a=1\na=b=c"})
-        page.get_by_label("Marked as UTF-8").check()
+        page.get_by_label("UTF-8 indicator").check()
         press(page, "Send")
         came = peer.receive().properties
     assert (came.ContentType, came.ResponseTopic, came.CorrelationData) == ("text/plain", "answer", "ä".encode())
@@ -64,9 +64,9 @@ def test_what_cannot_be_sent_is_explained(pair, page):
     page.get_by_text("Properties", exact=True).click()
     page.locator("[name=format]").select_option("JSON")
     for fields, reason in [
-        ({"Topic": "a", "Payload": "{"}, "is not JSON"),
-        ({"User properties": "a"}, "is a line name=value"),
-        ({"Topic": "a/#"}, "for subscribing only"),
+        ({"Topic": "a", "Payload": "{"}, "is not valid JSON"),
+        ({"User properties": "a"}, "as name=value on its own line"),
+        ({"Topic": "a/#"}, "allowed only in subscriptions"),
     ]:
         write(page, fields)
         press(page, "Send")
@@ -84,7 +84,7 @@ def test_what_came_is_sent_again_unchanged(pair, page):
         peer.publish(topic, payload, qos=2, CorrelationData=b"\0\xff", UserProperty=[("a", MARKUP), ("a", "")])
         properties = peer.receive().properties.json()
         see(page, f"a={MARKUP}")
-        for rows, buttons in enumerate([["Again"], ["Edit", "Send"]], 2):
+        for rows, buttons in enumerate([["Resend"], ["Edit", "Send"]], 2):
             for name in buttons:
                 press(page, name)
             came = peer.receive()
@@ -102,13 +102,13 @@ def test_a_will_is_published_only_if_asked_for(pair, page):
         page.get_by_text("Session and will").click()
         page.get_by_label("Will QoS").select_option("1")
         page.get_by_label("Retain the will").check()
-        for way in ["Disconnect", "Disconnect with the will"]:
+        for way in ["Disconnect", "Disconnect with will"]:
             write(page, {"Client identifier": unique("c"), "Will topic": topic, "Will message": way})
             write(page, {"Will delay in seconds": "0"})
             press(page, "Connect")
             press(page, way)
         will = peer.receive()
-    assert (will.payload, will.qos, will.retain) == (b"Disconnect with the will", 1, True)
+    assert (will.payload, will.qos, will.retain) == (b"Disconnect with will", 1, True)
 
 
 @pytest.mark.full
@@ -124,7 +124,7 @@ def test_a_session_goes_on_without_clean_start(pair, page):
         client.publish(topic, "meanwhile", qos=1)
     page.get_by_label("Clean start").uncheck()
     press(page, "Connect")
-    see(page, "in the session that was kept")
+    see(page, "session resumed")
     see(page, "meanwhile")
 
 
@@ -141,7 +141,7 @@ def test_older_values_are_listed_plotted_and_compared(pair, page):
     press(page, "Show more")
     expect(page.get_by_role("button", name="Compare")).to_have_count(6)
     press(page, "Compare")
-    expect(page.get_by_role("table", name="Difference").locator("td")).to_have_text([MARKUP, "100000", "100000.6"])
+    expect(page.get_by_role("table", name="Comparison").locator("td")).to_have_text([MARKUP, "100000", "100000.6"])
 
 
 @pytest.mark.full
@@ -151,8 +151,8 @@ def test_the_retained_message_of_a_topic_is_deleted(pair, page):
     with Client(pair[0]) as client:
         client.publish(topic, "stale", qos=1, retain=True)
     listen(page, pair[0], topic)
-    for answer in ["The retained message is deleted.", "This topic has no retained message."]:
-        press(page, "Delete the retained one")
+    for answer in ["Retained message deleted.", "This topic has no retained message."]:
+        press(page, "Delete retained message")
         see(page, answer)
 
 
@@ -165,7 +165,7 @@ def test_topics_asks_for_a_password_once_and_does_not_store_it(cluster, page, tm
     page.goto(address(node, "topics?filter=a"))
     write(page, {"User": "anna", "Password": "sesame"})
     press(page, "Connect")
-    see(page, "Listening to a")
+    see(page, "Subscribed to a")
     listen(page, node, "b")
     page.goto(address(node, "publish?topic=b"))
     press(page, "Send")
@@ -184,18 +184,18 @@ def test_a_flood_is_too_fast_and_many_retained_messages_are_not(cluster, page):
             sender.send(PUBLISH | 1, b"\x00\x08a/b/%04dx" % number)
         sender.subscribe("all/is/taken", 0)
         listen(page, node, "a/#")
-        see(page, "The first 200 of 7,000 topics")
-        see(page, "Listening to")
+        see(page, "Showing the first 200 of 7,000 topics")
+        see(page, "Subscribed to")
 
         def has_stopped():
             for _ in range(1000):
                 sender.send(PUBLISH, b"\x00\x01ax")
             sender.subscribe("all/is/taken", 0)
-            return page.get_by_text("the page has stopped listening").is_visible()
+            return page.get_by_text("Unsubscribed because the rate exceeded").is_visible()
 
         until(has_stopped, "the page stops listening", 3 * PATIENCE)
-    press(page, "Go on")
-    see(page, "Listening to")
+    press(page, "Resume")
+    see(page, "Subscribed to")
 
 
 @pytest.mark.full

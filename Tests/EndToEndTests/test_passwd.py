@@ -78,7 +78,7 @@ def test_a_user_is_deleted(file):
 @pytest.mark.parametrize(
     "arguments, typed, culprit",
     [
-        (["--delete", "nobody"], "", "passwords: the file has no user nobody"),
+        (["--delete", "nobody"], "", "passwords: user nobody not found"),
         (["anna"], "", "no password"),
         (["anna"], "\n", "no password"),
         (["an:na"], "x\n", "colon"),
@@ -142,7 +142,7 @@ def test_a_terminal_does_not_show_what_is_typed(file):
 def test_two_different_answers_on_a_terminal_change_nothing(file):
     shown, status = on_a_terminal(file, "open sesame", "open simsim")
     assert status == 1
-    assert "not the same" in shown
+    assert "do not match" in shown
     assert not file.exists()
 
 

@@ -69,9 +69,9 @@ def test_two_nodes_have_copies_of_each_other_and_say_so(pair):
     until(lambda: copy().get("sessions") == 1, "the session is in the copy")
     assert (copy()["owner"], copy()["whole"]) == (first.name, True)
     text = command("status", "--node", first.name, folder=first.control).stdout
-    assert f"\n  backup       {second.name} in step\n" in text
+    assert f"\n  replicated to  {second.name} in sync\n" in text
     text = command("status", "--node", second.name, folder=second.control).stdout
-    assert f"\n  copies kept  {first.name} whole, sessions 1, " in text
+    assert f"\n  replicas held  {first.name} complete, sessions 1, " in text
     # The memory from which a node without data is copied is no storage to its users.
     assert ("storage" in status(first)) == has_data
     tags = by_name(second)[first.name]["tags"]
@@ -97,12 +97,12 @@ def test_what_is_published_is_acknowledged_with_a_backup_and_soon_after_it_is_ki
         until(lambda: in_step(first) == [], "the node knows that it is alone")
         publish(publisher, 12)
         until(lambda: status(first)["replicas"]["unsafe"] >= 1, "what is acknowledged alone is counted")
-    first.wait_for_log("no other node has a copy any more", start)
-    assert "no backup is in step" in command("status", "--node", first.name, folder=first.control).stdout
+    first.wait_for_log("no in-sync replica;", start)
+    assert "no replica is in sync" in command("status", "--node", first.name, folder=first.control).stdout
     second.start()
     wait_for_backup(first, second)
     expect_messages(first, 12)
-    assert first.log(start).count("no other node has a copy any more") == 1
+    assert first.log(start).count("no in-sync replica;") == 1
 
 
 @pytest.mark.parametrize("what", ["wait", "reject"])
@@ -158,7 +158,7 @@ def test_a_node_that_wants_a_backup_and_has_none_serves_clients_and_any_node_say
         differences = check(node, status=1)["differences"]
         assert [(difference["kind"], difference["node"]) for difference in differences] == [("backup", first.name)]
     text = command("check", "--node", second.name, folder=second.control).stdout
-    assert f"\n{first.name} has no backup in step: " in text
+    assert f"\n{first.name} has no in-sync replica; " in text
 
 
 def test_a_node_with_data_is_not_copied_to_one_without(cluster, tmp_path):
@@ -182,7 +182,7 @@ def test_a_node_with_data_has_a_backup_as_soon_as_there_is_a_second_one(cluster,
     expect_messages(second, 1)
     # It has stored nothing since it had a backup, and knows all the same that the copy was complete.
     first.start()
-    first.wait_for_log("another node has taken over the sessions")
+    first.wait_for_log("another node has taken over sessions stored here")
 
 
 def test_nodes_with_data_have_no_copies_if_they_are_told_so(cluster, tmp_path):
@@ -205,7 +205,7 @@ def test_without_data_the_publishers_node_counts_as_the_second_one(cluster):
         backup.pause()
         publish(publisher, 1)
         # The answer has not waited until the backup was given up.
-        assert "no other node has a copy" not in owner.log(start)
+        assert "no in-sync replica" not in owner.log(start)
         owner.kill()
         backup.process.send_signal(signal.SIGCONT)
     expect_messages(near, 1)

@@ -159,4 +159,4 @@ def test_a_node_whose_members_are_all_gone_starts_alone_and_says_so(cluster, tmp
     assert first.terminate() == 0
     start = first.log_length()
     first.start()
-    first.wait_for_log(f"members=.*{second.name} at {second.gossip}.* no member that this node has met", start)
+    first.wait_for_log(f"members=.*{second.name} at {second.gossip}.* no previously known member responds", start)

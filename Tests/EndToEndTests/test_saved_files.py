@@ -108,7 +108,7 @@ def test_an_unknown_hash_costs_its_user_and_nobody_else_at_the_start_and_when_th
     current = mosquitto_passwords(path, anna="1")
     path.write_text(path.read_text() + "old:$argon2id$v=19$m=47104,t=1,p=1$c2FsdHNhbHQ$aGFzaGhhc2g\n")
     node = cluster.node(flags=["--password-file", str(path)])
-    told = rf"passwords line 2: the user 'old' cannot log in.*'\$argon2id\$'.*node passwd {path} old"
+    told = rf"passwords line 2: user 'old' cannot log in.*'\$argon2id\$'.*node passwd {path} old"
     node.wait_for_log(told)
     assert publish(node, "anna", "1")
     assert not publish(node, "old", "2")
@@ -116,9 +116,9 @@ def test_an_unknown_hash_costs_its_user_and_nobody_else_at_the_start_and_when_th
     seen = node.log_length()
     path.write_text(current + "old:2\nbert:$2b$12$abcdefghijklmnopqrstuv\n")
     node.process.send_signal(signal.SIGHUP)
-    node.wait_for_log("read again: password file", start=seen)
-    node.wait_for_log("passwords line 2: the user 'old' cannot log in", start=seen)
-    node.wait_for_log("passwords line 3: the user 'bert' cannot log in", start=seen)
+    node.wait_for_log("reloaded password file", start=seen)
+    node.wait_for_log("passwords line 2: user 'old' cannot log in", start=seen)
+    node.wait_for_log("passwords line 3: user 'bert' cannot log in", start=seen)
     assert publish(node, "anna", "1")
     assert not publish(node, "old", "2")
 
@@ -128,7 +128,7 @@ def test_an_unknown_hash_costs_its_user_and_nobody_else_at_the_start_and_when_th
     assert done.returncode == 0, done.stderr
     seen = node.log_length()
     node.process.send_signal(signal.SIGHUP)
-    node.wait_for_log("read again: password file", start=seen)
+    node.wait_for_log("reloaded password file", start=seen)
     assert publish(node, "old", "3")
 
 
@@ -164,10 +164,10 @@ def test_an_encrypted_key_is_named_with_the_command_that_decrypts_it(authority, 
 @pytest.mark.parametrize(
     "flag, content, culprit",
     [
-        ("--password-file", "# Grüße\nanna:x\nbüro:x\n".encode("latin-1"), "line 3: it is not UTF-8 text"),
-        ("--acl-file", "user büro\n".encode("latin-1"), "line 1: it is not UTF-8 text"),
+        ("--password-file", "# Grüße\nanna:x\nbüro:x\n".encode("latin-1"), "line 3: the text is not valid UTF-8"),
+        ("--acl-file", "user büro\n".encode("latin-1"), "line 1: the text is not valid UTF-8"),
         ("--cluster-key-file", "AAAA\n".encode("utf-16"), "line 1"),
-        ("--jwt-key-file", '{"keys": [\n{"kid": "ä"}]}'.encode("latin-1"), "line 2: it is not UTF-8 text"),
+        ("--jwt-key-file", '{"keys": [\n{"kid": "ä"}]}'.encode("latin-1"), "line 2: the text is not valid UTF-8"),
         ("--password-file", None, "Is a directory"),
     ],
     ids=["passwords", "rules", "cluster keys", "token keys", "directory"],
@@ -186,7 +186,7 @@ def test_a_password_file_without_users_is_told(tmp_path):
     path.write_text("# nobody yet\n")
     done = check("--password-file", path)
     assert done.returncode == 0, done.stderr
-    assert f"{path} has no users" in done.stderr
+    assert f"{path} contains no users" in done.stderr
 
 
 def test_a_password_is_the_same_from_whatever_file_it_comes(cluster, tmp_path):

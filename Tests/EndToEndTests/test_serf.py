@@ -111,7 +111,9 @@ def test_of_two_agents_with_one_name_the_later_one_ends(cluster, tmp_path):
         until(lambda: "majority in name conflict" in first.log(), f"the first one stays:\n{first.log()}")
         assert first.members()[first.name]["addr"] == first.address
         for node in nodes:
-            node.wait_for_log(rf"claimant={agents[1].address} holder={first.address} .*two live nodes have one name")
+            node.wait_for_log(
+                rf"claimant={agents[1].address} holder={first.address} .*two live nodes have the same name"
+            )
     finally:
         for agent in agents:
             agent.kill()
@@ -122,7 +124,7 @@ def test_an_agent_with_the_name_of_a_node_ends_and_the_node_stays(cluster, tmp_p
     agent = SerfAgent("127.0.0.104", tmp_path / "serf.log", join=first.gossip, name=second.name)
     try:
         assert agent.wait() == 0
-        second.wait_for_log(rf"claimant={agent.address} holder={second.gossip} .*two live nodes have one name")
+        second.wait_for_log(rf"claimant={agent.address} holder={second.gossip} .*two live nodes have the same name")
         assert second.process.poll() is None
     finally:
         agent.kill()

@@ -1,4 +1,4 @@
-"""The steps by which a node becomes a service, word by word as docs/operations.md has them.
+"""The steps by which a node becomes a service, word by word as docs/operations/installation.md has them.
 
 They change this machine as the processes of one test see it, and no other."""
 
@@ -98,7 +98,12 @@ def machine(tmp_path):
 
 def documented_steps():
     """To install, to set up, and to check and restart."""
-    section = (ROOT / "docs/operations.md").read_text().partition("\n## As a service\n")[2].partition("\n## ")[0]
+    section = (
+        (ROOT / "docs/operations/installation.md")
+        .read_text()
+        .partition("\n## systemd service\n")[2]
+        .partition("\n## ")[0]
+    )
     install, settings, check = re.findall(r"^```sh\n(.*?)^```", section, re.MULTILINE | re.DOTALL)
     return install, settings, check
 
@@ -138,7 +143,7 @@ def test_a_check_by_root_says_what_the_user_of_the_service_cannot_read(machine):
     done = machine.attempt(check)
     assert done.returncode == 1
     assert "/etc/dunlin/cluster.keys cannot be used: Permission denied" in done.stderr
-    assert "for the user dunlin; --user root" in done.stderr
+    assert "Checked as user dunlin; use --user root" in done.stderr
     machine.run(f"{check} --user root")
     machine.run(f"chmod 640 /etc/dunlin/cluster.keys; {check}")
 
@@ -150,7 +155,7 @@ def test_the_documented_steps_move_debians_mosquitto_over(machine, cluster):
         "printf 'listener 0 /var/lib/dunlin/s\\npassword_file /etc/mosquitto/passwd\\n' >conf.d/plant.conf"
     )
     machine.run(documented_steps()[0].replace("systemctl enable --now dunlin", ""))
-    page = (ROOT / "docs/from-mosquitto.md").read_text()
+    page = (ROOT / "docs/guides/migrating-from-mosquitto.md").read_text()
     for step in re.findall(r"^```sh\n(.*?)^```", page, re.MULTILINE | re.DOTALL):
         machine.run(step)
     assert machine.asked_of_systemd() == ["daemon-reload", "disable --now mosquitto", "enable --now dunlin"]

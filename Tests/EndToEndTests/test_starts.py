@@ -74,7 +74,7 @@ def test_a_signal_ends_a_start_that_waits_for_the_disk(tmp_path):
         process.send_signal(signal.SIGTERM)
         output, log = process.communicate(timeout=PATIENCE)
         assert (process.returncode, output) == (0, b"")
-        assert b"stopped before it served anybody" in log
+        assert b"received a stop signal during startup" in log
     finally:
         process.kill()
         process.communicate()

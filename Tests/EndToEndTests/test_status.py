@@ -18,7 +18,7 @@ def nodes(shared_cluster, tmp_path_factory):
 
 def documented_topics():
     topics = set()
-    for topic in names(section("monitoring.md", "Figures"), "topic"):
+    for topic in names(section("reference/statistics.md", "Topics and fields"), "topic"):
         parts = ["1min", "5min", "15min"] if topic.endswith("/+") else [""]
         topics |= {f"$SYS/broker/{topic.removesuffix('+')}{part}" for part in parts}
     return topics

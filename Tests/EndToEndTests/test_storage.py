@@ -57,13 +57,13 @@ def test_retained_messages_outlive_a_kill_and_a_stop(cluster, tmp_path):
 def test_a_data_directory_in_use_is_refused(cluster, tmp_path):
     data = str(tmp_path / "data")
     cluster.node("n", flags=["--data", data])
-    assert f"another process uses the data directory {data}" in refused("--data", data)
+    assert f"the data directory {data} is in use by another process" in refused("--data", data)
 
 
 def test_what_cannot_be_a_data_directory_is_refused(tmp_path):
     assert "does not exist" in refused("--data", str(tmp_path / "no" / "data"))
     (tmp_path / "file").write_text("x")
-    assert "no directory" in refused("--data", str(tmp_path / "file"))
+    assert "not a directory" in refused("--data", str(tmp_path / "file"))
 
 
 def test_a_damaged_database_is_set_aside_and_the_node_starts(cluster, tmp_path):
@@ -79,7 +79,7 @@ def test_a_damaged_database_is_set_aside_and_the_node_starts(cluster, tmp_path):
     content[middle : middle + 4096] = random.Random(1).randbytes(4096)
     database.write_bytes(content)
     node.start()
-    node.wait_for_log("damaged and has been set aside")
+    node.wait_for_log("corrupt and has been moved aside")
     assert [path.name for path in data.glob("dunlin.db.damaged-*")]
     with Client(node) as client:
         client.publish("new", "x", 1, retain=True)
@@ -117,10 +117,10 @@ def test_a_full_disk_is_told_to_clients_and_recovered_from(cluster, small_disk):
             return reply[4] if len(reply) > 4 else 0
 
         assert answer(1, True) == 0x97
-        node.wait_for_log("nothing can be stored.*full")
+        node.wait_for_log("storage write failed.*full")
         assert answer(2, False) in (0, 0x10)
         filler.unlink()
-        node.wait_for_log("storing works again")
+        node.wait_for_log("storage writes recovered")
         assert answer(3, True) in (0, 0x10)
     node.kill()
     node.start()

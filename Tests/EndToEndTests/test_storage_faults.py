@@ -14,8 +14,8 @@ from power import FAIL_OPEN, FAIL_READ, FAIL_SYNC, FAIL_WRITE, FAULTS, Disk
 from story import Story, told
 from wire import PUBACK, PUBREC, SUBACK, Raw, connect, publish, subscribe, u16, u32
 
-FAILS = r"nothing can be stored"
-WORKS = r"storing works again"
+FAILS = r"storage write failed"
+WORKS = r"storage writes recovered"
 
 # What every write comes to: a full disk, a broken one, one that loses what it was to synchronise.
 WRITE_FAULTS = [
@@ -78,7 +78,7 @@ def test_what_cannot_be_stored_is_not_acknowledged_and_all_else_goes_on(cluster,
     assert free.packet()[1].endswith(b"old")
     # No SUBACK so far.
     changer.expect_ping()
-    assert node.log(begin).count("nothing can be stored") == 1
+    assert node.log(begin).count("storage write failed") == 1
 
     disk.set(which, 0)
     node.wait_for_log(WORKS, begin)
@@ -130,7 +130,7 @@ def test_faults_under_load_and_a_power_cut_lose_nothing_that_was_acknowledged(
     with told("the end", seed, disk.left):
         story.finish()
     assert disk.control[FAULTS] > 0
-    assert "damaged" not in node.log()
+    assert "corrupt" not in node.log()
 
 
 @pytest.mark.parametrize(
@@ -153,10 +153,10 @@ def test_a_node_does_not_start_where_the_disk_fails_and_touches_nothing(cluster,
         node.command(), capture_output=True, text=True, timeout=PATIENCE, env=ENVIRONMENT | disk.environment
     )
     assert done.returncode == 1, done.stderr
-    assert re.search("data directory|storing failed", done.stderr), done.stderr
+    assert re.search("data directory|storage operation failed", done.stderr), done.stderr
     disk.set(which, 0)
     node.start_anywhere()
-    assert "damaged" not in node.log()
+    assert "corrupt" not in node.log()
     with Flow(node, "q") as flow:
         flow.subscribe("kept", 1)
         kind, body = flow.packet()

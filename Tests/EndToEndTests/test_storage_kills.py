@@ -32,4 +32,4 @@ def test_kills_at_random_moments_break_no_promise(cluster, tmp_path, seed, sync)
     with told("the end", seed, left):
         story.finish()
     assert story.count >= CRASHES
-    assert "damaged" not in node.log()
+    assert "corrupt" not in node.log()

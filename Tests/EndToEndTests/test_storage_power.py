@@ -76,7 +76,7 @@ def test_power_cuts_lose_nothing_that_was_acknowledged(cluster, disk, seed):
             story.check()
     with told("the end", seed, disk.left):
         story.finish()
-    assert "damaged" not in node.log()
+    assert "corrupt" not in node.log()
     # It was something to survive: sectors were lost, and the log was written to the database.
     checkpoints = disk.control[OTHER_SYNCS] - begun
     print(f"{disk.unsynced} sectors were not synchronised, {disk.lost} of them lost; {checkpoints} checkpoints")
@@ -145,7 +145,7 @@ def test_a_node_that_synchronises_later_loses_something_but_not_itself(cluster, 
             story.finish()
         except AssertionError:
             losses += 1
-    assert "damaged" not in node.log()
+    assert "corrupt" not in node.log()
     assert losses > 0
 
 

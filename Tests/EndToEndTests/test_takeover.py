@@ -246,7 +246,7 @@ def test_a_client_waits_for_its_session_while_the_node_with_it_hangs_and_nobody_
     moved = []
     mover = threading.Thread(target=lambda: moved.append(Client(second, name, clean=False, expiry=300)), daemon=True)
     mover.start()
-    second.wait_for_log(f"peer={first.name} .*clients wait for a node", start)
+    second.wait_for_log(f"peer={first.name} .*peer is unresponsive; delaying clients", start)
     with Client(second, clean=False, expiry=300) as other:
         assert not other.session_present
     assert not moved

@@ -32,7 +32,7 @@ def test_two_sessions_with_long_queues_become_one(cluster, tmp_path, place):
         for payload in payloads:
             publisher.publish(topic, payload.ljust(1000), 1)
     older.start()
-    until(lambda: any("two sessions, which become one" in node.log() for node in nodes), "the sessions become one")
+    until(lambda: any("sessions on two nodes; merging them" in node.log() for node in nodes), "the sessions become one")
     with Client(nodes[place], name, clean=False, expiry=3600) as subscriber:
         assert subscriber.session_present
         with Client(newer) as publisher:
