@@ -55,7 +55,7 @@ struct DiskQueueTests {
                     await Self.expectRefusal("in use", configuration)
                 }
                 configuration.clientID = "other"
-                await Self.expectRefusal("belongs to the client \"c\"", configuration)
+                await Self.expectRefusal("belongs to client \"c\"", configuration)
                 configuration.session = .connection
                 await Self.expectRefusal("session", configuration)
                 configuration = Self.configuration(server, "/dev/null/queue")

@@ -176,6 +176,6 @@ struct QueueLogTests {
         let error = #expect(throws: MQTTError.self) {
             try QueueContents([(1, later)], clientID: "a", clockOffset: 0)
         }
-        #expect(error?.description.contains("later release") == true)
+        #expect(error?.description.contains("newer version") == true)
     }
 }

@@ -10,12 +10,12 @@ import Glibc
 import Darwin
 #endif
 
-@Suite("docs/bridge-protocol.md")
+@Suite("docs/internals/link-protocol.md")
 struct DocumentationTests {
     private func page() throws -> String {
         let path =
             "\(#filePath)".split(separator: "/").dropLast(3).reduce("") { "\($0)/\($1)" }
-            + "/docs/bridge-protocol.md"
+            + "/docs/internals/link-protocol.md"
         let file = try #require(fopen(path, "r"))
         defer { fclose(file) }
         var bytes = [UInt8](repeating: 0, count: 1 << 20)

@@ -87,7 +87,7 @@ struct ClusterKeyFileTests {
         try await TemporaryDirectory.with { directory in
             let gone = ClusterKeyFile(path: "\(directory)/no")
             let failure = #expect(throws: KeyRefusal.self) { try gone.change(.add(Self.keys[0])) }
-            #expect(failure?.description.contains("its file no cannot be changed") == true)
+            #expect(failure?.description.contains("cannot update the key file no:") == true)
             #expect(failure?.description.contains(directory) == false)
             // Too long a name for the new file that is to replace it.
             let long = ClusterKeyFile(path: "\(directory)/\(String(repeating: "k", count: 252))")

@@ -93,7 +93,7 @@ struct ClusterNodeTests {
             try await second.run()
         }
         #expect(error?.code == .nameTaken)
-        #expect(error?.description.contains("another name") == true)
+        #expect(error?.description.contains("a different name") == true)
         await first.stop()
     }
 
@@ -129,19 +129,22 @@ struct ClusterNodeTests {
     @Test("wrong settings are refused before anything is opened, with what they take")
     func wrongSettings() async {
         let wrong: [(String, (inout ClusterNodeConfiguration) -> Void)] = [
-            ("name takes up to 128", { $0.name = "two words" }),
-            ("zone takes up to 64", { $0.zone = "" }),
-            ("join takes one host", { $0.join = ["a:b:c"] }),
-            ("advertise takes one host", { $0.advertise = "a b" }),
-            ("gossipPort takes 0 to 65535, not 65536", { $0.gossipPort = 65_536 }),
-            ("linkCompression takes 1 to 19", { $0.linkCompression = 20 }),
-            ("replicas takes 0 to 3", { $0.replicas = 4 }),
-            ("gossipPacketBytes takes 1000 to", { $0.gossipPacketBytes = 100 }),
-            ("gossipLabel takes 1 to 255", { $0.gossipLabel = "" }),
-            ("join needs other nodes: set linkPort", { ($0.join, $0.linkPort) = (["a"], nil) }),
-            ("replicas need other nodes: set gossipPort", { ($0.replicas, $0.gossipPort) = (1, nil) }),
-            ("replicas need a data directory", { ($0.replicas, $0.broker.storage) = (1, .custom(MemoryStorage())) }),
-            ("cannot be named link", { $0.broker.listeners[0].name = "link" }),
+            ("invalid name 'two words'; expected up to 128", { $0.name = "two words" }),
+            ("invalid zone ''; expected up to 64", { $0.zone = "" }),
+            ("invalid join 'a:b:c'; expected a host", { $0.join = ["a:b:c"] }),
+            ("invalid advertise 'a b'; expected a host", { $0.advertise = "a b" }),
+            ("gossipPort must be between 0 and 65535, but is 65536", { $0.gossipPort = 65_536 }),
+            ("linkCompression must be between 1 and 19", { $0.linkCompression = 20 }),
+            ("replicas must be between 0 and 3", { $0.replicas = 4 }),
+            ("gossipPacketBytes must be between 1000 and", { $0.gossipPacketBytes = 100 }),
+            ("gossipLabel must be 1 to 255", { $0.gossipLabel = "" }),
+            ("join requires clustering; set linkPort", { ($0.join, $0.linkPort) = (["a"], nil) }),
+            ("replicas require clustering; set gossipPort", { ($0.replicas, $0.gossipPort) = (1, nil) }),
+            (
+                "replication does not support custom storage",
+                { ($0.replicas, $0.broker.storage) = (1, .custom(MemoryStorage())) }
+            ),
+            ("listener name link is reserved", { $0.broker.listeners[0].name = "link" }),
             ("/no/keys cannot be used", { $0.clusterKeyFile = "/no/keys" }),
         ]
         for (text, change) in wrong {

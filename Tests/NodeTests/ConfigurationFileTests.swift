@@ -39,36 +39,42 @@ struct ConfigurationFileTests {
     @Test(
         "mistakes are told with their line and what to do",
         arguments: [
-            ("bind: 127.0.0.1\nmqtt-prot: 1", "f line 2: there is no setting mqtt-prot; did you mean mqtt-port?"),
-            ("gossip:\n  prot: 1", "f line 2: there is no setting gossip-prot; did you mean gossip-port?"),
-            ("name:", "f line 1: name has no value; leave it out for the default"),
-            ("name: ~", "f line 1: name has no value; leave it out for the default"),
-            ("gossip-port: 1\ngossip:\n  port: 2", "f line 3: gossip-port has a value in line 1 already"),
+            ("bind: 127.0.0.1\nmqtt-prot: 1", "f line 2: unknown setting mqtt-prot; did you mean mqtt-port?"),
+            ("gossip:\n  prot: 1", "f line 2: unknown setting gossip-prot; did you mean gossip-port?"),
+            ("name:", "f line 1: name has no value; remove it to use the default"),
+            ("name: ~", "f line 1: name has no value; remove it to use the default"),
+            ("gossip-port: 1\ngossip:\n  port: 2", "f line 3: gossip-port is already set on line 1"),
             ("mqtt-port: [1, 2]", "f line 1: mqtt-port takes one value"),
             ("mqtt-port: {a: 1}", "f line 1: mqtt-port takes one value"),
-            ("join: {a: 1}", "f line 1: join takes a list of texts"),
-            ("join: [a, [b]]", "f line 1: join takes a list of texts"),
-            ("join: [a, ~]", "f line 1: join takes a list of texts"),
-            ("allow-public: maybe", "f line 1: allow-public: 'maybe' is not valid; it takes true or false"),
-            ("config: other.yaml", "f line 1: a file cannot name another one: use --config or DUNLIN_CONFIG"),
-            ("[1]: x", "f line 1: a key must be a text"),
-            ("- mqtt-port", "f line 1: the file must consist of keys and values, as in \"mqtt-port: 1883\""),
-            ("name: a\nbind: b\n\"name\" : c", "f line 3: name has a value in line 1 already"),
-            ("gossip:\n  port: 1\n  port: 2", "f line 3: port has a value in line 2 already"),
-            ("{name: a, name: b}", "f line 1: name is there twice"),
-            ("mqtt:\n\tport: 1", "f line 2: it is indented with a tab, and YAML takes spaces only"),
-            ("join:\n  - a\n\t- b", "f line 3: it is indented with a tab, and YAML takes spaces only"),
+            ("join: {a: 1}", "f line 1: join takes a list of strings"),
+            ("join: [a, [b]]", "f line 1: join takes a list of strings"),
+            ("join: [a, ~]", "f line 1: join takes a list of strings"),
+            ("allow-public: maybe", "f line 1: allow-public: 'maybe' is not valid; expected true or false"),
+            (
+                "config: other.yaml",
+                "f line 1: config cannot be set in a configuration file: use --config or DUNLIN_CONFIG"
+            ),
+            ("[1]: x", "f line 1: a key must be a string"),
+            ("- mqtt-port", "f line 1: the file must consist of keys and values, such as \"mqtt-port: 1883\""),
+            ("name: a\nbind: b\n\"name\" : c", "f line 3: name is already set on line 1"),
+            ("gossip:\n  port: 1\n  port: 2", "f line 3: port is already set on line 2"),
+            ("{name: a, name: b}", "f line 1: name is set twice"),
+            ("mqtt:\n\tport: 1", "f line 2: YAML does not allow indentation with tabs; use spaces"),
+            ("join:\n  - a\n\t- b", "f line 3: YAML does not allow indentation with tabs; use spaces"),
             (
                 "```yaml\nmqtt-port: 1\n```",
-                "f line 1: ``` belongs to the page that this was copied from, and not to the settings: delete the line"
+                "f line 1: ``` is a Markdown code fence, not YAML; delete the line"
             ),
-            ("response-information: %c/a", "f line 1: a text that begins like this needs quotes (column 23)"),
-            ("name: a\nmqtt-port:1\nbind: b", "f line 2: a space is missing behind the colon of mqtt-port:1"),
-            ("mqtt:\n  port:1", "f line 2: a space is missing behind the colon of port:1"),
-            ("mqtt:\n  port:1\n  bind: b", "f line 2: a space is missing behind the colon of port:1"),
+            (
+                "response-information: %c/a",
+                "f line 1: a string that starts with this character must be quoted (column 23)"
+            ),
+            ("name: a\nmqtt-port:1\nbind: b", "f line 2: a space is missing after the colon in mqtt-port:1"),
+            ("mqtt:\n  port:1", "f line 2: a space is missing after the colon in port:1"),
+            ("mqtt:\n  port:1\n  bind: b", "f line 2: a space is missing after the colon in port:1"),
             ("# a\nname: a\u{1}", "f line 2: control characters are not allowed"),
-            ("DUNLIN_MQTT_PORT: 1", "f line 1: there is no setting DUNLIN_MQTT_PORT; did you mean mqtt-port?"),
-            ("--mqtt_port: 1", "f line 1: there is no setting --mqtt_port; did you mean mqtt-port?"),
+            ("DUNLIN_MQTT_PORT: 1", "f line 1: unknown setting DUNLIN_MQTT_PORT; did you mean mqtt-port?"),
+            ("--mqtt_port: 1", "f line 1: unknown setting --mqtt_port; did you mean mqtt-port?"),
         ]
     )
     func mistakes(yaml: String, problem: String) throws {
@@ -80,8 +86,8 @@ struct ConfigurationFileTests {
     func wrongValue() throws {
         let layer = try Self.read("\nmax-packet-size: 12")
         let problem = try #require(layer.problems.first)
-        let valid = "a number from 256 to 268435455, in bytes, or with K, M or G, as in 64M"
-        #expect(problem == "f line 2: max-packet-size: '12' is not valid; it takes \(valid); did you mean 12K or 12M?")
+        let valid = "a size from 256 to 268435455 bytes, with an optional K, M or G suffix, such as 64M"
+        #expect(problem == "f line 2: max-packet-size: '12' is not valid; expected \(valid); did you mean 12K or 12M?")
     }
 
     @Test(

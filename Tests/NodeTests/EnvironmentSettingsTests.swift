@@ -18,15 +18,18 @@ struct EnvironmentSettingsTests {
     func unknown() throws {
         let layer = try Self.read(["DUNLIN_MQTT_PROT": "1"])
         #expect(layer.entries == [])
-        #expect(layer.problems == ["DUNLIN_MQTT_PROT: there is no such setting; did you mean DUNLIN_MQTT_PORT?"])
-        #expect(try Self.read(["DUNLIN_COMPLETELY_DIFFERENT_THING": "1"]).problems.first?.hasSuffix("unset it") == true)
+        #expect(layer.problems == ["DUNLIN_MQTT_PROT: unknown setting; did you mean DUNLIN_MQTT_PORT?"])
+        #expect(
+            try Self.read(["DUNLIN_COMPLETELY_DIFFERENT_THING": "1"]).problems.first?.hasSuffix("unset this variable")
+                == true
+        )
     }
 
     @Test("a wrong value is told with the variable's name and what is right")
     func wrongValue() throws {
         let layer = try Self.read(["DUNLIN_MAX_INFLIGHT": "0"])
         let problem = try #require(layer.problems.first)
-        #expect(problem == "DUNLIN_MAX_INFLIGHT: '0' is not valid; it takes a number from 1 to 65535, as in 10")
+        #expect(problem == "DUNLIN_MAX_INFLIGHT: '0' is not valid; expected a number from 1 to 65535, such as 10")
     }
 
     @Test("what Kubernetes sets for services named dunlin and dunlin-mqtt is no setting")

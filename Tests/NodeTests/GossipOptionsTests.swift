@@ -36,10 +36,10 @@ struct GossipOptionsTests {
     func room() throws {
         #expect(try Self.problems("--gossip-mtu", "1000") == [])
         let withKey = try Self.problems("--gossip-mtu", "1028", "--cluster-key-file", "keys")
-        #expect(withKey.count == 1 && withKey.first?.contains("set 1029 or more") == true)
+        #expect(withKey.count == 1 && withKey.first?.contains("set at least 1029") == true)
         #expect(try Self.problems("--gossip-mtu", "1029", "--cluster-key-file", "keys") == [])
         let withBoth = try Self.problems("--gossip-mtu", "1030", "--cluster-key-file", "keys", "--gossip-label", "abc")
-        #expect(withBoth.first?.contains("set 1034 or more") == true)
+        #expect(withBoth.first?.contains("set at least 1034") == true)
     }
 
     @Test("certificates for links take all three files, and the message says which is missing")

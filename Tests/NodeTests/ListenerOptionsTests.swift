@@ -87,8 +87,8 @@ struct ListenerOptionsTests {
         arguments: [
             (["--mqtts-port=8883"], "mqtts-port needs a certificate: set tls-cert and tls-key"),
             (["--wss-port=0"], "wss-port needs a certificate: set tls-cert and tls-key"),
-            (["--tls-cert=c"], "tls-cert needs tls-key, the file of its key"),
-            (["--tls-key=k"], "tls-key needs tls-cert, whose key it is"),
+            (["--tls-cert=c"], "tls-cert needs tls-key, the private key file"),
+            (["--tls-key=k"], "tls-key needs tls-cert, the certificate file"),
             (["--tls-ca=a"], "tls-ca has no effect without TLS: set tls-cert and tls-key too"),
             (
                 ["--tls-client-certificates=required"],
@@ -102,7 +102,7 @@ struct ListenerOptionsTests {
             ),
             (
                 Self.certificate + ["--tls-client-certificates=optional"],
-                "tls-client-certificates needs tls-ca, the authorities that sign them"
+                "tls-client-certificates needs tls-ca, the CA certificates for verifying clients"
             ),
             (
                 Self.certificate + ["--tls-ca=a"],
@@ -110,41 +110,44 @@ struct ListenerOptionsTests {
             ),
             (
                 Self.certificate + ["--tls-user-name"],
-                "tls-user-name needs tls-client-certificates: optional or required"
+                "tls-user-name needs tls-client-certificates set to optional or required"
             ),
             (
                 ["--jwt-issuer=x"],
-                "jwt-issuer has no effect without tokens: set jwt-secret-file or jwt-key-file too"
+                "jwt-issuer has no effect without JWT authentication: set jwt-secret-file or jwt-key-file too"
             ),
             (
                 ["--jwt-user-claim=sub"],
-                "jwt-user-claim has no effect without tokens: set jwt-secret-file or jwt-key-file too"
+                "jwt-user-claim has no effect without JWT authentication: set jwt-secret-file or jwt-key-file too"
             ),
             (
                 ["--allow-public", "--anonymous=private"],
-                "allow-public has no effect with anonymous private, which alone counts: leave one of them out"
+                "allow-public has no effect because anonymous is set to private: remove one of the two settings"
             ),
             (
                 ["--anonymous=nobody"],
-                "anonymous nobody serves no client, as nothing authenticates any: set password-file, jwt-secret-file or "
-                    + "jwt-key-file, or another anonymous"
+                "anonymous is set to nobody but no authentication is configured, so every client would be refused: "
+                    + "set password-file, jwt-secret-file or jwt-key-file, or change anonymous"
             ),
             (
                 ["--ws-anonymous=nobody"],
-                "ws-anonymous nobody serves no client, as nothing authenticates any: set password-file, "
-                    + "jwt-secret-file or jwt-key-file, or another ws-anonymous"
+                "ws-anonymous is set to nobody but no authentication is configured, so every client would be refused: "
+                    + "set password-file, jwt-secret-file or jwt-key-file, or change ws-anonymous"
             ),
-            (["--flap-within=60"], "flap-within has no effect alone: set flap-connects too, as in flap-connects 10"),
-            (["--console-user=ann"], "console-user needs password-file, the file with the passwords"),
-            (["--join=a", "--gossip-port=off"], "join needs gossip: leave out join, or gossip-port off"),
+            (["--flap-within=60"], "flap-within has no effect alone: set flap-connects too"),
+            (["--console-user=ann"], "console-user needs password-file"),
+            (
+                ["--join=a", "--gossip-port=off"],
+                "join requires gossip, but gossip-port is off: remove one of the two settings"
+            ),
             (
                 ["--join=a", "--link-port=off"],
-                "join needs links, by which nodes exchange messages: leave out join, or link-port off"
+                "join requires cluster links, but link-port is off: remove one of the two settings"
             ),
-            (["--ws-port=1883"], "ws-port and mqtt-port are both 1883: give each a port of its own"),
+            (["--ws-port=1883"], "ws-port and mqtt-port are both 1883: use different ports"),
             (
                 ["--bind=127.0.0.1", "--link-port=7946"],
-                "link-port and gossip-port are both 7946: give each a port of its own"
+                "link-port and gossip-port are both 7946: use different ports"
             ),
         ]
     )

@@ -60,10 +60,10 @@ struct LogStreamTests {
         // A pipe holds 64 KiB; the writes below would block for ever if this thread did them.
         for _ in 0..<(fitting + 500) { log.write(line) }
         let text = Self.contents(of: ends[0], until: line)
-        #expect(!text.contains("missing"))
+        #expect(!text.contains("dropped"))
         log.finish()
         log.write("last\n")
         let rest = Self.contents(of: ends[0], until: "last\n")
-        #expect(rest.contains(" lines are missing here: the log is not read\nlast\n"))
+        #expect(rest.contains(" log lines were dropped; the log reader is too slow\nlast\n"))
     }
 }

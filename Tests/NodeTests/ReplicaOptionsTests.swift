@@ -28,7 +28,7 @@ struct ReplicaOptionsTests {
     @Test("a number that this release cannot keep is refused with those that it can", arguments: ["4", "-1", "many"])
     func count(text: String) {
         let problems = CommandLineSettings.wrongValues(["--replicas=\(text)"])
-        #expect(problems == ["--replicas: '\(text)' is not valid; it takes a number from 0 to 3, as in 3"])
+        #expect(problems == ["--replicas: '\(text)' is not valid; expected a number from 0 to 3, such as 3"])
     }
 
     @Test("what happens without a copy is one of three, and an error says which there are")
@@ -39,7 +39,7 @@ struct ReplicaOptionsTests {
         }
         #expect(try NodeOptions.parse([]).replicas.withoutReplica == .degrade)
         let problems = CommandLineSettings.wrongValues(["--without-replica", "stop"])
-        #expect(problems == ["--without-replica: 'stop' is not valid; it takes degrade, wait or reject"])
+        #expect(problems == ["--without-replica: 'stop' is not valid; expected degrade, wait or reject"])
     }
 
     @Test("without a data directory the broker stores in memory, and shows no storage")
@@ -86,7 +86,7 @@ struct ReplicaOptionsTests {
         )
         for zone in ["\(longest)z", "hall 2", "Gebäude"] {
             let problems = CommandLineSettings.wrongValues(["--zone=\(zone)"])
-            #expect(problems.first?.contains("it takes up to 64 printable ASCII characters") == true, "\(zone)")
+            #expect(problems.first?.contains("expected up to 64 printable ASCII characters") == true, "\(zone)")
         }
     }
 
@@ -94,11 +94,13 @@ struct ReplicaOptionsTests {
     func conflicts() throws {
         #expect(try Self.problems("--replicas", "1") == [])
         #expect(try Self.problems("--replicas", "0", "--zone", "a", "--without-replica", "degrade") == [])
-        #expect(try Self.problems("--zone", "a") == ["zone has no effect alone: set replicas too, as in replicas 1"])
+        #expect(
+            try Self.problems("--zone", "a") == ["zone has no effect without replication: set replicas or data too"]
+        )
         #expect(try Self.problems("--without-replica", "degrade").count == 1)
         let noGossip = try Self.problems("--replicas", "1", "--gossip-port", "off")
-        #expect(noGossip == ["replicas needs gossip: leave out replicas, or gossip-port off"])
+        #expect(noGossip == ["replicas requires gossip, but gossip-port is off: remove one of the two settings"])
         let noLinks = try Self.problems("--replicas", "1", "--link-port", "off")
-        #expect(noLinks.count == 1 && noLinks.first?.hasPrefix("replicas needs links") == true)
+        #expect(noLinks.count == 1 && noLinks.first?.hasPrefix("replicas requires cluster links") == true)
     }
 }

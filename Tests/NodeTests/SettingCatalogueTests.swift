@@ -31,7 +31,10 @@ struct SettingCatalogueTests {
         let join = try #require(try Self.catalogue()["join"])
         let entry = SettingEntry(key: "join", values: ["a", "n1,n2"], source: .commandLine)
         let problem = try #require(entry.problem(join))
-        #expect(problem.hasPrefix("--join: 'n1,n2' is not valid") && problem.hasSuffix("for several repeat the flag"))
+        #expect(
+            problem.hasPrefix("--join: 'n1,n2' is not valid")
+                && problem.hasSuffix("repeat the flag for multiple values")
+        )
     }
 
     @Test("a name with a slip of the finger finds its setting, one without likeness none")

@@ -88,7 +88,7 @@ struct SettingsTests {
     func conflict() throws {
         let settings = try Self.settings(["--gossip-port", "off"], file: "join: a")
         #expect(settings.problems.count == 1)
-        #expect(settings.problems.first?.contains("join needs gossip") == true)
+        #expect(settings.problems.first?.contains("join requires gossip") == true)
     }
 
     @Test("all mistakes are told at once")

@@ -22,8 +22,8 @@ struct YAMLStructureTests {
         arguments: [
             ("join: &a [*a]", "f line 1: found undefined alias (column 11)"),
             ("&a\ngossip: *a", "f line 2: found undefined alias (column 9)"),
-            ("name: a\n---\nname: b", "f line 2: but found another document (column 1)"),
-            ("b: 1\na: 1\nb: 2\na: 2", "f line 4: a has a value in line 2 already"),
+            ("name: a\n---\nname: b", "f line 2: the file must contain only one YAML document (column 1)"),
+            ("b: 1\na: 1\nb: 2\na: 2", "f line 4: a is already set on line 2"),
             ("# üüüüüüüü\r\nname: \0\n\n\n", "f line 2: control characters are not allowed"),
         ]
     )
@@ -34,7 +34,7 @@ struct YAMLStructureTests {
     @Test("mappings are not merged")
     func merge() throws {
         #expect(
-            try Self.read("<<: {name: a}").problems.first?.hasPrefix("f line 1: there is no setting <<-name") == true
+            try Self.read("<<: {name: a}").problems.first?.hasPrefix("f line 1: unknown setting <<-name") == true
         )
     }
 
@@ -57,7 +57,7 @@ struct YAMLStructureTests {
     @Test("aliases in a key are not unfolded")
     func bombAsKey() throws {
         let yaml = "? [&a x" + String(repeating: ", &a [*a, *a]", count: 100) + "]\n: 1"
-        #expect(try Self.read(yaml).problems == ["f line 1: a key must be a text"])
+        #expect(try Self.read(yaml).problems == ["f line 1: a key must be a string"])
     }
 
     @Test("many aliases of a long text are refused")

@@ -45,7 +45,7 @@ struct FrameScannerTests {
     func aboveLimit() throws {
         let error = outcome { () throws(ProtocolError) in try scan(bytes("30 FF FF FF 7F"), limit: 268_435_459) }.error
         #expect(error?.reason == .packetTooLarge)
-        #expect(error?.message == "a packet of 268435460 bytes, where 268435459 are allowed")
+        #expect(error?.message == "packet of 268435460 bytes exceeds the limit of 268435459")
         #expect(try scan(bytes("30 FF FF FF 7F"), limit: 268_435_460) == nil)
     }
 

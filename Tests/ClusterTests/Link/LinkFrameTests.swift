@@ -189,7 +189,7 @@ struct LinkFrameTests {
     func tooLarge() {
         var decoder = LinkFrameDecoder(frameBytesMax: 100)
         decoder.buffer = ByteBuffer(bytes: [0x65])
-        #expect(throws: LinkError(.tooLarge, "a frame of 101 bytes, the limit is 100")) { try decoder.next() }
+        #expect(throws: LinkError(.tooLarge, "frame of 101 bytes exceeds the limit of 100")) { try decoder.next() }
         decoder.buffer = ByteBuffer(bytes: [0xFF, 0xFF, 0xFF, 0xFF, 0x0F])
         #expect(throws: LinkError.self) { try decoder.next() }
         decoder.buffer = ByteBuffer(bytes: [0xFF, 0xFF, 0xFF, 0xFF, 0xFF])

@@ -90,7 +90,7 @@ struct LinkHandshakeTests {
         try await Pair.run(first, second) { pair in
             let isUp = try await pair.a.wait { _, statistics in statistics.first?.isUp == true }
             #expect(isUp)
-            #expect(!pair.logs.a.contains("refused or ended"))
+            #expect(!pair.logs.a.contains("refused or closed"))
         }
     }
 
@@ -125,8 +125,8 @@ struct LinkHandshakeTests {
         try await Pair.run(Self.credentials([0, 1]), Self.credentials([2])) { pair in
             let names = [0, 1].map { "key \(Self.keys[$0].fingerprint)" }.joined(separator: ", ")
             try await pair.expectLogs(
-                "the called node does not have \(names): give both nodes the same --cluster-key-file",
-                "the opener tried a cluster key that this node does not have"
+                "the peer does not have \(names); give both nodes the same --cluster-key-file",
+                "the initiator tried a cluster key that this node does not have"
             )
 
             #expect(try await pair.b.run { _, hub in hub.failures.count } >= 2)
@@ -141,11 +141,11 @@ struct LinkHandshakeTests {
         try await Pair.run(isOpener ? key : none, isOpener ? none : key) { pair in
             try await pair.expectLogs(
                 isOpener
-                    ? "the called node ended the handshake: does it have the same --cluster-key-file"
-                    : "closed the connection before it answered: if it has a cluster key",
+                    ? "the peer closed the connection during the handshake; check that it has the same --cluster-key-file"
+                    : "closed the connection without responding; if it uses a cluster key",
                 isOpener
-                    ? "the opener has a cluster key or certificates for links, and this node has none"
-                    : "the opener has no cluster key, and this node has one"
+                    ? "the initiator uses a cluster key or link certificates, but this node has neither"
+                    : "this node requires a cluster key, but the initiator has none"
             )
         }
     }
@@ -169,8 +169,8 @@ struct LinkHandshakeTests {
             let stranger = try LinkCredentials(certificates: strangers.linkFiles("stranger"))
             try await Pair.run(stranger, second) { pair in
                 try await pair.expectLogs(
-                    "is of no authority in --link-tls-ca",
-                    "does not take this node's certificate"
+                    "is not signed by a CA in --link-tls-ca",
+                    "rejected this node's certificate"
                 )
             }
             // It accepts the node's certificate, but its own is from another authority.
@@ -178,19 +178,19 @@ struct LinkHandshakeTests {
             half.authority = first.authority
             try await Pair.run(LinkCredentials(certificates: half), second) { pair in
                 try await pair.expectLogs(
-                    "does not take this node's certificate",
-                    "is of no authority in --link-tls-ca"
+                    "rejected this node's certificate",
+                    "is not signed by a CA in --link-tls-ca"
                 )
             }
             let late = try certificates.linkFiles("late", daysLeft: -1)
             try await Pair.run(own, LinkCredentials(certificates: late)) { pair in
-                try await pair.expectLogs("has expired or is of no authority", "does not take this node's certificate")
+                try await pair.expectLogs("has expired or is not signed by a CA", "rejected this node's certificate")
             }
             try await Pair.run(Self.credentials([0]), own) { pair in
-                try await pair.expectLogs("does not use a cluster key for links", "does not use certificates for links")
+                try await pair.expectLogs("does not use a cluster key for links", "does not use link certificates")
             }
             try await Pair.run(own, Self.credentials([0])) { pair in
-                try await pair.expectLogs("does not use certificates for links", "does not use a cluster key for links")
+                try await pair.expectLogs("does not use link certificates", "does not use a cluster key for links")
             }
         }
     }
@@ -214,7 +214,7 @@ struct LinkHandshakeTests {
         let stranger = try await Stranger.connect(to: node.address, sending: bytes)
         try await stranger.channel.closeFuture.get()
         #expect(stranger.received == 0)
-        #expect(try await node.wait { _, _ in log.contains("the opener has no cluster key") })
+        #expect(try await node.wait { _, _ in log.contains("a cluster key, but the initiator has none") })
         let statistics = try #require(try await node.statistics().first)
         #expect(!statistics.isIncomingUp && statistics.tableSequence == 0 && statistics.messagesReceived == 0)
         #expect(try await node.seen().messages == 0)
@@ -267,7 +267,7 @@ struct LinkHandshakeTests {
             #expect(try await node.reaches(strangers: count))
         }
         try await Stranger.connect(to: node.address, sending: ByteBuffer()).channel.closeFuture.get()
-        #expect(log.contains("too many connections at a time"))
+        #expect(log.contains("too many unauthenticated connections"))
         for stranger in strangers { try await stranger.channel.close() }
         #expect(try await node.reaches(strangers: 0))
         // A member's link is no stranger's any more.
@@ -303,7 +303,7 @@ struct LinkHandshakeTests {
         let node = try await RunningNode.start("a", log: log) { $0.credentials = credentials }
         // TEST-NET-3 (RFC 5737): nobody is there.
         try await node.meet("b", at: SocketAddress(ipAddress: "203.0.113.9", port: 7_947))
-        #expect(log.contains("a member has a public address") == !hasKey)
+        #expect(log.contains("peer has a public address") == !hasKey)
         try await node.stop()
     }
 }

@@ -232,7 +232,9 @@ struct LinkShellTests {
         // Refused: b does not know of a.
         #expect(
             try await a.wait { _, links in
-                links.first?.state == .connecting(reason: "refused: unknownMember") && links.first?.isInStep == false
+                links.first?.state
+                    == .connecting(reason: "refused: the acceptor does not know the initiator as a member yet")
+                    && links.first?.isInStep == false
             }
         )
         try await b.meet("a", at: a.address)
@@ -246,7 +248,7 @@ struct LinkShellTests {
         #expect(link.age >= .zero && link.age <= NIODeadline.now() - start)
         #if os(Linux)
         let roundTrip = try #require(link.roundTripMicroseconds)
-        #expect((1..<1_000_000).contains(roundTrip))
+        #expect(roundTrip > 0 && .microseconds(Int64(roundTrip)) <= NIODeadline.now() - start)
         #endif
         #expect(Set(link.counters.map(\.name)).count == link.counters.count)
         try await b.stop()

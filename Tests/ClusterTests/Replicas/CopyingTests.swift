@@ -184,7 +184,7 @@ struct CopyingTests {
         }.get()
         // The owner has come again, in vain.
         #expect(
-            try await eventually { log.lines(with: "connection for copies given up", "superseded").count > 1 }
+            try await eventually { log.lines(with: "closing replication connection", "superseded").count > 1 }
         )
         await hold.end()
         #expect(await ended.stream.first { _ in true } == 0)
@@ -222,11 +222,11 @@ struct CopyingTests {
         #expect(try await eventually { publisher.completed == 20 })
         let status = try #require(await nodes[0].node.cluster.status().replicas)
         #expect(status.unsafeAnswers == 20)
-        #expect(log.lines(with: "no other node has a copy any more").count == 1)
+        #expect(log.lines(with: "no in-sync replica;").count == 1)
         await hold.end()
         #expect(try await eventually { await nodes[0].backups() == ["b"] })
         #expect(try await eventually { try await nodes[1].hasCopy(of: nodes[0]) })
-        #expect(log.lines(with: "another node has a copy of all").count == 2)
+        #expect(log.lines(with: "replica is in sync").count { !$0.contains("no in-sync replica;") } == 2)
         for keeper in nodes { await keeper.node.stop() }
     }
 
@@ -281,7 +281,7 @@ struct CopyingTests {
         }
         #expect(hasLeft)
         try await copy.write([.delete(#require(session).key)], isDurable: false)
-        #expect(try await eventually { log.contains("its copy differs from what is stored here") })
+        #expect(try await eventually { log.contains("the replica differs from the primary") })
         #expect(try await eventually { await nodes[0].backups() == ["b"] })
         #expect(try await eventually { try await nodes[1].hasCopy(of: nodes[0]) })
         for keeper in nodes { await keeper.node.stop() }

@@ -150,10 +150,10 @@ struct ConsoleAccessTests {
 
     @Test("what is wrong in it is said with its line, and without the token")
     func wrongTokenFile() throws {
-        for wrong in ["\(Self.token)", "metric \(Self.token)", "metrics short", "metrics \(Self.token) x", "metrics"] {
+        for wrong in ["\(Self.token)", "metric \(Self.token)", "metrics tiny", "metrics \(Self.token) x", "metrics"] {
             let error = #expect(throws: ConsoleFileError.self) { try ConsoleTokens("\n\(wrong)\n") }
             let text = try #require(error?.description)
-            #expect(text.hasPrefix("line 2 ") && !text.contains(Self.token) && !text.contains("short"), "\(text)")
+            #expect(text.hasPrefix("line 2 ") && !text.contains(Self.token) && !text.contains("tiny"), "\(text)")
         }
     }
 }

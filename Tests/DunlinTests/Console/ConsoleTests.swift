@@ -99,7 +99,7 @@ struct ConsoleTests {
         let taken = await #expect(throws: ConsoleError.self) {
             try await Console(configuration: Self.free { $0.port = port }).start()
         }
-        #expect(taken?.description.hasPrefix("port \(port) on 127.0.0.1 cannot be opened: ") == true)
+        #expect(taken?.description.hasPrefix("cannot listen on 127.0.0.1 port \(port): ") == true)
         await first.stop()
         let missing = await #expect(throws: ConsoleError.self) {
             try await Console(configuration: Self.free { $0.tokenFile = "/nowhere/tokens" }).start()

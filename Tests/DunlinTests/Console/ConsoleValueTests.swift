@@ -29,7 +29,7 @@ struct ConsoleValueTests {
         let response = ConsoleResponse(ConsoleProblem(.loginNeeded, "a \"b\"\n</script>"))
         #expect(response.type == "application/problem+json")
         #expect(response.status == .unauthorized)
-        let title = #""title":"A login or a token is needed.","type":"problems/login-needed"}"#
+        let title = #""title":"Authentication required.","type":"problems/login-needed"}"#
         #expect(response.body == #"{"detail":"a \"b\"\n</script>","# + title + "\n")
         #expect(response.head(.http1_1, keepsAlive: false).headers["WWW-Authenticate"] == ["Bearer"])
     }

@@ -12,13 +12,13 @@ struct DrainVerdictTests {
         let status = try await node.statusCollector.answer()
         await node.stop()
         let alone = DrainVerdict(of: status, others: [], missing: [])
-        #expect(!alone.possible && alone.reasons == ["no other node takes clients"] && alone.servers.isEmpty)
+        #expect(!alone.possible && alone.reasons == ["no other node is accepting clients"] && alone.servers.isEmpty)
         var other = status
         other.node.name = "b"
         #expect(DrainVerdict(of: status, others: [other], missing: []).possible)
-        #expect(DrainVerdict(of: status, others: [other], missing: ["c"]).reasons == ["c does not answer"])
+        #expect(DrainVerdict(of: status, others: [other], missing: ["c"]).reasons == ["c is not responding"])
         other.node.acceptsClients = false
         let leaving = DrainVerdict(of: status, others: [other], missing: [])
-        #expect(leaving.reasons.count == 2 && leaving.reasons[1].hasPrefix("b takes no clients"))
+        #expect(leaving.reasons.count == 2 && leaving.reasons[1].hasPrefix("b is starting or stopping"))
     }
 }

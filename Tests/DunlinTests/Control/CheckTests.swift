@@ -35,12 +35,12 @@ struct CheckTests {
     func equal() throws {
         let answer = Self.answer()
         let text = """
-            members   2 of 2 answered
+            members   2 of 2 responded
             links     2 of 2 are open
-            tables    2 of 2 copies of subscriptions are equal
+            tables    2 of 2 subscription table replicas match
             retained  2 of 2 nodes have the same 12 messages
 
-            Nothing differs.
+            No differences found.
 
             """
         #expect(answer.text == text)
@@ -58,19 +58,22 @@ struct CheckTests {
             report.retainedDigests[3] = 1
         }
         let text = """
-            members   2 of 2 answered
+            members   2 of 2 responded
             links     1 of 2 are open
-            tables    1 of 2 copies of subscriptions are equal
+            tables    1 of 2 subscription table replicas match
             retained  1 of 2 nodes have the same 12 messages
 
-            the link from n2 to n1 is not open: no\\u{1b}
-              See the logs of both, and whether the first reaches the link port of the other.
+            the link from n2 to n1 is down: no\\u{1b}
+              Check the logs of both nodes, and that the first node can reach the link port of the second.
 
-            n2 has of n1's table entries 2, version 5, digest 00000000000000cd; it is entries 2, version 5, digest 00000000000000ab
-              A wrong copy is replaced within seconds. If it stays so, restart the node that has it, and report a bug.
+            the replica of n1's subscription table on n2 has entries 2, version 5, digest 00000000000000cd; \
+            expected entries 2, version 5, digest 00000000000000ab
+              This is normally repaired within seconds. If not, restart the node that holds the replica and \
+            report a bug.
 
-            n2 does not have the same retained messages as n1: it has 11, the other 12, and they differ in 1 of 256 parts
-              Nodes send each other what they lack. If it stays so, see on both the limit "retained" in "node status".
+            retained messages differ between n2 (11 messages) and n1 (12 messages) in 1 of 256 hash buckets
+              Nodes exchange missing messages automatically. If this persists, check the "retained" limit in \
+            "node status" on both nodes.
 
             """
         #expect(answer.text == text)
@@ -86,7 +89,11 @@ struct CheckTests {
             $0.addition = .init(wallMilliseconds: 0, retainedDigests: $0.retainedDigests, lacksBackup: true)
         }
         #expect(answer.differences.map(\.kind) == [.backup] && !answer.isEqual)
-        #expect(answer.text.contains("\nn2 has no backup in step: what it acknowledges now is stored there alone\n  "))
+        #expect(
+            answer.text.contains(
+                "\nn2 has no in-sync replica; messages it acknowledges are stored only on that node\n  "
+            )
+        )
     }
 
     @Test("a copy that is behind is told from one that is wrong")
@@ -108,7 +115,7 @@ struct CheckTests {
     @Test("where nobody said anything nothing is known to be equal")
     func nobody() {
         let answer = CheckQuestion.Answer(node: "n1", ClusterCheck(), members: [])
-        #expect(!answer.isEqual && !answer.text.contains("Nothing differs"))
+        #expect(!answer.isEqual && !answer.text.contains("No differences found"))
     }
 
     @Test("of very many differences the first are told, and how many there are")

@@ -105,9 +105,12 @@ struct ControlServerTests {
         "what is no question is answered with why",
         arguments: [
             ("hello\n", "one line of JSON"), ("{}\n", "one line of JSON"), ("\n", "one line of JSON"),
-            (#"{"version":2,"command":"echo","body":{}}"# + "\n", "speaks version 1"),
-            (#"{"version":1,"command":"dance\u001b","body":{}}"# + "\n", #"does not know the command 'dance\\u{1b}'"#),
-            (#"{"version":1,"command":"echo","body":{"text":7}}"# + "\n", "fields of 'echo'"),
+            (#"{"version":2,"command":"echo","body":{}}"# + "\n", "uses control protocol version 1"),
+            (
+                #"{"version":1,"command":"dance\u001b","body":{}}"# + "\n",
+                #"does not support the command 'dance\\u{1b}'"#
+            ),
+            (#"{"version":1,"command":"echo","body":{"text":7}}"# + "\n", "fields in the 'echo' request"),
             (String(repeating: "[", count: 10_000) + "\n", "one line of JSON"),
         ]
     )
@@ -183,7 +186,7 @@ struct ControlServerTests {
             let failure = await #expect(throws: ControlFailure.self) {
                 try await ControlServer.start(at: .path(path), name: "", answers: Self.answers)
             }
-            #expect(failure?.description.contains("it is no socket") == true)
+            #expect(failure?.description.contains("not a socket") == true)
             let server = try await ControlServer.start(at: .folder(folder), name: "a", answers: Self.answers)
             #expect(server.path == folder.socket("a-\(getpid())"))
             await server.stop()

@@ -16,7 +16,7 @@ struct DataQuestionTests {
             #expect(throws: ControlFailure.self) { try answer.found() }
             let none = DataQuestion.Answer(node: "n1", data: nil)
             let failure = #expect(throws: ControlFailure.self) { try none.found() }
-            #expect(failure?.description.contains("keeps nothing") == true)
+            #expect(failure?.description.contains("has no data directory") == true)
         }
     }
 

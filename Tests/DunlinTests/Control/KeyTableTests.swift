@@ -19,8 +19,8 @@ struct KeyTableTests {
             ]
         )
         let rows = answer.table.split(separator: "\n").map(String.init)
-        #expect(rows[1] == "aa   2            3 of 4")
-        #expect(rows[2] == "bb   1            2 of 4; not n3")
+        #expect(rows[1] == "aa   2           3 of 4")
+        #expect(rows[2] == "bb   1           2 of 4; missing on n3")
         #expect(!answer.isComplete)
         #expect(answer.messages == ["n4: it did not answer"])
     }

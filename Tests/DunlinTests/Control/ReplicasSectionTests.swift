@@ -17,10 +17,10 @@ struct ReplicasSectionTests {
     func none() {
         let text = """
             replicas
-              backup       none
-              alone        0 s, messages 0
-              copies kept  none
-              no backup is in step: what is acknowledged now is on this node only
+              replicated to  none
+              unreplicated   0 s, messages 0
+              replicas held  none
+              no replica is in sync; newly acknowledged messages exist only on this node
 
             """
         #expect(ReplicasSection(Self.status()).text == text)
@@ -30,8 +30,8 @@ struct ReplicasSectionTests {
     func filling() {
         let status = Self.status { $0.backups = [.init(name: "n2", isInStep: false, batch: 3)] }
         let text = ReplicasSection(status).text
-        #expect(text.contains("  backup       n2 filling\n"))
-        #expect(text.contains("no backup is in step"))
+        #expect(text.contains("  replicated to  n2 syncing\n"))
+        #expect(text.contains("no replica is in sync"))
         #expect(ReplicasSection.systemFigures(status).first { $0.name == "replicas/backups" }?.value == 0)
     }
 
@@ -49,10 +49,10 @@ struct ReplicasSectionTests {
         }
         let text = """
             replicas
-              backup         n\\u{1b}2 in step
-              alone          1 min 1 s, messages 40
-              copies kept    n2 whole, sessions 12, 4.0 KiB; n3 filling, sessions 0, 10 B
-              stands in for  n4, sessions 7
+              replicated to  n\\u{1b}2 in sync
+              unreplicated   1 min 1 s, messages 40
+              replicas held  n2 complete, sessions 12, 4.0 KiB; n3 syncing, sessions 0, 10 B
+              promoted for   n4, sessions 7
 
             """
         #expect(ReplicasSection(status).text == text)

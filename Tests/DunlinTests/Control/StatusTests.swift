@@ -58,12 +58,12 @@ struct StatusTests {
     @Test("storage says how it goes, and what was found damaged")
     func storage() throws {
         var section = StorageSection(failing: false, writes: 4, changes: 10, failures: 1, writeSeconds: 0.002)
-        #expect(section.text.contains("in order") && section.text.contains("4 of 10 changes, 500 µs each"))
-        #expect(!section.text.contains("damage"))
+        #expect(section.text.contains("  ok\n") && section.text.contains("4 (10 changes), 500 µs per write"))
+        #expect(!section.text.contains("corruption"))
         section.failing = true
         section.damage = .init(reason: "torn", file: "/d/old", kept: 3)
-        #expect(section.text.contains("nothing can be stored"))
-        #expect(section.text.contains("torn; 3 values are kept, the rest is in /d/old"))
+        #expect(section.text.contains("writes are failing"))
+        #expect(section.text.contains("torn; 3 records recovered; the corrupt database was moved to /d/old"))
         var answer = Self.answer()
         #expect(!answer.text.contains("\nstorage\n"))
         answer.storage = section
@@ -78,15 +78,15 @@ struct StatusTests {
             link.isInStep = true
             cluster.links = [link, Self.link("n3", .connecting(reason: "no"))]
         }
-        #expect(Readiness.obstacles(answer) == ["it takes no clients: it is starting or stopping"])
+        #expect(Readiness.obstacles(answer) == ["the node is starting or stopping and does not accept clients"])
         answer.node.acceptsClients = true
         answer.storage = StorageSection(failing: false, writes: 4, changes: 10, failures: 1, writeSeconds: 0.002)
         #expect(Readiness.obstacles(answer).isEmpty)
         answer.storage?.failing = true
-        #expect(Readiness.obstacles(answer) == ["it cannot store anything, see the log"])
+        #expect(Readiness.obstacles(answer) == ["storage writes are failing; see the log"])
         answer.storage = nil
         answer.links?.peers[0].inStep = false
-        #expect(Readiness.obstacles(answer) == ["it has not what an earlier node has: no link is in step"])
+        #expect(Readiness.obstacles(answer) == ["the node is not in sync with any peer that started before it"])
         answer.links?.peers[0].bootEpoch = answer.node.bootEpoch + 1
         answer.links?.peers[1].bootEpoch = answer.node.bootEpoch + 1
         #expect(Readiness.obstacles(answer).isEmpty)
@@ -137,8 +137,8 @@ struct StatusTests {
         let lines = answer.broker.text.split(separator: "\n").map(String.init)
         #expect(lines.first == "broker")
         for line in [
-            "  clients        3 connected, 2 away with their sessions kept", "  retained       7 (2.0 KiB)",
-            "  dropped        size 5, slow 4", "  errors         nothing", "  limits         connect rate 6",
+            "  clients        3 connected, 2 offline with persistent sessions", "  retained       7 (2.0 KiB)",
+            "  dropped        size 5, slow 4", "  errors         none", "  limits         connect rate 6",
             "  bytes          0 B in, 5.0 MiB out",
         ] {
             #expect(lines.contains(line), "\(line)")
@@ -164,7 +164,7 @@ struct StatusTests {
         #expect(text.contains("  members       2 alive, 1 dead\n"))
         #expect(text.contains("  health score  3 (0 is healthy)\n"))
         #expect(text.contains("  dropped       replayed 2, strangers dropped 1\n"))
-        #expect(try #require(Self.answer().gossip?.text).contains("  dropped       nothing\n"))
+        #expect(try #require(Self.answer().gossip?.text).contains("  dropped       none\n"))
         let gossip = try #require(try Self.json(answer)["gossip"] as? [String: Any])
         #expect(gossip["members"] as? [String: Int] == ["alive": 2, "suspect": 0, "dead": 1, "left": 0])
         let counters = try #require(gossip["counters"] as? [String: Int])
@@ -213,12 +213,12 @@ struct StatusTests {
         }
         let expected = """
             links
-              own table  entries 2, version 5
-              failures   handshake 2, unreachable 1
+              local table  entries 2, version 5
+              failures     handshake 2, unreachable 1
               peer  state       for        round trip  queue      sent               received  table
               n2    connected   1 min 1 s  0.412 ms    3 (100 B)  1.0 KiB (4.0 KiB)  0 B       entries 1, version 9
-              n3    connecting  1 min 1 s  -           0          0 B                0 B       entries 0, version 0, not in step
-              n4    unlinked    1 min 1 s  -           0          0 B                0 B       entries 0, version 0, not in step
+              n3    connecting  1 min 1 s  -           0          0 B                0 B       entries 0, version 0, not in sync
+              n4    unlinked    1 min 1 s  -           0          0 B                0 B       entries 0, version 0, not in sync
               n2: dropped lost 2
               n3: connection refused
               n4: no\\u{1b} key
@@ -237,8 +237,8 @@ struct StatusTests {
             cluster.links = [out, back]
         }
         let text = try #require(answer.links?.text)
-        #expect(text.contains("  n2: is reached through n3, not directly: no connection in time\n"))
-        #expect(text.contains("  n4: reaches this node through n3\n"))
+        #expect(text.contains("  n2: outgoing link is relayed through n3: no connection in time\n"))
+        #expect(text.contains("  n4: incoming link is relayed through n3\n"))
         let links = try #require(try Self.json(answer)["links"] as? [String: Any])
         let peers = try #require(links["peers"] as? [[String: Any]])
         #expect(peers.map { $0["state"] as? String } == ["connected", "connected"])
@@ -258,8 +258,8 @@ struct StatusTests {
             }
         }
         let text = try #require(answer.links?.text)
-        #expect(text.contains("  n2: its clock is 90 s behind: one of the two nodes has a wrong clock\n"))
-        #expect(!text.contains("n3: its clock") && !text.contains("n4: its clock"))
+        #expect(text.contains("  n2: clock is 90 s behind; check time synchronization on both nodes\n"))
+        #expect(!text.contains("n3: clock") && !text.contains("n4: clock"))
         let links = try #require(try Self.json(answer)["links"] as? [String: Any])
         let peers = try #require(links["peers"] as? [[String: Any]])
         #expect(peers.map { $0["clock_ahead_ms"] as? Int } == [-90_000, 59_000, nil])
@@ -280,7 +280,7 @@ struct StatusTests {
         let peers = LinksSection(status, members: members).peers
         #expect(peers.map(\.name) == ["n5", "n7"])
         #expect(peers.map(\.state) == [.unlinked, .connected])
-        #expect(peers.first?.reason == "it takes no links: its link-port is off")
+        #expect(peers.first?.reason == "cluster links are disabled on that node (link-port is off)")
         #expect(peers.first?.bootEpoch == 3)
     }
 

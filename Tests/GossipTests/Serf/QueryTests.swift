@@ -247,7 +247,7 @@ struct QueryTests {
         query.flags = SerfQuery.noBroadcastFlag
         let sent = Self.sent(Self.feed(&instance, Self.message(query)))
         let response = try SerfQueryResponse(payload: #require(sent.first).payload)
-        #expect(KeyAnswer(payload: response.payload).refusal == "a key has 16, 24 or 32 bytes")
+        #expect(KeyAnswer(payload: response.payload).refusal == "a key must be 16, 24 or 32 bytes long")
     }
 
     @Test("a list of keys that is too long for a response is cut, and says so")

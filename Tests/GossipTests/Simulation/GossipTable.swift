@@ -2,7 +2,7 @@ import NIOCore
 
 @testable import Gossip
 
-/// Measures one size of ring, with Lifeguard or as plain SWIM: the figures of `docs/gossip.md`.
+/// Measures one size of ring, with Lifeguard or as plain SWIM: the figures of `docs/internals/gossip.md`.
 ///
 /// Chance comes from seeds alone: the same code gives the same figures.
 struct GossipTable {

@@ -252,13 +252,13 @@ struct TokenTests {
             let keys = try Self.keys(files, [text])
             #expect(keys.keys.map(\.algorithm) == ["ES256"])
             #expect(keys.omissions.count == others.count)
-            #expect(keys.omissions[0].contains("key0', key 1: its use is 'enc'"))
+            #expect(keys.omissions[0].contains("key0', key 1: 'use' is 'enc'"))
             #expect(keys.omissions[2].contains("('p')"))
             let token = try await Self.token(["sub": .string("a")]) { await $0.add(ecdsa: key) }
             #expect(await keys.verify(Array(token.utf8)) != nil)
             #expect {
                 try Self.keys(files, [#"{"keys":[\#(others.joined(separator: ","))]}"#])
-            } throws: { "\($0)".contains("its use is 'enc'") }
+            } throws: { "\($0)".contains("'use' is 'enc'") }
         }
     }
 

@@ -33,7 +33,7 @@ struct ClientLogTests {
             let to = try #require(second.channel.localAddress?.port)
             #expect(log.lines.count == 1)
             let line = try #require(log.lines(with: "info ", "client=a", "taken over").first)
-            let parts = line.split(separator: " again ")
+            let parts = line.split(separator: " connected from ")
             #expect(parts.count == 2 && parts[0].contains(":\(from)") && parts[1].contains(":\(to)"))
         }
     }
@@ -51,7 +51,7 @@ struct ClientLogTests {
             End(testDescription: "by the client, 0x04") { client, _ in
                 try await client.disconnect(.disconnectWithWillMessage)
             },
-            End(testDescription: "the connection was lost") { client, _ in try await client.abort() },
+            End(testDescription: "connection lost") { client, _ in try await client.abort() },
             End(testDescription: "by the broker, 0x82 protocol error") { client, _ in
                 try await client.send(.connect(.test("c")))
             },
@@ -121,12 +121,12 @@ struct ClientLogTests {
                 let wire = try await TestWire(to: broker.address)
                 try await wire.send([0x10, 0xAA, 0x02])
                 try await wire.expectClosed()
-                #expect(log.lines(with: "warning ", "301 bytes", "300 are allowed", "--max-connect-size").count == 1)
+                #expect(log.lines(with: "warning ", "301 bytes", "limit of 300", "--max-connect-size").count == 1)
             } else {
                 let client = try await broker.connect("a")
                 try await client.send(bytes: ByteBuffer(bytes: [0x30, 0x80, 0x10]))
                 try await client.expectClosed(.packetTooLarge)
-                let text = "2051 bytes, where 1000 are allowed"
+                let text = "2051 bytes exceeds the limit of 1000"
                 #expect(log.lines(with: "warning ", "client=a", text, "--max-packet-size").count == 1)
             }
         }

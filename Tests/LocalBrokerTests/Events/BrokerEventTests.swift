@@ -15,7 +15,7 @@ struct BrokerEventTests {
             "disconnected: c\\u{a}, by the broker, 0x8D keep alive timeout"
         ),
         (.refused(client, .banned), .refused, "refused: c\\u{a}, 0x8A"),
-        (.sessionEnded("c", .expired), .sessionEnded, "session ended: c, its client has not come back in time"),
+        (.sessionEnded("c", .expired), .sessionEnded, "session ended: c, expired"),
         (.retained("t"), .retained, "retained: t"),
         (
             .subscribed("c", Subscription(filter: "f/#", maximumQoS: .atLeastOnce)), .subscribed,
@@ -27,7 +27,7 @@ struct BrokerEventTests {
         (.acknowledged(message, by: "c"), .acknowledged, "acknowledged: t/\\u{1} by c"),
         (
             .dropped(DroppedMessages(clientID: "c", count: 3, cause: .queueFull)), .dropped,
-            "dropped: 3 for c, queueFull"
+            "dropped: 3 for c, queue full"
         ),
         (.missed(4), [], "missed: 4"),
     ]

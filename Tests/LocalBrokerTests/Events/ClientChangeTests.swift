@@ -18,7 +18,7 @@ struct ClientChangeTests {
             let ending = ConnectionEnding.goodbye(.normalDisconnection)
             #expect(
                 told.withLock { $0 } == [
-                    "connected: c", "disconnected: c, \(ending)", "session ended: c, with its connection",
+                    "connected: c", "disconnected: c, \(ending)", "session ended: c, connection closed",
                 ]
             )
         }

@@ -60,7 +60,7 @@ struct ClientEventTests {
         broker.pass(.seconds(20))
         #expect(feed.take()?.description == "connected: c")
         #expect(feed.take()?.description == "disconnected: c, \(ConnectionEnding.ended(.keepAliveTimeout))")
-        #expect(feed.take()?.description == "session ended: c, with its connection")
+        #expect(feed.take()?.description == "session ended: c, connection closed")
         #expect(feed.take() == nil)
     }
 
@@ -77,7 +77,7 @@ struct ClientEventTests {
                 try await events.expect(
                     "connected: c",
                     "disconnected: c, \(ConnectionEnding.goodbye(.success))",
-                    "session ended: c, with its connection"
+                    "session ended: c, connection closed"
                 )
                 guard case .connected(let info)? = events.events.first,
                     case .disconnected(let again, _)? = events.events.dropFirst().first

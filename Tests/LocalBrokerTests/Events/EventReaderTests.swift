@@ -24,7 +24,7 @@ struct EventReaderTests {
             let ending = EventLines(broker.broker.events(.sessionEnded))
             try await broker.connect("c").disconnect()
             try await coming.expect("connected: c")
-            try await ending.expect("session ended: c, with its connection")
+            try await ending.expect("session ended: c, connection closed")
         }
     }
 

@@ -148,7 +148,7 @@ struct MessageEventTests {
         let lines = (0..<5).map { _ in feed.take().map { "\($0)" } }
         #expect(
             lines == [
-                "dropped: 5000 for a, slow", "dropped: 2 for a, expired", "dropped: 5000 for b, slow",
+                "dropped: 5000 for a, slow client", "dropped: 2 for a, expired", "dropped: 5000 for b, slow client",
                 "dropped: 2 for b, expired", nil,
             ]
         )

@@ -56,7 +56,7 @@ struct FileContentsTests {
         try await self.withPipe { path in
             let writer = Thread { close(open(path, O_WRONLY)) }
             writer.start()
-            #expect { try FileContents.read(path) } throws: { "\($0)".contains("nothing came out of this pipe") }
+            #expect { try FileContents.read(path) } throws: { "\($0)".contains("the pipe is empty") }
         }
     }
 }

@@ -114,9 +114,9 @@ struct PEMFileTests {
         ("\n-----BEGIN PRIVATE KEY-----\nAAEC\n-----END PRIVATE KEY-----\n", "line 2"),
         (
             "-----BEGIN CERTIFICATE-----\nAAEC\n-----END CERTIFICATE-----\n",
-            "holds no PEM private key: it holds CERTIFICATE"
+            "contains no PEM private key: found CERTIFICATE"
         ),
-        ("", "begins with a line like '-----BEGIN PRIVATE KEY-----'"),
+        ("", "expected a line like '-----BEGIN PRIVATE KEY-----'"),
     ]
 
     @Test("a key that cannot be used is told with its cause and what to do", arguments: wrongKeys)

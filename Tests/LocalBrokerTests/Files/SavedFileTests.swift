@@ -109,10 +109,10 @@ struct SavedFileTests {
         try await TestFiles.run { files in
             var configuration = JWTConfiguration()
             configuration.secretFile = try files.write("secret", FileForm.powerShell.bytes("twenty bytes, no more"))
-            #expect(try JWTKeySet(configuration).omissions.first?.contains("has 21 bytes") == true)
+            #expect(try JWTKeySet(configuration).omissions.first?.contains("is 21 bytes long") == true)
             configuration.secretFile = try files.write("secret", "twenty bytes, no more")
             #expect { try JWTKeySet(configuration) } throws: {
-                "\($0)".contains("/secret': a secret for tokens has at least 32")
+                "\($0)".contains("/secret': a JWT secret must be at least 32")
             }
         }
     }
@@ -133,8 +133,9 @@ struct SavedFileTests {
     @Test(
         "what is no key set is told with its cause",
         arguments: [
-            ("{\"error\": \"not found\"}", "it has no 'keys'"), ("{\"keys\": [{\"kty\": \"EC\"", "not valid JSON"),
-            ("<html></html>", "neither a public key in PEM"), ("", "neither a public key in PEM"),
+            ("{\"error\": \"not found\"}", "'keys' is missing"),
+            ("{\"keys\": [{\"kty\": \"EC\"", "the JSON is invalid"),
+            ("<html></html>", "expected a PEM public key"), ("", "expected a PEM public key"),
         ]
     )
     func noKeySet(text: String, reason: String) async throws {

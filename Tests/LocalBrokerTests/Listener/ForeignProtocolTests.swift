@@ -36,7 +36,8 @@ struct ForeignProtocolTests {
         "who does not speak MQTT is closed at its first bytes, and the log says what to do",
         arguments: [
             ("GET / HTTP/1.1\r\n", "HTTP", "--ws-port"), ("\u{16}\u{3}\u{1}", "TLS", "--mqtts-port"),
-            ("SSH-2.0-x\r\n", "SSH", "is for MQTT"), ("PROXY TCP4 ", "proxy", "--mqtt-proxy-protocol"),
+            ("SSH-2.0-x\r\n", "SSH", "on the MQTT listener"),
+            ("PROXY TCP4 ", "PROXY protocol header", "--mqtt-proxy-protocol"),
             ("AMQP\0\0\u{9}\u{1}", "CONNECT", "'AMQP'"), ("P", "CONNECT", "0x50"),
         ]
     )
@@ -69,7 +70,7 @@ struct ForeignProtocolTests {
                 let wire = try await TestWire(to: broker.address)
                 try await wire.send(text)
                 try await wire.expectClosed()
-                #expect(log.lines(with: "info ", "the listener mqtts", advice).count == 1)
+                #expect(log.lines(with: "info ", "listener mqtts", advice).count == 1)
                 #expect(await broker.statistics.tlsFailures == 1)
             }
         }

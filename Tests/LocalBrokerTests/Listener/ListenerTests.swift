@@ -67,7 +67,7 @@ struct ListenerTests {
         await #expect {
             try await Broker.start(configuration: configuration)
         } throws: { error in
-            "\(error)".hasSuffix("there is no host named no-such-host.invalid")
+            "\(error)".hasSuffix("cannot resolve host name no-such-host.invalid")
         }
         #expect(ListenFailure.reason(IOError(errnoCode: ENOBUFS, reason: "bind")) == String(cString: strerror(ENOBUFS)))
     }

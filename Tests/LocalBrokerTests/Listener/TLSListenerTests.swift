@@ -202,13 +202,13 @@ struct TLSListenerTests {
                 try certificates.write(certificates.authority.certificatePEM, to: "key.pem")
             },
             name: "/key.pem",
-            reason: "holds no PEM private key"
+            reason: "contains no PEM private key"
         ),
         WrongFile(
             testDescription: "a key of another certificate",
             spoil: { certificates, _ in try certificates.write(certificates.authority.keyPEM, to: "key.pem") },
             name: "/key.pem",
-            reason: "does not belong to the certificate in"
+            reason: "does not match the certificate in"
         ),
         WrongFile(
             testDescription: "no authority file",
@@ -223,7 +223,7 @@ struct TLSListenerTests {
             testDescription: "no authority named",
             spoil: { $1.clientCertificates = .optional },
             name: "",
-            reason: "without an authority file"
+            reason: "requires a CA file"
         ),
     ]
 

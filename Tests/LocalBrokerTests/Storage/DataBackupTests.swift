@@ -146,7 +146,7 @@ struct DataBackupTests {
                 let error = await #expect(throws: BackupError.self) {
                     try await Self.make(of: data, at: "\(directory)/\(name)")
                 }
-                #expect(error?.description.contains("is there already") == true, "\(name)")
+                #expect(error?.description.contains("already exists") == true, "\(name)")
             }
             #expect(try Self.names("\(directory)/copy") == ["dunlin.db"])
             #expect(try Self.names("\(directory)/empty") == [])
@@ -163,10 +163,10 @@ struct DataBackupTests {
             try FileManager.default.createDirectory(atPath: "\(directory)/other", withIntermediateDirectories: false)
             Self.write("no database", to: "\(directory)/other/dunlin.db")
             let cases = [
-                (data, "\(data)/copy", "lies in the data directory"), (data, "\(directory)/no/copy", "cannot be made"),
-                (data, "\(data)/dunlin.db/copy", "cannot be made"),
-                ("\(directory)/none", "\(directory)/copy", "holds no data of a node"),
-                ("\(directory)/other", "\(directory)/copy", "cannot be copied"),
+                (data, "\(data)/copy", "is inside the data directory"), (data, "\(directory)/no/copy", "cannot create"),
+                (data, "\(data)/dunlin.db/copy", "cannot create"),
+                ("\(directory)/none", "\(directory)/copy", "contains no Dunlin database"),
+                ("\(directory)/other", "\(directory)/copy", "cannot back up"),
             ]
             for (source, path, reason) in cases {
                 let error = await #expect(throws: BackupError.self) { try await Self.make(of: source, at: path) }
@@ -190,7 +190,7 @@ struct DataBackupTests {
             let error = await #expect(throws: BackupError.self) {
                 try await Self.make(of: data, at: "\(directory)/copy")
             }
-            #expect(error?.description.contains("damaged") == true)
+            #expect(error?.description.contains("corrupt") == true)
             #expect(try Self.names(directory) == ["data"])
         }
     }

@@ -73,7 +73,7 @@ struct SQLiteStorageTests {
             let path = directory + "/file"
             #expect(FileManager.default.createFile(atPath: path, contents: Data("x".utf8)))
             let error = await #expect(throws: StorageError.self) { try await SQLiteStorage.open(directory: path) }
-            #expect(error?.description.contains("no directory") == true)
+            #expect(error?.description.contains("not a directory") == true)
             await #expect(throws: StorageError.self) { try await SQLiteStorage.open(directory: directory + "/a/b") }
         }
     }

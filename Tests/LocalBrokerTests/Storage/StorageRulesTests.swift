@@ -84,7 +84,7 @@ struct StorageRulesTests {
     static let readFaults = [
         Fault(
             "a missing field is an empty one",
-            "of the subscription of session 9 to '#' `retainedFrom`",
+            "in the subscription of session 9 to '#', `retainedFrom`",
             .reading(.subscriptions) { values in
                 values.map { value in
                     guard case .subscription(var subscription) = value else { return value }
@@ -95,7 +95,7 @@ struct StorageRulesTests {
         ),
         Fault(
             "numbers are ordered as text",
-            "the values of `.messages` in the order of their keys",
+            "the values of `.messages` in key order",
             .reading(.messages) { $0.sorted { "\($0.key)" < "\($1.key)" } }
         ),
         Fault(
@@ -107,17 +107,17 @@ struct StorageRulesTests {
         ),
         Fault(
             "the key is not looked at",
-            "right behind the key",
+            "directly after the given key",
             BentStorage(onRead: { try await $3.read($0, after: nil, limit: $2) })
         ),
         Fault(
             "the limit is not looked at",
-            "no more than `limit` values",
+            "at most `limit` values",
             BentStorage(onRead: { table, key, _, inner in try await inner.read(table, after: key, limit: 2000) })
         ),
         Fault(
             "only a key that is there is found",
-            "behind a key whose value has been deleted",
+            "after a key whose value has been deleted",
             BentStorage(onRead: { table, key, limit, inner in
                 let all = try await inner.read(table, after: nil, limit: 20_000)
                 guard let key else { return Array(all.prefix(limit)) }
@@ -127,7 +127,7 @@ struct StorageRulesTests {
         ),
         Fault(
             "few numbers fit into a statement",
-            "must take 20000 numbers at a time",
+            "must accept 20000 numbers at a time",
             BentStorage(onMessages: { numbers, inner in
                 guard numbers.count < 1000 else { throw Refusal() }
                 return try await inner.messages(numbers)
@@ -135,7 +135,7 @@ struct StorageRulesTests {
         ),
         Fault(
             "messages that are missing are made up",
-            "`messages` must give each message that is there once",
+            "`messages` must return each existing message once",
             BentStorage(onMessages: { numbers, _ in numbers.map { Stored.Message(number: $0, record: [1]) } })
         ),
     ]
@@ -154,7 +154,7 @@ struct StorageRulesTests {
         ),
         Fault(
             "topics are compared without case",
-            "compared by their bytes",
+            "compared byte by byte",
             .changing { change in
                 guard case .put(.retained(var retained)) = change else { return [change] }
                 retained.topic = Array(String(decoding: retained.topic, as: UTF8.self).lowercased().utf8)
@@ -163,7 +163,7 @@ struct StorageRulesTests {
         ),
         Fault(
             "long topics are cut off",
-            "a storage must keep topics",
+            "the storage must preserve topics",
             .changing { change in
                 guard case .put(.retained(var retained)) = change else { return [change] }
                 retained.topic = Array(retained.topic.prefix(255))
@@ -180,7 +180,7 @@ struct StorageRulesTests {
         ),
         Fault(
             "what is there is not replaced",
-            "`put` must take the place",
+            "`put` must replace",
             BentStorage(onWrite: { changes, inner in
                 var kept = changes
                 for case .put(.session(let session)) in changes {
@@ -201,7 +201,7 @@ struct StorageRulesTests {
         ),
         Fault(
             "nothing is deleted",
-            "not all rules could be checked",
+            "the remaining checks were skipped",
             .changing { change in if case .delete = change { [] } else { [change] } }
         ),
         Fault(
@@ -214,7 +214,7 @@ struct StorageRulesTests {
         ),
         Fault(
             "the last retained message counts, whatever its stamp",
-            "that of the one that is put",
+            "that of the message being written",
             .changing { change in
                 guard case .put(.retained(let retained)) = change else { return [change] }
                 return [.delete(.retained(topic: retained.topic)), change]
@@ -238,7 +238,7 @@ struct StorageRulesTests {
         ),
         Fault(
             "no changes are an error",
-            "no changes at all",
+            "an empty list of changes",
             BentStorage(onWrite: { changes, inner in
                 guard !changes.isEmpty else { throw Refusal() }
                 try await inner.write(changes, isDurable: true)
@@ -279,7 +279,7 @@ struct StorageRulesTests {
         let forgetful = await #expect(throws: StorageRules.Broken.self) {
             try await StorageRules.check { MemoryStorage() }
         }
-        #expect(forgetful?.rules.count == 1 && forgetful?.description.contains("opened again, also with") == true)
+        #expect(forgetful?.rules.count == 1 && forgetful?.description.contains("after reopening, even with") == true)
         let isOpen = Atomic(false)
         let locked = await #expect(throws: StorageRules.Broken.self) {
             try await StorageRules.check {
@@ -288,7 +288,7 @@ struct StorageRulesTests {
             }
         }
         #expect(
-            locked?.rules == ["it must be possible to open the storage again after `close`, but that threw: Refusal()"]
+            locked?.rules == ["reopening the storage after `close` must succeed, but threw: Refusal()"]
         )
     }
 
