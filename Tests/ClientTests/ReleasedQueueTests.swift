@@ -15,7 +15,7 @@ struct ReleasedQueueTests {
     /// In seconds: 126 years, so that the samples do not expire.
     private static let lifetime: UInt32 = 4_000_000_000
 
-    /// Sent with the packet identifiers 1 and 2, and never acknowledged.
+    /// Sent with the packet identifiers 2 and 3, and never acknowledged.
     private static let inFlight = [
         Message("flight/1", "one", qos: .atLeastOnce), Message("flight/2", "two", qos: .exactlyOnce),
     ]
@@ -62,7 +62,7 @@ struct ReleasedQueueTests {
                 for message in Self.inFlight { try await client.enqueue(message) }
                 try await client.enqueue(Message("released", "three", qos: .exactlyOnce))
                 try await client.publish(Message("acknowledged", "four", qos: .atLeastOnce))
-                try await eventually("PUBREL is sent") { server.received.contains(.ack(Ack(.pubRel, packetID: 3))) }
+                try await eventually("PUBREL is sent") { server.received.contains(.ack(Ack(.pubRel, packetID: 4))) }
                 #expect(try await Self.processOrder(client) == "77")
             }
         }
@@ -82,8 +82,8 @@ struct ReleasedQueueTests {
         }
         let publishes = server.received.compactMap { if case .publish(let publish) = $0 { publish } else { nil } }
         #expect(publishes.map(Self.original) == Self.inFlight + Self.queued + [last])
-        #expect(publishes.filter(\.dup).map(\.packetID) == [1, 2])
-        #expect(server.received.contains(.ack(Ack(.pubRel, packetID: 3))))
+        #expect(publishes.filter(\.dup).map(\.packetID) == [2, 3])
+        #expect(server.received.contains(.ack(Ack(.pubRel, packetID: 4))))
     }
 
     /// The message as it was enqueued, before part of its lifetime passed.
