@@ -126,8 +126,9 @@ final class DecisionPool: Sendable {
             return (task, givenUp)
         }
         if let givenUp {
-            givenUp.task.cancel()
+            // The first outcome to be posted wins, and that must not be whatever the cancelled work returns.
             givenUp.onGivenUp()
+            givenUp.task.cancel()
         }
         return task
     }
