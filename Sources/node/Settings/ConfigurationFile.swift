@@ -15,6 +15,8 @@ struct ConfigurationFile {
     /// How many nodes of a file are read, and how deep they may be nested. Repeated aliases count each time.
     private static let nodesMax = 10_000
     private static let depthMax = 16
+    /// A suggestion compares the key with every setting, so only the first errors of a file get one.
+    private static let suggestionsMax: Int = 20
     /// How much text of keys and values is read, as aliases can repeat a long one.
     private static let textBytesMax = 2 * Self.bytesMax
     private static let tooMuch = "the file has too many levels or entries"
@@ -91,7 +93,8 @@ struct ConfigurationFile {
                 self.report(value, "a space is missing after the colon in \(text)")
             } else if !Self.isNull(value) || !self.isSection(key) {
                 // No setting is near to so long a key, and it would take seconds to find that out.
-                let nearest = key.utf8.count <= 256 ? self.catalogue.nearest(to: key) : nil
+                let suggests: Bool = key.utf8.count <= 256 && self.layer.problems.count < Self.suggestionsMax
+                let nearest = suggests ? self.catalogue.nearest(to: key) : nil
                 let hint = nearest.map { "; did you mean \($0)?" } ?? ""
                 self.report(keyNode, "unknown setting \(key)\(self.owner)\(hint)")
             }
