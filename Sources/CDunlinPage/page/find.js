@@ -58,7 +58,8 @@ async function look(topic, id, signal) {
   const steps = [];
   if (id) {
     steps.push(senderStep(id, found?.client, events.items.at(-1)));
-    const text = access ? (access.access === "denied" ? texts.mayNot(id) : texts.may(id)) : texts.mayUnknown;
+    const results = { allowed: texts.may(id), denied: texts.mayNot(id), undecided: texts.mayUndecided };
+    const text = results[access?.access] ?? texts.mayUnknown;
     steps.push({ text, stops: access?.access === "denied" });
   }
   const [value] = retained.items;

@@ -250,6 +250,7 @@ export const words = {
     last: (text) => `Last event: ${text}`,
     may: (id) => `${id} is allowed to publish to this topic.`,
     mayNot: (id) => `${id} is not allowed to publish to this topic: an ACL rule denies it, or no rule allows it.`,
+    mayUndecided: "The embedding application decides for each message whether it may be published.",
     mayUnknown: "Permissions can be checked only for connected clients.",
     value: (value, time) => `The last retained value is ${value}, ${time} old.`,
     noValue: "No retained message. This is normal unless the publisher sets the retain flag.",
