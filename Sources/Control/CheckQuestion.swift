@@ -2,7 +2,7 @@ package import Cluster
 package import Gossip
 import Support
 
-/// Have all members the same data? The answer is printed by `node check --json`; docs/operations.md describes it.
+/// Have all members the same data? The answer is printed by `node check --json`; docs/reference/admin-commands.md describes it.
 package struct CheckQuestion: ControlQuestion {
     package static let command = "check"
 

@@ -9,7 +9,7 @@ import Foundation
 #endif
 
 /// Who is connected to the node, and whose sessions does it keep? The answer is printed by `node clients --json`;
-/// docs/operations.md describes it.
+/// docs/reference/admin-commands.md describes it.
 package struct ClientsQuestion: ControlQuestion {
     package static let command = "clients"
 

@@ -2,7 +2,7 @@ package import Gossip
 import Support
 
 /// Asks for the members' keys, or changes them everywhere. The answer is printed by `node key … --json`;
-/// docs/operations.md describes it. It contains only the fingerprints of keys.
+/// docs/reference/admin-commands.md describes it. It contains only the fingerprints of keys.
 package struct KeyQuestion: ControlQuestion {
     package static let command = "key"
 

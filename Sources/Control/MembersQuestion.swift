@@ -1,7 +1,7 @@
 package import Gossip
 import Support
 
-/// Who is in the ring, from the node's view? The answer is printed by `node members --json`; docs/operations.md
+/// Who is in the ring, from the node's view? The answer is printed by `node members --json`; docs/reference/admin-commands.md
 /// describes it.
 package struct MembersQuestion: ControlQuestion {
     package static let command = "members"

@@ -1,4 +1,4 @@
-/// How is the node? The answer is printed by `node status --json`; docs/monitoring.md describes it.
+/// How is the node? The answer is printed by `node status --json`; docs/reference/statistics.md describes it.
 ///
 /// Each section has a file of its own. New sections must be optional, as nodes of older releases do not have them.
 package struct StatusQuestion: ControlQuestion {
