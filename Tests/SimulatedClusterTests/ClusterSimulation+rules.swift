@@ -56,7 +56,7 @@ extension ClusterSimulation {
         }
     }
 
-    /// Whether a message may be lost, as `docs/clustering.md` says.
+    /// Whether a message may be lost, as `docs/guides/delivery-guarantees.md` says.
     func isExcused(_ number: Int, _ subscription: ClusterLedger.Subscription) -> Bool {
         guard self.weather != .links else { return false }
         let message = self.ledger.messages[number]

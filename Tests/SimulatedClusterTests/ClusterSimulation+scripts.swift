@@ -42,19 +42,38 @@ extension ClusterSimulation {
         case groupsInCut
         /// The same, but its host is gone for longer than others keep anything for it.
         case groupsInLongSilence
+        /// A node dies with QoS 2 messages for a connected subscriber that are not yet replicated.
+        case deathBeforeDelivery
+        /// A node dies after receiving a PUBREC that is not yet replicated.
+        case deathBeforeRelease
+        /// The target of a migration dies before it has replicated the session, so the source must still have it.
+        case unreplicatedMigration
+        /// The target has replicated the session, but dies before the source learns of that.
+        case unconfirmedMigration
+        /// A client claims its session from a promoted replica that is not yet linked with the publisher's node.
+        case claimBeforeLink
+        /// A node restarts, with or without its data, before the publisher's node knows of its promoted replica.
+        case restartBeforeLink
+        /// A node that was declared dead returns while a client waits for its promoted replica.
+        case returnDuringClaim
+        /// A node dies while its replica node and the publisher's node have declared each other dead.
+        case deathInPartition
 
         /// By whose rules it is judged.
         var weather: Weather {
             switch self {
             case .lostBatch, .deathBeforeCopy, .deathBeforeAnswer, .lostMarker, .movedMember, .groupsAtDeath: .crashes
             case .deathAfterJoin, .deathOfOldOwner, .deathOfNewOwner: .crashes
+            case .deathBeforeDelivery, .deathBeforeRelease, .unreplicatedMigration, .unconfirmedMigration: .crashes
+            case .claimBeforeLink, .restartBeforeLink, .deathInPartition: .crashes
+            case .returnDuringClaim: .partitions
             case .changeOfSides, .moveBeforeCut, .groupsInCut, .earlyMarker, .lostAnswer: .partitions
             case .oldCopy, .formerBackup, .groupsInLongSilence: .all
             }
         }
     }
 
-    private struct Roles {
+    struct Roles {
         var owner: VirtualNode
         var backup: VirtualNode
         var third: VirtualNode
@@ -85,6 +104,12 @@ extension ClusterSimulation {
         case .lostAnswer: self.loseAnswer(roles)
         case .movedMember: self.moveMember(roles)
         case .groupsAtDeath, .groupsInCut, .groupsInLongSilence: self.publishToGroups(roles, script)
+        case .deathBeforeDelivery: self.dieBeforeDelivery(roles)
+        case .deathBeforeRelease: self.dieBeforeRelease(roles)
+        case .unreplicatedMigration: self.dieAfterMigration(roles, cutFrom: backup)
+        case .unconfirmedMigration: self.dieAfterMigration(roles, cutFrom: third)
+        case .claimBeforeLink, .restartBeforeLink, .deathInPartition: self.promoteOutOfSight(roles, script)
+        case .returnDuringClaim: self.returnDuringClaim(roles)
         }
         self.runWhileSound(milliseconds: 3_000)
         for client in self.clients {
@@ -311,7 +336,7 @@ extension ClusterSimulation {
         return self.nodes.first { $0.name == name }
     }
 
-    private func wait(
+    func wait(
         _ what: String,
         milliseconds: Double = 15_000,
         stepMilliseconds: Double = 5,
@@ -326,7 +351,7 @@ extension ClusterSimulation {
 
     /// Connects a new client, which connects again only when the script says so, or is over.
     @discardableResult
-    private func join(_ node: VirtualNode, isKept: Bool = true, subscribing filters: [String] = []) -> VirtualClient {
+    func join(_ node: VirtualNode, isKept: Bool = true, subscribing filters: [String] = []) -> VirtualClient {
         let client = self.addClient(isKept: isKept)
         self.wishes[client.index] = filters.map { ($0, .exactlyOnce) }
         client.awayUntil = self.time.now + 3_600_000_000_000
@@ -336,16 +361,16 @@ extension ClusterSimulation {
         return client
     }
 
-    private func move(_ client: VirtualClient, to node: VirtualNode) {
+    func move(_ client: VirtualClient, to node: VirtualNode) {
         self.connect(client, to: node, closingFirst: true)
         self.wait("\(client.name) is connected") { client.isOnline }
     }
 
-    private func send(_ count: Int, on topic: String = "t/0", by client: VirtualClient) {
+    func send(_ count: Int, on topic: String = "t/0", by client: VirtualClient) {
         for _ in 0..<count { self.publish(client, topic: topic, qos: .exactlyOnce, retain: false) }
     }
 
-    private func isolate(_ node: VirtualNode) {
+    func isolate(_ node: VirtualNode) {
         self.tell("\(node.name) is cut off")
         self.hasSilentLinks = true
         for other in self.nodes where other !== node {

@@ -11,7 +11,8 @@ struct ClusterSimulationTests {
     private static var seeds: [UInt64] {
         if let only = TestEnvironment.number("DUNLIN_SIMULATION_SEED") { return [only] }
         let first = TestEnvironment.number("DUNLIN_SIMULATION_FIRST") ?? 1
-        return Array(first..<first + max(1, TestEnvironment.number("DUNLIN_SIMULATION_RUNS") ?? 100))
+        let runs = TestEnvironment.number("DUNLIN_SIMULATION_RUNS") ?? TestEnvironment.scaled(3, full: 100)
+        return Array(first..<first + max(1, runs))
     }
 
     private static var weathers: [ClusterSimulation.Weather] {
@@ -19,6 +20,13 @@ struct ClusterSimulationTests {
             return ClusterSimulation.Weather.allCases
         }
         return ClusterSimulation.Weather(rawValue: name).map { [$0] } ?? []
+    }
+
+    /// `groupsInLongSilence` simulates half an hour, which needs the optimized build.
+    private static var scripts: [ClusterSimulation.Script] {
+        ClusterSimulation.Script.allCases.filter { TestEnvironment.isFull || $0 != .groupsInLongSilence }.filter {
+            $0 != .deathInPartition
+        }
     }
 
     /// Runs a seed again, with words.
@@ -74,7 +82,7 @@ struct ClusterSimulationTests {
     func secondDeath() throws {
         // Each seed makes some hundred clusters.
         for seed in Self.seeds.prefix(max(1, Self.seeds.count / 100)) {
-            for packets in 1... {
+            for packets in stride(from: 1, to: .max, by: TestEnvironment.scaled(97, full: 1)) {
                 let simulation = try ClusterSimulation(seed: seed, weather: .crashes, secondDeathAfter: packets)
                 if let wrong = simulation.run() {
                     let story = try Self.story(seed, .crashes, secondDeathAfter: packets)
@@ -101,10 +109,12 @@ struct ClusterSimulationTests {
         }
     }
 
-    @Test("nothing is lost where faults come at the worst moment", arguments: ClusterSimulation.Script.allCases)
+    @Test("nothing is lost where faults come at the worst moment", arguments: Self.scripts)
     func scripted(script: ClusterSimulation.Script) throws {
         let share = [.groupsInLongSilence: 100, .deathAfterJoin: 5][script] ?? 20
-        for seed in Self.seeds.prefix(max(1, Self.seeds.count / share)) {
+        // Nodes have storage with even seeds, so two seeds cover both configurations.
+        let minimum = script == .groupsInLongSilence ? 1 : 2
+        for seed in Self.seeds.prefix(max(minimum, Self.seeds.count / share)) {
             guard let wrong = try ClusterSimulation(seed: seed, weather: script.weather, script: script).run() else {
                 continue
             }
@@ -124,6 +134,16 @@ struct ClusterSimulationTests {
         #expect(try ClusterSimulation(seed: seed, weather: .crashes, script: .movedMember).run() == nil)
     }
 
+    @Test("messages for a dead node reach its sessions when a partition from its replica node heals")
+    func deathInPartition() throws {
+        let violation = try ClusterSimulation(seed: 1, weather: .crashes, script: .deathInPartition).run()
+        withKnownIssue("These messages are lost, as docs/guides/delivery-guarantees.md states.") {
+            #expect(violation == nil)
+        } when: {
+            violation?.contains("never gets") ?? true
+        }
+    }
+
     @Test("a node that stops in the middle of its work does not take that for a clock that was set")
     func longTick() throws {
         let simulation = try ClusterSimulation(seed: 1, weather: .pauses, isTelling: true)
@@ -138,7 +158,7 @@ struct ClusterSimulationTests {
             }
         }
         _ = simulation.run()
-        #expect(!story.isEmpty && !story.contains { $0.contains("the clock of this machine was set") })
+        #expect(!story.isEmpty && !story.contains { $0.contains("system clock changed") })
     }
 
     static let rareCourses: [(UInt64, ClusterSimulation.Weather)] = [

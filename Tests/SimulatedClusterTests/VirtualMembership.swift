@@ -20,6 +20,9 @@ final class VirtualMembership {
     /// Nodes that were found, for the first time or again.
     private var reunions: [Farewell] = []
 
+    /// Interrupted paths only delay traffic: no node is declared dead because of them.
+    var ignoresPartitions = false
+
     init(simulation: ClusterSimulation) {
         self.simulation = simulation
     }
@@ -124,6 +127,7 @@ final class VirtualMembership {
     /// Whether gossip can get from one node to another, also through other nodes.
     private func isSeen(_ target: VirtualNode, by observer: VirtualNode) -> Bool {
         guard self.isAwake(target), self.slandered[target.index, default: 0] <= self.time.now else { return false }
+        if self.ignoresPartitions { return true }
         var reached: Set<Int> = [observer.index]
         var edge = [observer]
         while let node = edge.popLast() {

@@ -307,8 +307,8 @@ private struct StoryLog: LogHandler, @unchecked Sendable {
         let name = event.metadata?["client"].map { "\($0)" }
         if let client = self.simulation.clients.first(where: { $0.name == name }) {
             let message = "\(event.message)"
-            if message.hasPrefix("a session goes on without") { self.simulation.split(client) }
-            if message.hasPrefix("a client has two sessions") { self.simulation.onTwoSessions(of: client) }
+            if message.hasPrefix("session resumed without") { self.simulation.split(client) }
+            if message.hasPrefix("client has sessions on two nodes") { self.simulation.onTwoSessions(of: client) }
         }
         guard self.simulation.isTelling else { return }
         let facts = (event.metadata ?? [:]).sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }

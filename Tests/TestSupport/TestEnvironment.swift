@@ -12,6 +12,12 @@ package enum TestEnvironment {
 
     package static func number(_ name: String) -> UInt64? { Self.text(name).flatMap { UInt64($0) } }
 
+    /// Whether this is a run of `scripts/test --full`.
+    package static var isFull: Bool { Self.text("DUNLIN_FULL") == "1" }
+
+    /// Chooses a count or size for the current test tier.
+    package static func scaled<Value>(_ standard: Value, full: Value) -> Value { Self.isFull ? full : standard }
+
     /// Writes a line to standard error without a buffer: the process may not live to say more.
     package static func say(_ line: String) {
         let bytes = Array("\(line)\n".utf8)

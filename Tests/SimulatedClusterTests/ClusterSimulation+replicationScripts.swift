@@ -1,0 +1,93 @@
+import Protocol
+
+@testable import Cluster
+@testable import LocalBroker
+
+/// Scripts that each interrupt one step of replication or failover. The usual rules then check that the subscriber keeps
+/// its session and receives every acknowledged message exactly once.
+extension ClusterSimulation {
+    func dieBeforeDelivery(_ roles: Roles) {
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let publisher = self.join(roles.third, isKept: false)
+        self.network.cut(roles.owner.site, roles.backup.site)
+        self.send(3, by: publisher)
+        self.run(milliseconds: 500)
+        if !self.ledger.received(by: subscriber.index).isEmpty {
+            self.breaks("a QoS 2 message was delivered before it was replicated")
+        }
+        self.failOver(subscriber, roles)
+    }
+
+    func dieBeforeRelease(_ roles: Roles) {
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        self.send(1, by: self.join(roles.third, isKept: false))
+        self.wait("the message arrives", stepMilliseconds: 0.005) { !subscriber.unreleased.isEmpty }
+        self.network.cut(roles.owner.site, roles.backup.site)
+        self.run(milliseconds: 500)
+        if subscriber.unreleased.isEmpty { self.breaks("PUBREL was sent before PUBREC was replicated") }
+        self.failOver(subscriber, roles)
+    }
+
+    /// A session with queued messages migrates to a node, which then cannot reach `peer` and dies.
+    func dieAfterMigration(_ roles: Roles, cutFrom peer: VirtualNode) {
+        let subscriber = self.join(roles.third, subscribing: ["t/0"])
+        let publisher = self.join(roles.backup, isKept: false)
+        self.queueMessages(for: subscriber, by: publisher)
+        self.connect(subscriber, to: roles.owner, closingFirst: true)
+        self.wait("the session arrives", stepMilliseconds: 0.005) {
+            roles.owner.process?.shard.sessions[subscriber.clientID]?.connection != nil
+        }
+        self.network.cut(roles.owner.site, peer.site)
+        self.run(milliseconds: 500)
+        self.failOver(subscriber, roles)
+    }
+
+    /// The publisher's node holds messages for a dead node, and learns late that its replica was promoted.
+    func promoteOutOfSight(_ roles: Roles, _ script: Script) {
+        self.membership.ignoresPartitions = script != .deathInPartition
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let publisher = self.join(roles.third, isKept: false)
+        self.queueMessages(for: subscriber, by: publisher)
+        self.network.cut(roles.backup.site, roles.third.site)
+        self.end(roles.owner, isTold: true)
+        self.send(3, by: publisher)
+        self.wait("the replica is promoted") { roles.backup.process?.hub.standIns.isEmpty == false }
+        if script == .restartBeforeLink {
+            self.start(roles.owner)
+        } else {
+            self.connect(subscriber, to: roles.backup, closingFirst: true)
+        }
+        self.time.run(until: self.time.now + self.random(300...900))
+        self.network.healAll()
+    }
+
+    func returnDuringClaim(_ roles: Roles) {
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        self.queueMessages(for: subscriber, by: self.join(roles.third, isKept: false))
+        self.isolate(roles.owner)
+        self.runWhileSound(milliseconds: 5_000)
+        // The promoted replica cannot serve the session until it is linked with the third node.
+        self.network.cut(roles.third.site, roles.backup.site)
+        self.connect(subscriber, to: roles.backup, closingFirst: true)
+        self.wait("the replica is promoted") { roles.backup.process?.hub.standIns.isEmpty == false }
+        self.network.heal(roles.owner.site, roles.backup.site)
+        self.network.heal(roles.backup.site, roles.owner.site)
+        self.membership.lookAtAll()
+        self.wait("the client is connected") { subscriber.isOnline }
+        self.network.healAll()
+        self.membership.lookAtAll()
+    }
+
+    private func queueMessages(for subscriber: VirtualClient, by publisher: VirtualClient) {
+        subscriber.drop()
+        self.run(milliseconds: 200)
+        self.send(3, by: publisher)
+        self.wait("all messages are acknowledged") { !publisher.hasUnacknowledged }
+    }
+
+    private func failOver(_ client: VirtualClient, _ roles: Roles) {
+        self.end(roles.owner, isTold: true)
+        self.network.healAll()
+        self.move(client, to: roles.third)
+    }
+}
