@@ -1,0 +1,183 @@
+#!/usr/bin/env python3
+"""Compares two builds by the instructions they execute per message, as counted by callgrind.
+
+    Benchmarks/instructions.py ../before/.build/release/node .build/release/node
+    Benchmarks/instructions.py OLD NEW --scenarios cross-node --profiles /tmp/profiles
+
+Build both with the same options. The count covers user space in all threads of all nodes. Each scenario is run with a
+small and a large number of messages, and the difference is reported, which leaves out startup and connections.
+
+The exit status is 0 if no scenario rises by more than the bound, 3 if one does, and 1 if a run fails.
+"""
+
+import argparse
+import json
+import os
+import re
+import select
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from compare import make_mqload
+
+TIMEOUT_SECONDS: int = 600
+BASELINE_MESSAGES: int = 2_000
+# A node reads DUNLIN_ variables as settings. Fixed hash seeds make the counts repeatable.
+ENVIRONMENT: dict[str, str] = {name: value for name, value in os.environ.items() if not name.startswith("DUNLIN_")} | {
+    "SWIFT_DETERMINISTIC_HASHING": "1"
+}
+
+
+@dataclass(frozen=True)
+class Scenario:
+    name: str
+    qos: int
+    messages: int
+    nodes: int = 1
+    is_persistent: bool = False
+
+
+SCENARIOS: list[Scenario] = [
+    Scenario("local-q0", qos=0, messages=100_000),
+    Scenario("local-q1", qos=1, messages=50_000),
+    Scenario("cross-node-q0", qos=0, messages=50_000, nodes=2),
+    Scenario("cross-node-q1", qos=1, messages=50_000, nodes=2),
+    # At QoS 1 a local subscriber may acknowledge before the message is stored, so that the count depends on timing.
+    Scenario("persistent-q2", qos=2, messages=10_000, is_persistent=True),
+    Scenario("persistent-replicated-q1", qos=1, messages=10_000, nodes=2, is_persistent=True),
+]
+
+
+def run(*command: str | Path) -> str:
+    done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_SECONDS, env=ENVIRONMENT)
+    if done.returncode != 0:
+        sys.exit(f"{' '.join(map(str, command))} failed:\n{done.stdout}{done.stderr}")
+    return done.stdout
+
+
+@dataclass
+class ProfiledNode:
+    """A node that runs under callgrind."""
+
+    program: str
+    folder: Path
+    pid: int
+    addresses: dict[str, str]
+    dumps: int = 0
+
+    @property
+    def profile(self) -> Path:
+        return self.folder / f"callgrind.{self.dumps}"
+
+    def take_count(self) -> int:
+        """The instructions executed since the previous call."""
+        run("vgdb", f"--pid={self.pid}", "dump")
+        self.dumps += 1
+        return int(re.findall(r"^totals: (\d+)", self.profile.read_text(errors="replace"), re.MULTILINE)[0])
+
+    def wait_for_peer(self, needs_replica: bool) -> None:
+        deadline = time.monotonic() + TIMEOUT_SECONDS
+        while time.monotonic() < deadline:
+            status = json.loads(run(self.program, "status", "--json", "--control-socket", self.folder / "control"))
+            peers = status.get("replicas", {}).get("backups", []) if needs_replica else status["links"]["peers"]
+            if any(peer["in_step"] for peer in peers):
+                return
+            time.sleep(0.2)
+        sys.exit(f"the nodes did not form a cluster:\n{(self.folder / 'log').read_text()}")
+
+
+@contextmanager
+def start_node(program: str, scenario: Scenario, peers: list[ProfiledNode]) -> Iterator[ProfiledNode]:
+    number = len(peers) + 1
+    with tempfile.TemporaryDirectory() as folder, open(f"{folder}/log", "wb") as log:
+        command = ["valgrind", "--tool=callgrind", "--fair-sched=yes", f"--callgrind-out-file={folder}/callgrind"]
+        command += [program, "--name", f"n{number}", "--bind", f"127.0.0.{number}", "--shards", "1"]
+        command += ["--mqtt-port", "0", "--ws-port", "off", "--gossip-port", "0", "--link-port", "0"]
+        # Under callgrind a node is slow enough to be declared dead by the default profile.
+        command += ["--gossip-profile", "wan", "--control-socket", f"{folder}/control"]
+        command += ["--data", f"{folder}/data"] if scenario.is_persistent else []
+        command += ["--join", peers[0].addresses["gossip"]] if peers else []
+        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, text=True, env=ENVIRONMENT) as process:
+            try:
+                assert process.stdout is not None
+                is_readable, _, _ = select.select([process.stdout], [], [], TIMEOUT_SECONDS)
+                ready = process.stdout.readline() if is_readable else ""
+                if not ready.startswith("ready "):
+                    sys.exit(f"{program} did not start as a Dunlin node:\n{Path(log.name).read_text()}")
+                addresses = dict(field.split("=", 1) for field in ready.split()[1:])
+                yield ProfiledNode(program, Path(folder), process.pid, addresses)
+            finally:
+                process.kill()
+
+
+def count(nodes: list[ProfiledNode], scenario: Scenario, messages: int) -> int:
+    """Sends messages from the first node to the last, and returns the instructions that all nodes executed."""
+    arguments = f"pair -p 10 -q {scenario.qos} -s 176 --fill json -n {messages} --timeout 60 --json".split()
+    arguments += ["--pub-host", nodes[0].addresses["mqtt"], "--sub-host", nodes[-1].addresses["mqtt"]]
+    # The persistent sessions of an earlier run must not receive this run's messages.
+    arguments += ["--prefix", f"run{nodes[0].dumps}", *(["--keep"] if scenario.is_persistent else [])]
+    if lost := json.loads(run(make_mqload(False), *arguments))["lost"]:
+        sys.exit(f"{scenario.name}: {nodes[0].program} lost {lost} messages")
+    return sum(node.take_count() for node in nodes)
+
+
+def measure(program: str, scenario: Scenario, profiles: Path | None) -> float:
+    """Instructions per message."""
+    with ExitStack() as stack:
+        nodes: list[ProfiledNode] = []
+        for _ in range(scenario.nodes):
+            nodes.append(stack.enter_context(start_node(program, scenario, nodes)))
+        for node in nodes if len(nodes) > 1 else []:
+            node.wait_for_peer(needs_replica=scenario.is_persistent)
+        count(nodes, scenario, BASELINE_MESSAGES)  # Warm-up: includes startup and lazy initialization.
+        baseline = count(nodes, scenario, BASELINE_MESSAGES)
+        total = count(nodes, scenario, BASELINE_MESSAGES + scenario.messages)
+        if profiles:
+            profiles.mkdir(parents=True, exist_ok=True)
+            for node in nodes:
+                shutil.copy(node.profile, profiles / f"{scenario.name}.{node.addresses['name']}")
+        return (total - baseline) / scenario.messages
+
+
+def executable(path: str) -> str:
+    if not (found := shutil.which(os.path.abspath(path))):
+        raise argparse.ArgumentTypeError(f"'{path}' is not an executable file; give the path of a node binary")
+    return found
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("old", type=executable, help="the node binary to compare against")
+    parser.add_argument("new", type=executable, help="the node binary with the change")
+    parser.add_argument("--scenarios", default="", metavar="TEXT", help="run only scenarios whose name contains TEXT")
+    parser.add_argument("--bound", type=float, default=3, metavar="PERCENT", help="the allowed increase (default: 3)")
+    parser.add_argument("--profiles", type=Path, metavar="DIR", help="save the profiles for callgrind_annotate in DIR")
+    options = parser.parse_args()
+    scenarios = [scenario for scenario in SCENARIOS if options.scenarios in scenario.name]
+    if not scenarios:
+        parser.error(f"no scenario matches '{options.scenarios}'; choose from {', '.join(s.name for s in SCENARIOS)}")
+    if not shutil.which("valgrind"):
+        sys.exit("valgrind is not installed; install it with: apt-get install valgrind")
+    print("| scenario | old | new | change |\n|---|---|---|---|", flush=True)
+    regressions = []
+    for scenario in scenarios:
+        old = measure(options.old, scenario, options.profiles and options.profiles / "old")
+        new = measure(options.new, scenario, options.profiles and options.profiles / "new")
+        percent = 100 * (new / old - 1)
+        print(f"| {scenario.name} | {old:,.0f} | {new:,.0f} | {percent:+.1f} % |", flush=True)
+        if percent > options.bound:
+            regressions.append(scenario.name)
+    if regressions:
+        print(f"\nInstructions per message rose by more than {options.bound:g} % in: {', '.join(regressions)}")
+    return 3 if regressions else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
