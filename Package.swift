@@ -148,7 +148,7 @@ let package = Package(
             ],
             swiftSettings: settings
         ),
-        .testTarget(name: "SupportTests", dependencies: ["Support", nioCore], swiftSettings: testSettings),
+        .testTarget(name: "SupportTests", dependencies: ["Support", nioCore, nioSSL], swiftSettings: testSettings),
         // What the tests of several modules use.
         .target(
             name: "TestSupport",

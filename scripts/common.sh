@@ -89,3 +89,27 @@ build_packages=(libzstd-dev libsqlite3-dev libyaml-dev pkg-config)
 # How the program is built for use. What debuggers need would take a quarter of the time, and a table of all symbols 4 MB.
 program_options=(--configuration release --product node --static-swift-stdlib -debug-info-format none
     -Xlinker --no-export-dynamic)
+
+# use_unoptimized_build DIRECTORY: sets `build_options` for a quick, incremental build with assertions, whose products
+# are in DIRECTORY/release.
+#
+# This is a debug build in everything but name. SwiftPM's debug configuration defines DEBUG, with which
+# swift-argument-parser validates all option declarations on every run, and each `node` command takes seconds.
+use_unoptimized_build() {
+    local header=scripts/standard-library.hpp clang precompiled flag
+    build_options=(--configuration release -debug-info-format none -Xswiftc -enable-testing --scratch-path "$1" -Xcc -O0)
+    # SwiftPM compiles C++ with the clang of its toolchain, and a precompiled header fits only the compiler that wrote it.
+    clang=${CC:-$(dirname "$(readlink -f "$(command -v swift)")")/clang}
+    precompiled=$PWD/$1/standard-library.pch
+    mkdir -p "$1"
+    local cxx=("$clang" -O0 -fblocks -fPIC -std=c++17)
+    if "${cxx[@]}" -include-pch "$precompiled" -fsyntax-only -x c++ /dev/null 2>/dev/null ||
+        "${cxx[@]}" -fpch-instantiate-templates -x c++-header "$header" -o "$precompiled" 2>/dev/null; then
+        build_options+=(-Xcxx -include-pch -Xcxx "$precompiled")
+    fi
+    # The verifiers check the compiler, not the program.
+    for flag in -Onone -no-whole-module-optimization -incremental -enable-batch-mode -num-threads 0 \
+        -Xfrontend -disable-llvm-verify -Xfrontend -sil-verify-none -Xfrontend -disable-ast-verifier; do
+        build_options+=(-Xswiftc "$flag")
+    done
+}

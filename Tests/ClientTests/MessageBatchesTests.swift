@@ -12,12 +12,15 @@ struct MessageBatchesTests {
         return MessageFeed.Item(message: Message("\(number)", ByteBuffer(), qos: qos), arrival: arrival)
     }
 
-    @Test("they come in order, whichever way they are handed on, and are counted", arguments: 1...20)
+    @Test(
+        "they come in order, whichever way they are handed on, and are counted",
+        arguments: TestEnvironment.scaled(1...UInt64(2), full: 1...20)
+    )
     func order(seed: UInt64) {
         var random = SplitMix64(seed: seed)
         var batches = MessageBatches()
         var expected: [(topic: String, isQoS0: Bool)] = []
-        for round in 0..<400 {
+        for round in 0..<TestEnvironment.scaled(150, full: 400) {
             switch Int.random(in: 0..<6, using: &random) {
             case 0, 1:
                 var others = MessageBatches()

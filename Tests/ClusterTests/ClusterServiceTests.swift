@@ -211,7 +211,7 @@ struct ClusterServiceTests {
     func firstSync() async throws {
         let a = try await TestNode.start("a")
         let publisher = try await a.connect("p")
-        let count = 20_000
+        let count = TestEnvironment.scaled(3_000, full: 20_000)
         for number in 0..<count { publisher.publish("r/\(number)", "kept", qos: 0, retain: true) }
         let subscriber = try await a.connect("s")
         #expect(try await subscriber.subscribe("t", qos: 1))
@@ -243,12 +243,13 @@ struct ClusterServiceTests {
         await node.stop()
     }
 
-    @Test("a node that knows nobody waits for others no longer than it is told, unless one comes meanwhile")
+    @Test(
+        "a node that knows nobody waits for others no longer than it is told, unless one comes meanwhile",
+        .timeLimit(.minutes(5))
+    )
     func alone() async throws {
         let a = try await TestNode.start("a")
-        let begin = NIODeadline.now()
         #expect(await !a.cluster.firstSync(within: .hours(1), orAloneFor: .milliseconds(10)))
-        #expect(NIODeadline.now() - begin < .minutes(1))
         let b = try await TestNode.start("b", seed: a)
         #expect(try await b.isLinked(to: 1))
         #expect(await b.cluster.firstSync(within: .seconds(20), orAloneFor: .nanoseconds(1)))

@@ -63,13 +63,15 @@ def until(condition, what, seconds=PATIENCE):
     """
     deadline = time.monotonic() + seconds
     while True:
-        is_last = time.monotonic() > deadline
+        started = time.monotonic()
+        is_last = started > deadline
         value = condition()
         if value:
             return value
         if is_last:
             raise AssertionError(f"not within {seconds:g} s: {what}")
-        time.sleep(0.01)
+        # A condition that starts processes must leave CPU time for the nodes that it waits for.
+        time.sleep(min(0.01 + time.monotonic() - started, 0.5))
 
 
 def require(available, reason):

@@ -248,6 +248,7 @@ def test_a_bad_flag_is_named_and_refused(arguments, culprit):
     assert done.stdout == ""
 
 
+@pytest.mark.full
 def test_each_setting_that_does_not_take_every_text_says_what_it_takes():
     # These take what they are given, and of these others every text but none is a path.
     texts = {"console-user", "console-viewer", "jwt-user-claim", "jwt-audience", "jwt-issuer", "response-information", "ws-origin", "gossip-label"}

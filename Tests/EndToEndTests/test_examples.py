@@ -1,17 +1,16 @@
 """The programs in Examples do what their comments say."""
 
 import subprocess
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
-from dunlin import BINARY, PATIENCE, Client, Tool, require, until
+from dunlin import PATIENCE, ROOT, Client, Tool, require, until
 from network import within_namespace
 
 pytestmark = pytest.mark.full
 
-PROGRAMS = Path(BINARY).parent
+PROGRAMS = ROOT / ".build/examples/release"
 # Where they listen.
 BROKER = SimpleNamespace(name="the example", mqtt=("127.0.0.1", 1883))
 

@@ -259,7 +259,8 @@ def test_sys_interval(site):
         def uptime():
             first, body = client.packet()
             assert first & 0xF0 == PUBLISH
-            return int(body.rpartition(b"\x00")[2].split()[0])
+            properties = body.partition(b"uptime")[2]
+            return int(properties[1 + properties[0] :].split()[0])
 
         # The first value is retained. With the default interval, later ones are ten seconds apart.
         uptime()

@@ -139,7 +139,9 @@ def step(heading: str) -> str:
     return commands
 
 
-@pytest.mark.parametrize("network", [3, 4], ids=["pair", "three hosts"], indirect=True)
+@pytest.mark.parametrize(
+    "network", [3, pytest.param(4, marks=pytest.mark.full)], ids=["pair", "three hosts"], indirect=True
+)
 def test_the_recipe_secures_a_cluster(servers, shell, cluster, tmp_path):
     """Only scp, systemd and the typing of passwords are simulated."""
     path = f"{shell.folder}/.build/release:{ENVIRONMENT['PATH']}"

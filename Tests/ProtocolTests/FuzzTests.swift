@@ -10,7 +10,7 @@ struct FuzzTests {
     @Test("damaged packets are read or refused")
     func damaged() {
         let seed = TestEnvironment.number("DUNLIN_FUZZ_SEED") ?? 20_261_123
-        let count = TestEnvironment.number("DUNLIN_FUZZ_INPUTS") ?? 200_000
+        let count = TestEnvironment.number("DUNLIN_FUZZ_INPUTS") ?? TestEnvironment.scaled(20_000, full: 200_000)
         var mutator = Mutator(seed: seed)
         for round in 0..<count {
             let (input, version, sender) = mutator.next()

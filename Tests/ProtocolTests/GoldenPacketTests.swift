@@ -1,5 +1,6 @@
 import NIOCore
 import Protocol
+import TestSupport
 import Testing
 
 @Suite("Packets of the specification")
@@ -42,7 +43,7 @@ struct GoldenPacketTests {
     func otherBytes(_ golden: GoldenPacket) {
         for index in golden.input.indices {
             var input = golden.input
-            for value in UInt8.min...UInt8.max {
+            for value in TestEnvironment.scaled([0, 1, 2, 0x26, 0x7F, 0x80, 0xFF], full: Array(UInt8.min...UInt8.max)) {
                 input[index] = value
                 if let rule = Invariants.broken(by: input, golden.version, from: golden.sender) {
                     Issue.record("byte \(index) as \(value): \(rule)")

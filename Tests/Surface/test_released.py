@@ -1,4 +1,4 @@
-"""This build has all that is released: see "Released is released" in CONTRIBUTING.md."""
+"""This build has all that is released: see "Compatibility" in CONTRIBUTING.md."""
 
 import pytest
 

@@ -96,7 +96,10 @@ struct LinkQueueTests {
         }
     }
 
-    @Test("each QoS 1 and 2 record arrives once and in order, whenever the connection breaks", arguments: 1...40)
+    @Test(
+        "each QoS 1 and 2 record arrives once and in order, whenever the connection breaks",
+        arguments: TestEnvironment.scaled(1...4, full: 1...40)
+    )
     func resets(seed: Int) throws {
         var run = Run(generator: SplitMix64(seed: UInt64(seed)))
         for _ in 0..<2_000 {

@@ -23,12 +23,12 @@ struct LinkShellTests {
     }
 
     @Test(
-        "100,000 records cross a link that is reset again and again: none lost, doubled or out of order",
+        "records cross a link that is reset again and again: none lost, doubled or out of order",
         arguments: [1 as Int32, nil]
     )
     func resets(level: Int32?) async throws {
         let (a, b, proxy) = try await self.pair { $0.compressionLevel = level }
-        let total: UInt64 = 100_000
+        let total: UInt64 = TestEnvironment.scaled(20_000, full: 100_000)
         let perTick: UInt64 = 100
         var cuts = 0
         for first in stride(from: 0, to: total, by: Int(perTick)) {
@@ -50,7 +50,7 @@ struct LinkShellTests {
         let numbers = try await b.seen().numbers.map(\.number)
         #expect(numbers == Array(0..<total))
         let statistics = try #require(try await a.statistics().first)
-        #expect(cuts == 50 && statistics.connects > 25)
+        #expect(cuts == Int(total / 2_000) && Int(statistics.connects) > cuts / 2)
         #expect(statistics.sender.acknowledged == total)
         #expect(statistics.sender.lost == 0)
         proxy.stop()

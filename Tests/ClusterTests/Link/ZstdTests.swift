@@ -44,7 +44,7 @@ struct ZstdTests {
         for (count, bytesMax) in [(1, 40.0), (16, 25.0)] {
             var telemetry = Telemetry(publishers: publishers)
             var frames: [ByteBuffer] = []
-            for _ in 0..<(20_000 / count) {
+            for _ in 0..<(TestEnvironment.scaled(4_000, full: 20_000) / count) {
                 var records = ByteBuffer()
                 for _ in 0..<count { telemetry.append(qos: 1, to: &records) }
                 var frame = ByteBuffer()

@@ -95,7 +95,7 @@ struct BackupSetTests {
         var inStepCount = 0
         var givenUpCount = 0
         var comparedCount = 0
-        let runs = TestEnvironment.number("DUNLIN_SIMULATION_RUNS") ?? 40
+        let runs = TestEnvironment.number("DUNLIN_SIMULATION_RUNS") ?? TestEnvironment.scaled(3, full: 40)
         let seeds = TestEnvironment.number("DUNLIN_SIMULATION_SEED").map { [$0] } ?? Array(1...runs)
         for seed in seeds {
             var simulation = ReplicaSimulation(seed: seed)

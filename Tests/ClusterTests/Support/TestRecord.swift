@@ -5,7 +5,7 @@ import TestSupport
 
 /// The number of generated inputs a fuzz test runs; CI sets `DUNLIN_FUZZ_INPUTS` higher.
 var fuzzInputs: Int {
-    Int(TestEnvironment.number("DUNLIN_FUZZ_INPUTS") ?? 20_000)
+    Int(TestEnvironment.number("DUNLIN_FUZZ_INPUTS") ?? TestEnvironment.scaled(4_000, full: 20_000))
 }
 
 /// Message records as the broker makes them.

@@ -105,7 +105,7 @@ struct TakeoverTests {
             }
             var moves = 0
             do {
-                for _ in 0..<40 {
+                for _ in 0..<TestEnvironment.scaled(10, full: 40) {
                     moves += 1
                     let next = try await nodes[moves % 3].connect("s", after: client, isClean: false)
                     #expect(next.isSessionPresent, "move \(moves)")
@@ -195,7 +195,7 @@ struct TakeoverTests {
     @Test("a node that is about to end gives its sessions away, under load, and nothing is lost or doubled")
     func givesAway() async throws {
         let nodes = try await self.cluster(3)
-        let kept = 100
+        let kept = TestEnvironment.scaled(20, full: 100)
         for index in 0..<kept {
             let client = try await nodes[0].connect("s\(index)", isClean: false)
             #expect(try await client.subscribe("t/#", qos: 2))

@@ -1,4 +1,5 @@
 import NIOCore
+import TestSupport
 import Testing
 
 @testable import Gossip
@@ -76,7 +77,8 @@ struct BoundsTests {
     @Test("the load of a node does not grow with the ring: packets in a second at 10, 100 and 1,000 nodes")
     func load() {
         var rates: [Double] = []
-        for (size, seconds) in [(10, 20), (100, 5), (1_000, 2)] as [(Int, Int64)] {
+        let runs: [(Int, Int64)] = [(10, 20), (100, 5), (1_000, 2)]
+        for (size, seconds) in runs where size < 1_000 || TestEnvironment.isFull {
             let simulation = Simulation(seed: 1)
             simulation.keepsEvents = false
             simulation.settledRing(size)

@@ -1,4 +1,5 @@
 import NIOCore
+import TestSupport
 import Testing
 
 @testable import Gossip
@@ -8,13 +9,15 @@ import Testing
 struct FaultTests {
     private static let seeds = Seeds.first(4)
 
-    @Test("a hundred nodes that join at once through one seed are a ring within three seconds", arguments: [0.0, 0.1])
+    @Test("many nodes that join at once through one seed are a ring within three seconds", arguments: [0.0, 0.1])
     func massJoin(loss: Double) {
         for seed in Self.seeds.prefix(1) {
             let simulation = Simulation(seed: seed)
             simulation.weather.loss = loss
             simulation.keepsEvents = false
-            for index in 1...100 { simulation.add("n\(index)", at: index, seeds: index == 1 ? [] : ["n1"]) }
+            for index in 1...TestEnvironment.scaled(20, full: 100) {
+                simulation.add("n\(index)", at: index, seeds: index == 1 ? [] : ["n1"])
+            }
             let isRing = simulation.run(
                 until: { simulation.isConverged },
                 every: .milliseconds(100),
@@ -39,7 +42,7 @@ struct FaultTests {
 
     @Test(
         "a node that hears and is not heard is dead to the others alone, and back when it is heard",
-        arguments: [3, 8, 30]
+        arguments: TestEnvironment.scaled([3, 8], full: [3, 8, 30])
     )
     func mute(size: Int) {
         for seed in Self.seeds {
@@ -61,7 +64,7 @@ struct FaultTests {
 
     @Test(
         "after ten minutes apart the halves are one ring within seconds, and nobody dies of it",
-        arguments: [4, 16, 40]
+        arguments: TestEnvironment.scaled([4], full: [4, 16, 40])
     )
     func longPartition(size: Int) {
         for seed in Self.seeds.prefix(1) {
@@ -112,7 +115,10 @@ struct FaultTests {
         }
     }
 
-    @Test("a node that comes and goes every second is seen so, and harms nobody else", arguments: [3, 10, 20])
+    @Test(
+        "a node that comes and goes every second is seen so, and harms nobody else",
+        arguments: TestEnvironment.scaled([3, 10], full: [3, 10, 20])
+    )
     func flapping(size: Int) {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)
@@ -167,7 +173,10 @@ struct FaultTests {
         }
     }
 
-    @Test("starved nodes declare nobody dead, and are not declared dead", arguments: [5, 20])
+    @Test(
+        "starved nodes declare nobody dead, and are not declared dead",
+        arguments: TestEnvironment.scaled([5], full: [5, 20])
+    )
     func starvedAccusers(size: Int) {
         for seed in Self.seeds {
             let simulation = Simulation(seed: seed)

@@ -169,7 +169,7 @@ struct GossipTable {
     // MARK: Rows
 
     static let detectionHead = """
-        | nodes | | 0 % lost | 10 % lost | 25 % lost |
+        | nodes | protocol | no loss | 10% loss | 25% loss |
         |---|---|---|---|---|
         """
 
@@ -179,8 +179,8 @@ struct GossipTable {
     }
 
     static let falseDeathsHead = """
-        | nodes | | 0 % lost | 10 % lost | 25 % lost | to 2 s: others | to 2 s: starved | to 4 s: others | \
-        to 4 s: starved | packets | bytes |
+        | nodes | protocol | no loss | 10% loss | 25% loss | 2 s stalls: healthy | 2 s stalls: stalled | \
+        4 s stalls: healthy | 4 s stalls: stalled | packets/s | bytes/s |
         |---|---|---|---|---|---|---|---|---|---|---|
         """
 
@@ -195,7 +195,7 @@ struct GossipTable {
     }
 
     static let changesHead = """
-        | nodes | join, 0 % lost | join, 10 % lost | leave, 0 % lost | leave, 10 % lost |
+        | nodes | join, no loss | join, 10% loss | leave, no loss | leave, 10% loss |
         |---|---|---|---|---|
         """
 

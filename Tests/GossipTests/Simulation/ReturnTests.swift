@@ -1,4 +1,5 @@
 import NIOCore
+import TestSupport
 import Testing
 
 @testable import Gossip
@@ -93,7 +94,7 @@ struct ReturnTests {
             let kept = first.instance.acquaintances
             #expect(kept.map(\.name) == ["n2", "n3", "n4"])
             Self.end(first, .leaves, in: simulation)
-            simulation.run(atMost: .minutes(seed % 2 == 0 ? 0 : 70))
+            simulation.run(atMost: .minutes(seed % 2 == 0 ? 0 : TestEnvironment.scaled(2, full: 70)))
             // One of them is somewhere else by now.
             simulation.crash(simulation.nodes[1])
             simulation.add("n2", at: 100, seeds: ["n3"], epoch: 2)

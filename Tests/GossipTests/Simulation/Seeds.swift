@@ -8,7 +8,8 @@ enum Seeds {
 
     static func first(_ count: Int) -> [UInt64] {
         if let only { return [only] }
-        return Array(1...max(1, TestEnvironment.number("DUNLIN_SIMULATION_RUNS") ?? UInt64(count)))
+        let runs = TestEnvironment.scaled(count / 8, full: count)
+        return Array(1...max(1, TestEnvironment.number("DUNLIN_SIMULATION_RUNS") ?? UInt64(runs)))
     }
 
     /// What to run to see it again.

@@ -8,7 +8,7 @@ import Testing
 @Suite("Simulated rings", .ownThread)
 struct SimulationTests {
     private static let seeds = Seeds.first(8)
-    private static let sizes = [2, 3, 4, 5, 8, 12, 16]
+    private static let sizes = TestEnvironment.scaled([2, 3, 8], full: [2, 3, 4, 5, 8, 12, 16])
 
     @Test("a joining ring converges, also with loss and duplicates", arguments: sizes, [0.0, 0.1, 0.25])
     func join(size: Int, loss: Double) {
@@ -57,7 +57,10 @@ struct SimulationTests {
         }
     }
 
-    @Test("nobody who lives is declared dead in five minutes of loss", arguments: [0.0, 0.05, 0.1])
+    @Test(
+        "nobody who lives is declared dead in five minutes of loss",
+        arguments: TestEnvironment.scaled([0.1], full: [0.0, 0.05, 0.1])
+    )
     func falsePositives(loss: Double) {
         for seed in Self.seeds.prefix(2) {
             let simulation = Simulation(seed: seed)
@@ -106,7 +109,11 @@ struct SimulationTests {
         }
     }
 
-    @Test("the halves of a torn ring find together again", arguments: [2, 3, 5, 16], [20, 60])
+    @Test(
+        "the halves of a torn ring find together again",
+        arguments: TestEnvironment.scaled([2, 5], full: [2, 3, 5, 16]),
+        [20, 60]
+    )
     func partition(size: Int, seconds: Int64) {
         for seed in Self.seeds.prefix(2) {
             let simulation = Simulation(seed: seed)

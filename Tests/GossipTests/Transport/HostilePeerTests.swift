@@ -55,7 +55,7 @@ struct HostilePeerTests {
     func replay() async throws {
         let node = try await TestNode.start("in", bind: "127.0.5.31", keyRing: Self.ring)
         let stranger = try await Stranger.bind("127.0.5.32")
-        var generator = SystemRandomNumberGenerator()
+        var generator = SplitMix64(seed: 1)
         let packet = Sealing(ring: Self.ring).seal(packet: Self.ping("in", sequence: 1), using: &generator)
         try await stranger.send(packet, to: node)
         try await eventually("the original is answered") { stranger.received.count == 1 }

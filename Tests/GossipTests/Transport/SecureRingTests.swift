@@ -89,7 +89,7 @@ struct SecureRingTests {
             try await sender.writeAndFlush(AddressedEnvelope(remoteAddress: target, data: ByteBuffer(bytes: bytes)))
         }
         let ping = Message.ping(Ping(sequence: 7, target: "in")).encoded()
-        var generator = SystemRandomNumberGenerator()
+        var generator = SplitMix64(seed: 1)
         try await send(ping)
         try await eventually("counted") { await node.node.statistics().plaintextDropped == 1 }
         // One nonce in fifteen makes what is sealed look like a plain packet, and counted as such.

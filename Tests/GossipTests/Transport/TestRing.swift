@@ -8,18 +8,11 @@ import Testing
 
 /// The events a node has told of so far.
 final class EventLog: Sendable {
-    private let events = Mutex<[(event: MembershipEvent, time: NIODeadline)]>([])
+    private let events = Mutex<[MembershipEvent]>([])
 
-    func append(_ event: MembershipEvent) {
-        let now = NIODeadline.now()
-        self.events.withLock { $0.append((event, now)) }
-    }
+    func append(_ event: MembershipEvent) { self.events.withLock { $0.append(event) } }
 
-    var all: [MembershipEvent] { self.events.withLock { $0.map(\.event) } }
-
-    func time(of isWanted: (MembershipEvent) -> Bool) -> NIODeadline? {
-        self.events.withLock { $0.first { isWanted($0.event) }?.time }
-    }
+    var all: [MembershipEvent] { self.events.withLock { $0 } }
 }
 
 extension MembershipEvent {
@@ -75,25 +68,4 @@ struct TestNode: Sendable {
     func alive() async -> [String] {
         await self.node.members().filter { $0.state == .alive }.map(\.name).sorted()
     }
-}
-
-/// Tells how much of some time this process could use: it counts the ten milliseconds after which a thread that does nothing
-/// else was run. What a busy machine takes from everybody does not count.
-final class UsableTime: Sendable {
-    private static let step = TimeAmount.milliseconds(10)
-
-    private let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
-    private let steps = Mutex<[NIODeadline]>([])
-
-    init() {
-        self.group.next().scheduleRepeatedTask(initialDelay: .zero, delay: Self.step) { _ in
-            self.steps.withLock { $0.append(.now()) }
-        }
-    }
-
-    func between(_ start: NIODeadline, _ end: NIODeadline) -> TimeAmount {
-        self.steps.withLock { steps in steps.count { start < $0 && $0 <= end } } * Self.step
-    }
-
-    func stop() async throws { try await self.group.shutdownGracefully() }
 }

@@ -8,7 +8,7 @@ import Testing
 @Suite("Bad input", .ownThread)
 struct FuzzTests {
     /// Inputs of each random test; `DUNLIN_FUZZ_INPUTS` makes it more.
-    static let inputs = Int(TestEnvironment.number("DUNLIN_FUZZ_INPUTS") ?? 20_000)
+    static let inputs = Int(TestEnvironment.number("DUNLIN_FUZZ_INPUTS") ?? TestEnvironment.scaled(5_000, full: 20_000))
 
     private static func decodeStream(_ bytes: [UInt8]) -> Message? {
         var decoder = StreamDecoder()
@@ -39,7 +39,10 @@ struct FuzzTests {
         // Behind the CRC, where there is one: it would hide the rest from everything that is not caught by it.
         let content = packet.bytes[0] == 12 ? Array(packet.bytes[5...]) : packet.bytes
         for index in content.indices {
-            for value in [0x00, 0x01, 0x7f, 0x80, 0xc0, 0xdb, 0xdf, 0xff] as [UInt8] {
+            for value in TestEnvironment.scaled(
+                [0xdb],
+                full: [0x00, 0x01, 0x7f, 0x80, 0xc0, 0xdb, 0xdf, 0xff] as [UInt8]
+            ) {
                 var bytes = content
                 bytes[index] = value
                 if packet.isStream { _ = Self.decodeStream(bytes) } else { _ = try? PacketCodec.decode(bytes) }

@@ -113,7 +113,7 @@ struct ClientListTests {
                     }
                 }
                 for countMax in [1, 3, 100] {
-                    for _ in 0..<20 {
+                    for _ in 0..<TestEnvironment.scaled(3, full: 20) {
                         let found = try await Self.all(broker, countMax: countMax).map(\.id)
                         #expect(found.filter { !$0.hasSuffix("-new") } == ids)
                         #expect(found == found.sorted())

@@ -35,7 +35,8 @@ struct ClientSequenceTests {
         try await TestBroker.run { broker in
             // So long that 16 of them fill a part.
             let ids = (10..<50).map { "\($0)" + String(repeating: "x", count: 65_000) }
-            for id in ids.shuffled() { try await broker.connect(id, keeps: true).abort() }
+            var generator = SplitMix64(seed: 1)
+            for id in ids.shuffled(using: &generator) { try await broker.connect(id, keeps: true).abort() }
             #expect(await Self.ids(broker.broker.clients()) == ids)
         }
     }

@@ -19,7 +19,7 @@ struct ConnectionFuzzTests {
         var seed = firstSeed ?? 1
         var inputs: UInt64 = 0
         var tally = FuzzTally()
-        while inputs < inputsMax ?? 30_000 {
+        while inputs < inputsMax ?? TestEnvironment.scaled(5_000, full: 30_000) {
             if isByHand { TestEnvironment.say("episode DUNLIN_FUZZ_SEED=\(seed)") }
             let world = try FuzzWorld(seed: seed)
             world.run(steps: 150)

@@ -224,14 +224,14 @@ struct FanOutTests {
             }
             try await Self.deliverInTurns(broker)
             let publisher = try await broker.connect("p")
-            for index in 0..<20 {
+            for index in 0..<TestEnvironment.scaled(5, full: 20) {
                 try await publisher.send(
                     .message("many", "\(index)", qos, id: qos == .atMostOnce ? 0 : UInt16(2 * index + 1)),
                     .message("few", "\(index)", qos, id: qos == .atMostOnce ? 0 : UInt16(2 * index + 2))
                 )
             }
             for (number, client) in clients.enumerated() {
-                for index in 0..<20 {
+                for index in 0..<TestEnvironment.scaled(5, full: 20) {
                     try await client.expectMessage("many", "\(index)", qos)
                     if number == 0 { try await client.expectMessage("few", "\(index)", qos) }
                 }

@@ -106,7 +106,10 @@ struct RoutingRandomTests {
         }
     }
 
-    @Test("thousands of operations leave what a list would hold", arguments: [1, 2, 3, 4] as [UInt64])
+    @Test(
+        "thousands of operations leave what a list would hold",
+        arguments: TestEnvironment.scaled([1], full: [1, 2, 3, 4] as [UInt64])
+    )
     func comparesWithModel(seed: UInt64) {
         var generator = SplitMix64(seed: seed)
         let tableSeed: UInt64 = generator.next()

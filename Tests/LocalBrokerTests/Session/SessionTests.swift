@@ -174,7 +174,7 @@ struct SessionTests {
             var client = try await broker.connect("a", .v311, keeps: true)
             try await client.subscribe("t/#")
             try await client.subscribe("t/+")
-            let count = 3000
+            let count = TestEnvironment.scaled(600, full: 3000)
             async let publishing: Void = Self.stream(count, to: broker.connect("p", .v311))
             var next = 0
             var connects = 1

@@ -213,7 +213,7 @@ struct StoredTailTests {
     }
 
     /// A client comes, takes some, goes or is taken over, messages come meanwhile, and the broker is started again.
-    @Test("nothing is lost or doubled, whatever happens", arguments: 1...6)
+    @Test("nothing is lost or doubled, whatever happens", arguments: TestEnvironment.scaled(1...UInt64(2), full: 1...6))
     func anything(seed: UInt64) async throws {
         var random = SplitMix64(seed: seed)
         let storage = MemoryStorage()

@@ -100,7 +100,7 @@ struct StorageRulesTests {
         ),
         Fault(
             "a table has something of its own",
-            "setting 'mine' was there",
+            "setting 'mine' was unexpectedly present",
             .reading(.settings) {
                 $0.isEmpty ? $0 : $0 + [.setting(Stored.Setting(name: "mine", value: ""))]
             }

@@ -1,5 +1,6 @@
 import NIOCore
 import Protocol
+import TestSupport
 import Testing
 
 @testable import LocalBroker
@@ -202,7 +203,7 @@ struct SessionImageTests {
                     == nil
             )
         }
-        var generator = SystemRandomNumberGenerator()
+        var generator = SplitMix64(seed: 1)
         for _ in 0..<5_000 {
             var bytes = whole
             for _ in 0..<Int.random(in: 1...4, using: &generator) {

@@ -1,0 +1,59 @@
+# shellcheck shell=bash
+# Runs the stages of scripts/test and reports on them. Sourced, not run.
+
+logs=.build/logs
+failed_stages=()
+passed=0 failed=0
+
+duration() { printf '%d:%02d' $(($1 / 60)) $(($1 % 60)); }
+
+# count_tests LOG: prints how many tests passed and failed, from the output of Swift Testing and pytest.
+count_tests() {
+    awk '
+        / Test run with [0-9]+ test/ { next }
+        /^[^ ]+ Test .* passed after / { passed++ }
+        /^[^ ]+ Test .* failed after / { failed++ }
+        /^=+ .* in [0-9.]+s.* =+$/ {
+            for (i = 2; i <= NF; i++) {
+                if ($i ~ /^passed/) passed += $(i - 1)
+                if ($i ~ /^(failed|error)/) failed += $(i - 1)
+            }
+        }
+        END { print passed + 0, failed + 0 }' "$1"
+}
+
+# show_failures LOG: the log without progress lines and passing tests.
+show_failures() {
+    grep -avE '^(◇|✔|\[[0-9]+/[0-9]+\] |\[gw[0-9]+\] .* PASSED |Tests/[^ ]+::|$)' "$1" | awk 'NR <= 2000' || true
+    echo "The complete output is in $1"
+}
+
+# stage NAME COMMAND...: runs the command with its output in a log file, and prints one line unless it fails.
+stage() {
+    local name=$1 log=$logs/${1// /-}.log started=$SECONDS result=ok good bad
+    shift
+    mkdir -p "$logs"
+    printf '%-24s' "$name"
+    "$@" >"$log" 2>&1 || result=FAILED
+    read -r good bad < <(count_tests "$log")
+    passed=$((passed + good)) failed=$((failed + bad))
+    printf '%6s  %s' "$(duration $((SECONDS - started)))" "$result"
+    if [ $((good + bad)) -gt 0 ]; then echo " ($((good + bad)) tests)"; else echo; fi
+    if [ $result = ok ]; then
+        grep -a '^SKIPPED ' "$log" || true
+    else
+        failed_stages+=("$name")
+        show_failures "$log"
+    fi
+}
+
+stop_if_failed() {
+    [ ${#failed_stages[@]} -eq 0 ] || fail "failed stages:$(printf " '%s'" "${failed_stages[@]}")"
+}
+
+summarize() {
+    printf '%-24s%6s  logs are in %s\n' total "$(duration $SECONDS)" "$logs"
+    echo "$passed passed, $failed failed"
+    stop_if_failed
+    [ $passed -gt 0 ] || fail "no test matched. Check the filter; long tests run only with --full."
+}
