@@ -129,6 +129,9 @@ struct NodeProcess {
         conduct.drainHint = "; send SIGTERM or press Ctrl-C again to skip the wait"
         conduct.onClientsGone = { await control?.stop() }
         let member = Member(node: node, conduct: conduct)
+        // At the debug level, the service group logs a dump of each service's internal state.
+        var groupLogger: Logger = self.logger
+        groupLogger.logLevel = max(groupLogger.logLevel, .info)
         let group = ServiceGroup(
             configuration: .init(
                 services: [
@@ -143,7 +146,7 @@ struct NodeProcess {
                     ),
                     .init(service: member, failureTerminationBehavior: .gracefullyShutdownGroup),
                 ],
-                logger: self.logger
+                logger: groupLogger
             )
         )
         self.stopping.onStop { Task { await group.triggerGracefulShutdown() } }

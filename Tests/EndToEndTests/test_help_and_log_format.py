@@ -9,6 +9,7 @@ import pytest
 from dunlin import Client
 from test_api import found
 from test_command import NO_PORTS, run, settings
+from test_replicas import wait_for_backup
 
 JSON_LOG = ["--log-format", "json"]
 
@@ -113,3 +114,17 @@ def test_the_api_returns_text_lines_while_the_log_is_json(cluster):
     assert lines
     for line in lines:
         assert re.match(r"\d{4}-\S+ (info|notice|warning) ", line), line
+
+
+def test_the_log_of_a_failover_has_no_internal_names(cluster):
+    flags = ["--log-level", "debug", "--replicas", "1"]
+    first = cluster.node(flags=flags)
+    second = cluster.node(join=[first], flags=flags)
+    wait_for_backup(first, second)
+    Client(first, "device", clean=False, expiry=3600).close()
+    first.kill()
+    with Client(second, "device", clean=False, expiry=3600) as client:
+        assert client.session_present
+    assert second.terminate() == 0
+    assert "n1 (promoted replica)" in second.log()
+    assert re.findall(r'.*(?:\[IPv|NIO[A-Z]|Optional\(|n1~|=\["|unknown context).*', second.log()) == []

@@ -147,6 +147,7 @@ extension Member {
     }
 
     fileprivate var metadataWithTags: Logger.Metadata {
-        self.metadata.merging(["tags": .dictionary(self.tags.mapValues { "\($0)" })]) { $1 }
+        let tags: [String] = self.tags.map { "\($0.key.logged)=\($0.value.logged)" }
+        return self.metadata.merging(["tags": .string(tags.sorted().joined(separator: ","))]) { $1 }
     }
 }
