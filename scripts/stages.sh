@@ -11,8 +11,8 @@ duration() { printf '%d:%02d' $(($1 / 60)) $(($1 % 60)); }
 count_tests() {
     awk '
         / Test run with [0-9]+ test/ { next }
-        /^[^ ]+ Test .* passed after / { passed++ }
-        /^[^ ]+ Test .* failed after / { failed++ }
+        /(✔|━) Test .* passed after / { passed++ }
+        /✘ Test .* failed after / { failed++ }
         /^=+ .* in [0-9.]+s.* =+$/ {
             for (i = 2; i <= NF; i++) {
                 if ($i ~ /^passed/) passed += $(i - 1)
@@ -22,9 +22,14 @@ count_tests() {
         END { print passed + 0, failed + 0 }' "$1"
 }
 
-# show_failures LOG: the log without progress lines and passing tests.
+# show_failures LOG: prints the log without progress lines and passing tests.
 show_failures() {
-    grep -avE '^(◇|✔|\[[0-9]+/[0-9]+\] |\[gw[0-9]+\] .* PASSED |Tests/[^ ]+::|$)' "$1" | awk 'NR <= 2000' || true
+    if grep -aq '^✘' "$1" && ! grep -aq 'Fatal error\|Program crashed' "$1"; then
+        # Swift Testing: each issue with the lines that explain it.
+        awk '/^(◇|✔|➜)/ { shown = 0 } /^✘/ { shown = 1 } shown' "$1"
+    else
+        grep -avE '^(◇|✔|\[[0-9]+/[0-9]+\] |\[gw[0-9]+\] .* PASSED |Tests/[^ ]+::|$)' "$1" || true
+    fi | tail -n 2000
     echo "The complete output is in $1"
 }
 

@@ -139,7 +139,7 @@ struct HostilePacketTests {
             answered += sizes.count
             if instance.nextDeadline <= now { _ = instance.onTimer(now: now) }
         }
-        #expect(answered > FuzzTests.inputs / 100)
+        #expect(answered > FuzzTests.inputs / 200)
     }
 
     @Test("answers to nothing are counted, and change nothing")

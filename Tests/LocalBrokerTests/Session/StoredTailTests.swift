@@ -93,7 +93,10 @@ struct StoredTailTests {
         }
     }
 
-    @Test("queues that are too long to be read at a start are summed up, and a message stays until both have had it")
+    @Test(
+        "queues that are too long to be read at a start are summed up, and a message stays until both have had it",
+        .enabled(if: TestEnvironment.isFull, "needs the optimized build")
+    )
     func summedUp() async throws {
         try await TemporaryDirectory.with { directory in
             let configuration = BrokerConfiguration.test {
