@@ -78,7 +78,8 @@ class ProfiledNode:
 
     def take_count(self) -> int:
         """The instructions executed since the previous call."""
-        run("vgdb", f"--pid={self.pid}", "dump")
+        # Waits for valgrind to poll instead of interrupting it with ptrace, which many systems do not allow.
+        run("vgdb", "--max-invoke-ms=0", f"--pid={self.pid}", "dump")
         self.dumps += 1
         return int(re.findall(r"^totals: (\d+)", self.profile.read_text(errors="replace"), re.MULTILINE)[0])
 
@@ -97,7 +98,9 @@ class ProfiledNode:
 def start_node(program: str, scenario: Scenario, peers: list[ProfiledNode]) -> Iterator[ProfiledNode]:
     number = len(peers) + 1
     with tempfile.TemporaryDirectory() as folder, open(f"{folder}/log", "wb") as log:
-        command = ["valgrind", "--tool=callgrind", "--fair-sched=yes", f"--callgrind-out-file={folder}/callgrind"]
+        run("cc", "-shared", "-fPIC", "-o", f"{folder}/preload.so", Path(__file__).with_name("sigsuspend.c"), "-ldl")
+        command = ["env", f"LD_PRELOAD={folder}/preload.so"]
+        command += ["valgrind", "--tool=callgrind", "--fair-sched=yes", f"--callgrind-out-file={folder}/callgrind"]
         command += [program, "--name", f"n{number}", "--bind", f"127.0.0.{number}", "--shards", "1"]
         command += ["--mqtt-port", "0", "--ws-port", "off", "--gossip-port", "0", "--link-port", "0"]
         # Under callgrind a node is slow enough to be declared dead by the default profile.
