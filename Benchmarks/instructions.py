@@ -86,7 +86,7 @@ class ProfiledNode:
     def wait_for_peer(self, needs_replica: bool) -> None:
         deadline = time.monotonic() + TIMEOUT_SECONDS
         while time.monotonic() < deadline:
-            status = json.loads(run(self.program, "status", "--json", "--control-socket", self.folder / "control"))
+            status = json.loads(run(self.program, "status", "--json", "--node", self.folder / "control"))
             peers = status.get("replicas", {}).get("backups", []) if needs_replica else status["links"]["peers"]
             if any(peer["in_step"] for peer in peers):
                 return
