@@ -28,7 +28,7 @@ from pathlib import Path
 from compare import make_mqload
 
 TIMEOUT_SECONDS: int = 600
-BASELINE_MESSAGES: int = 2_000
+BASELINE_MESSAGES: int = 1_000
 # A node reads DUNLIN_ variables as settings. Fixed hash seeds make the counts repeatable.
 ENVIRONMENT: dict[str, str] = {name: value for name, value in os.environ.items() if not name.startswith("DUNLIN_")} | {
     "SWIFT_DETERMINISTIC_HASHING": "1"
@@ -45,13 +45,13 @@ class Scenario:
 
 
 SCENARIOS: list[Scenario] = [
-    Scenario("local-q0", qos=0, messages=100_000),
-    Scenario("local-q1", qos=1, messages=50_000),
-    Scenario("cross-node-q0", qos=0, messages=50_000, nodes=2),
-    Scenario("cross-node-q1", qos=1, messages=50_000, nodes=2),
+    Scenario("local-q0", qos=0, messages=20_000),
+    Scenario("local-q1", qos=1, messages=10_000),
+    Scenario("cross-node-q0", qos=0, messages=10_000, nodes=2),
+    Scenario("cross-node-q1", qos=1, messages=10_000, nodes=2),
     # At QoS 1 a local subscriber may acknowledge before the message is stored, so that the count depends on timing.
-    Scenario("persistent-q2", qos=2, messages=10_000, is_persistent=True),
-    Scenario("persistent-replicated-q1", qos=1, messages=10_000, nodes=2, is_persistent=True),
+    Scenario("persistent-q2", qos=2, messages=4_000, is_persistent=True),
+    Scenario("persistent-replicated-q1", qos=1, messages=4_000, nodes=2, is_persistent=True),
 ]
 
 
