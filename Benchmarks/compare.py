@@ -173,7 +173,7 @@ def peer(text):
     with contextlib.suppress(OSError, subprocess.TimeoutExpired):
         done = subprocess.run([executable, "--help"], capture_output=True, text=True, errors="replace", timeout=10)
         said = done.stdout + done.stderr
-    for sign, start in (("--gossip-port", start_dunlin), ("mosquitto version", start_mosquitto)):
+    for sign, start in (("OVERVIEW: Dunlin", start_dunlin), ("mosquitto version", start_mosquitto)):
         if sign in said:
             return name, functools.partial(start, executable=executable)
     raise argparse.ArgumentTypeError(
