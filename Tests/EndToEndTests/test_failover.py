@@ -6,6 +6,7 @@ import pytest
 
 from dunlin import Client, scaled, unique, until
 from test_node_status import routed
+from released_data import Message, Session
 from test_replicas import in_step
 from tiers import full_only
 
@@ -146,3 +147,22 @@ def test_the_will_of_a_client_without_a_session_comes_before_it_says_that_it_is_
     first.kill()
     for client in old:
         client.close()
+
+
+def test_a_delayed_will_is_no_longer_postponed_once_its_node_is_known_to_be_dead(cluster):
+    first = cluster.node(flags=["--replicas", "1"])
+    second = cluster.node(join=[first], flags=["--replicas", "1"])
+    until(lambda: in_step(first), f"{first.name} has a replica")
+    with Client(second) as watcher, Session(first, "device", will=Message("will", b"gone"), will_delay=10) as device:
+        watcher.subscribe("will", 1)
+        with Session(first, "other") as other:
+            other.subscribe("commands", 1)
+            other.leave()
+        # The acknowledgement waits for the replica.
+        device.publish(Message("commands", b"stop"))
+        first.pause()
+        # This promotes the replica while the node may still be alive, which postpones wills by five minutes.
+        Session(second, "other").vanish()
+        first.kill()
+        first.start()
+        assert watcher.payloads(1) == ["gone"]

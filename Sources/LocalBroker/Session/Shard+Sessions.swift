@@ -249,6 +249,8 @@ extension Shard {
             self.publishWill(ofEnding: session)
         }
         if !ends, session.endDue < .distantFuture || session.delayedWill != nil {
+            // A promoted replica postpones wills only while it holds their sessions.
+            session.willDue = min(session.willDue, session.heldWillDue)
             session.state.absence = self.absence(of: session)
         }
         session.delayedWill = nil
