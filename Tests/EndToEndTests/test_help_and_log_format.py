@@ -121,7 +121,11 @@ def test_the_log_of_a_failover_has_no_internal_names(cluster):
     first = cluster.node(flags=flags)
     second = cluster.node(join=[first], flags=flags)
     wait_for_backup(first, second)
-    Client(first, "device", clean=False, expiry=3600).close()
+    with Client(first, "device", clean=False, expiry=3600) as client:
+        client.subscribe("commands", 1)
+    with Client(first) as publisher:
+        # Unlike CONNACK, this acknowledgement waits for the session's replica.
+        publisher.publish("commands", "stop", 1)
     first.kill()
     with Client(second, "device", clean=False, expiry=3600) as client:
         assert client.session_present
