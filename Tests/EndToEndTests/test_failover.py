@@ -5,8 +5,8 @@ import threading
 import pytest
 
 from dunlin import Client, scaled, unique, until
-from test_node_status import routed
 from released_data import Message, Session
+from test_node_status import routed
 from test_replicas import in_step
 from tiers import full_only
 
