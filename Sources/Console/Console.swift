@@ -304,7 +304,7 @@ public final class Console: Service {
             "HTTP request refused: \(problem.kind.rawValue)",
             metadata: [
                 "address": "\(request.source?.ipAddress ?? "?")", "path": "\(request.path.logged)",
-                "suppressed": "\(unsaid)",
+                "unsaid": "\(unsaid)",
             ]
         )
     }

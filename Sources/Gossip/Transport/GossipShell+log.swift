@@ -127,7 +127,7 @@ extension GossipShell {
         if unsaid > 0 {
             self.logger.warning(
                 "gossip: too many membership changes; log lines were suppressed",
-                metadata: ["suppressed": "\(unsaid)"]
+                metadata: ["unsaid": "\(unsaid)"]
             )
         }
         return true

@@ -55,7 +55,7 @@ extension Connection {
     func noteHookFailure(_ what: String, _ reason: String) {
         guard let unsaid = self.shard.shared.access.questions.hooks.noteFailure(self.shard.now) else { return }
         var metadata = self.metadata
-        if unsaid > 0 { metadata["suppressed"] = "\(unsaid)" }
+        if unsaid > 0 { metadata["unsaid"] = "\(unsaid)" }
         self.shard.logger.error("the hook for \(what) failed: \(reason.logged)", metadata: metadata)
     }
 

@@ -17,7 +17,7 @@ extension Connection {
             let unsaid = self.shard.limits[keyPath: allowance].takeLine(self.shard.now)
         else { return }
         var metadata = self.metadata
-        if unsaid > 0 { metadata["suppressed"] = "\(unsaid)" }
+        if unsaid > 0 { metadata["unsaid"] = "\(unsaid)" }
         self.shard.logger.log(level: level, "\(text())", metadata: metadata)
     }
 
