@@ -1,4 +1,5 @@
 import NIOCore
+import TestSupport
 import Testing
 
 @testable import Gossip
@@ -139,7 +140,7 @@ struct HostilePacketTests {
             answered += sizes.count
             if instance.nextDeadline <= now { _ = instance.onTimer(now: now) }
         }
-        #expect(answered > FuzzTests.inputs / 200)
+        #expect(answered > FuzzTests.inputs / TestEnvironment.scaled(200, full: 100))
     }
 
     @Test("answers to nothing are counted, and change nothing")
