@@ -14,7 +14,7 @@ package struct CheckQuestion: ControlQuestion {
 
     package struct Difference: Codable, Equatable, Sendable {
         package enum Kind: String, Codable, CaseIterable, Sendable {
-            case silent, unlinked, unknown, link, behind, table, retained, clock, backup
+            case silent, unlinked, unknown, link, behind, table, retained, clock, backup, replicas, backlog
         }
 
         package var kind: Kind
@@ -179,6 +179,14 @@ extension CheckQuestion.Difference {
             let message =
                 "\(name.nodeDisplayName) has no in-sync replica; messages it acknowledges are stored only on that node"
             self.init(.backup, at: name, message)
+        case .missingReplicas(let name, let count):
+            let noun: String = count == 1 ? "replica" : "replicas"
+            self.init(.replicas, at: name, "\(name.nodeDisplayName) has \(count) in-sync \(noun) fewer than configured")
+        case .unsafeBacklog(let name, let count):
+            let noun: String = count == 1 ? "message" : "messages"
+            let message: String =
+                "\(name.nodeDisplayName) holds \(count) \(noun) for unreachable nodes' persistent sessions only in memory"
+            self.init(.backlog, at: name, message)
         }
     }
 
@@ -228,6 +236,16 @@ extension CheckQuestion.Difference.Kind {
             """
             Run another node with "replicas 1", and with a data directory if the affected node has one. "node \
             status" on the affected node shows whether a replica is syncing.
+            """
+        case .replicas:
+            """
+            Restore or add nodes until the cluster has more nodes than the "replicas" setting. "node status" on the \
+            affected node shows whether a replica is syncing.
+            """
+        case .backlog:
+            """
+            These messages are lost if the affected node stops. Restore the unreachable nodes, or run "node forget" \
+            to discard the backlog of a node that will not return.
             """
         }
     }

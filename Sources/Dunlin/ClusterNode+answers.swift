@@ -10,7 +10,24 @@ extension ClusterNode {
     package var answers: ControlAnswers {
         var answers = self.reports
         self.addActions(to: &answers)
+        let handler: ForgetQuestionHandler? = self.forgetHandler
+        answers.add(ForgetQuestion.self) { question in
+            guard let handler else { throw ControlFailure.isAlone }
+            return try await handler.answer(question)
+        }
         return answers
+    }
+
+    /// Nil if clustering is disabled.
+    private var forgetHandler: ForgetQuestionHandler? {
+        guard let ring: GossipNode = self.ring else { return nil }
+        return ForgetQuestionHandler(
+            node: self.name,
+            broker: self.broker,
+            ring: ring,
+            cluster: self.cluster,
+            logger: self.logger
+        )
     }
 
     /// Answers what changes nothing.
@@ -104,6 +121,11 @@ extension ClusterNode {
         let isProven = self.configuration.clusterKeyFile != nil || self.configuration.linkCertificates != nil
         var answers = self.reports
         if isProven { self.addActions(to: &answers) } else { Self.refuseActions(in: &answers, of: self.name) }
+        // This request needs no cluster key. It affects only members that this node already considers gone, and without
+        // a key any peer can announce by gossip that a member has left.
+        if let handler: ForgetQuestionHandler = self.forgetHandler {
+            answers.add(ForgetLocallyQuestion.self) { await handler.answerLocally($0) }
+        }
         self.cluster?.answerQuestions { [answers] question in
             ByteBuffer(
                 bytes: await answers.answer(Array(buffer: question), bytesMax: ControlMessage.peerAnswerBytesMax)

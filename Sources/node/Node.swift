@@ -30,8 +30,9 @@ struct Node: AsyncParsableCommand {
         version: BrokerVersion.current,
         subcommands: [
             ConfigCommand.self, MembersCommand.self, StatusCommand.self, ClientsCommand.self, TopCommand.self,
-            TraceCommand.self, CheckCommand.self, DrainCommand.self, BackupCommand.self, PasswdCommand.self,
-            KeyCommand.self, TokenCommand.self, ConsoleCommand.self, PubCommand.self, SubCommand.self, RRCommand.self,
+            TraceCommand.self, CheckCommand.self, DrainCommand.self, ForgetCommand.self, BackupCommand.self,
+            PasswdCommand.self, KeyCommand.self, TokenCommand.self, ConsoleCommand.self, PubCommand.self,
+            SubCommand.self, RRCommand.self,
         ]
     )
 

@@ -19,4 +19,8 @@ package enum CheckFinding: Hashable, Sendable {
     case linkDown(from: String, to: String, reason: String)
     /// A node is to have a backup, and none has a whole copy.
     case withoutBackup(String)
+    /// A node has `count` fewer in-sync replicas than configured.
+    case missingReplicas(String, count: UInt64)
+    /// A node holds messages for unreachable nodes' persistent sessions only in its memory.
+    case unsafeBacklog(String, messages: UInt64)
 }

@@ -41,6 +41,10 @@ package struct CheckReport: Hashable, Sendable {
         package var retainedDigests: [UInt64]
         /// The node is to have a backup, and none has a whole copy.
         package var lacksBackup: Bool
+        /// The configured number of replicas minus the number that are in sync.
+        package var missingReplicas: UInt64 = 0
+        /// Messages for unreachable nodes' persistent sessions that exist only in the node's memory.
+        package var unsafeBacklog: UInt64 = 0
 
         package init(wallMilliseconds: UInt64, retainedDigests: [UInt64], lacksBackup: Bool = false) {
             self.wallMilliseconds = wallMilliseconds
@@ -118,6 +122,8 @@ extension CheckReport {
         body.writeInteger(addition.wallMilliseconds)
         for digest in addition.retainedDigests { body.writeInteger(digest) }
         body.writeInteger(addition.lacksBackup ? 1 : 0 as UInt8)
+        body.writeLinkInteger(addition.missingReplicas)
+        body.writeLinkInteger(addition.unsafeBacklog)
     }
 
     private static func encode(_ state: TableState, into body: inout ByteBuffer) {
@@ -160,7 +166,14 @@ extension CheckReport {
             var digests: [UInt64] = []
             for _ in 0..<LinkProtocol.retainedBuckets { digests.append(try reader.integer()) }
             let flags = reader.remaining > 0 ? try reader.integer(as: UInt8.self) : 0
-            self.addition = Addition(wallMilliseconds: wall, retainedDigests: digests, lacksBackup: flags & 1 == 1)
+            var addition: Addition = Addition(
+                wallMilliseconds: wall,
+                retainedDigests: digests,
+                lacksBackup: flags & 1 == 1
+            )
+            if reader.remaining > 0 { addition.missingReplicas = try reader.linkInteger() }
+            if reader.remaining > 0 { addition.unsafeBacklog = try reader.linkInteger() }
+            self.addition = addition
         }
         // A later release may say more.
         _ = reader.rest()

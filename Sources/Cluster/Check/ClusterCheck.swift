@@ -118,11 +118,23 @@ package struct ClusterCheck: Sendable {
         self.judgeReplicas(&tallies.replicas, &findings)
         self.judgeRetained(&tallies.retained, &findings)
         self.judgeClocks(&findings)
-        for (node, report) in self.reports where report.addition?.lacksBackup == true {
-            findings.append(.withoutBackup(node.name))
-        }
+        self.checkReplication(&findings)
         self.tallies = tallies
         self.findings = findings
+    }
+
+    private func checkReplication(_ findings: inout [CheckFinding]) {
+        for (node, report) in self.reports {
+            guard let addition: CheckReport.Addition = report.addition else { continue }
+            if addition.lacksBackup {
+                findings.append(.withoutBackup(node.name))
+            } else if addition.missingReplicas > 0 {
+                findings.append(.missingReplicas(node.name, count: addition.missingReplicas))
+            }
+            if addition.unsafeBacklog > 0 {
+                findings.append(.unsafeBacklog(node.name, messages: addition.unsafeBacklog))
+            }
+        }
     }
 
     private func judgeAnswers(_ tally: inout Tally, _ findings: inout [CheckFinding]) {

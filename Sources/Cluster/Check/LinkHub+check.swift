@@ -12,13 +12,13 @@ extension LinkHub {
         let own = CheckAnswer(
             name: self.configuration.name,
             epoch: self.configuration.epoch,
-            outcome: .report(self.report(for: request))
+            outcome: .report(self.withoutPromotedReplicas(self.report(for: request)))
         )
         let promise = self.loop.makePromise(of: [CheckAnswer].self)
         let gathering = CheckGathering(own: own, promise: promise)
         self.gatherings[request] = gathering
         // If a link fails meanwhile, its peer counts as silent.
-        for peer in self.peers.values {
+        for peer in self.peers.values where !self.failover.isStandIn(peer.name) {
             if peer.outgoing.phase == .up {
                 gathering.onAsked(peer.name, epoch: peer.epoch)
                 peer.outgoing.send(.checkRequest(request))
@@ -43,8 +43,16 @@ extension LinkHub {
     /// A part of a peer's report has come. It is ignored if the request is over.
     func onReport(_ part: CheckReport, from link: OutgoingLink) throws(LinkError) {
         guard let gathering = self.gatherings[part.request] else { return }
-        try gathering.onPart(part, from: link.name, epoch: link.epoch)
+        try gathering.onPart(self.withoutPromotedReplicas(part), from: link.name, epoch: link.epoch)
         if gathering.isComplete { self.finish(part.request) }
+    }
+
+    /// Promoted replicas are link peers but not members. The checking node removes them, rather than the reporting node,
+    /// because earlier releases expect to find them in reports.
+    private func withoutPromotedReplicas(_ report: CheckReport) -> CheckReport {
+        var filtered: CheckReport = report
+        filtered.peers.removeAll(where: { self.failover.isStandIn($0.name) })
+        return filtered
     }
 
     /// This node's own report.
@@ -69,8 +77,10 @@ extension LinkHub {
         report.addition = CheckReport.Addition(
             wallMilliseconds: self.host.clocks.wall,
             retainedDigests: self.host.retainedDigests(isDated: false),
-            lacksBackup: self.lacksBackup()
+            lacksBackup: self.failover.lacksBackup()
         )
+        report.addition?.missingReplicas = UInt64(clamping: self.failover.missingReplicas)
+        report.addition?.unsafeBacklog = UInt64(clamping: self.failover.unsafeBacklogMessages)
         return report
     }
 }

@@ -7,11 +7,16 @@ extension ClusterService {
     /// Asks other nodes over the links.
     ///
     /// - Parameter name: whom to ask; nil for all members.
-    /// - Returns: an answer for each that was asked, in the order of their names, after a second at the latest.
-    package func ask(_ question: ByteBuffer, of name: String? = nil) async -> [PeerAnswer] {
+    /// - Parameter timeout: how long to wait for responses; nil for one second.
+    /// - Returns: an answer for each that was asked, in the order of their names.
+    package func ask(
+        _ question: ByteBuffer,
+        of name: String? = nil,
+        within timeout: TimeAmount? = nil
+    ) async -> [PeerAnswer] {
         // Fails only if the loop is gone, and the links with it.
         let answers = try? await self.loop.flatSubmit {
-            self.state.value.hub.ask(question, of: name.map { [$0] }, within: Self.answerTimeout)
+            self.state.value.hub.ask(question, of: name.map { [$0] }, within: timeout ?? Self.answerTimeout)
         }.get()
         return answers ?? []
     }

@@ -24,7 +24,7 @@ extension LinkHub {
         }
         self.questions[number] = asked
         // If a link fails meanwhile, its peer counts as silent.
-        for peer in self.peers.values where names?.contains(peer.name) ?? true {
+        for peer in self.peers.values where names?.contains(peer.name) ?? !self.failover.isStandIn(peer.name) {
             guard peer.outgoing.phase == .up, let version = peer.outgoing.feed?.version else {
                 asked.onNotAsked(peer.name, .unlinked)
                 continue

@@ -22,6 +22,12 @@ extension ConsoleAPI {
         switch route {
         case .client: return ConsoleResponse(json: try await self.disconnect(parameters))
         case .message: return ConsoleResponse(json: try await self.deleteMessage(parameters))
+        case .members:
+            guard visitor.name != nil else {
+                throw ConsoleProblem(.loginNeeded, "Log in to remove a member, or run 'node forget' on any node.")
+            }
+            let name: String = try parameters.required("name", "the name of the member to remove")
+            return ConsoleResponse(json: try await self.questions.ask(ForgetQuestion(name: name)))
         default:
             guard visitor.name != nil else {
                 throw ConsoleProblem(.loginNeeded, "Log in to stop a node, or run 'node drain' on its host.")

@@ -74,6 +74,19 @@ enum OpenAPI {
                   },
                   "default": {"$ref": "#/components/responses/Problem"}
                 }
+              },
+              "delete": {
+                "summary": "Remove a dead member that will not return from all reachable nodes.",
+                "parameters": [
+                  {"name": "name", "in": "query", "required": true, "description": "Member name.", "schema": {"type": "string"}}
+                ],
+                "responses": {
+                  "200": {
+                    "description": "The nodes listed in 'confirmed' have removed the member.",
+                    "content": {"application/json": {"schema": {"$ref": "#/components/schemas/Forget"}}}
+                  },
+                  "default": {"$ref": "#/components/responses/Problem"}
+                }
               }
             },
             "/check": {
@@ -659,6 +672,16 @@ enum OpenAPI {
                 "type": "object",
                 "required": ["type", "title", "detail"],
                 "properties": {"type": {"type": "string"}, "title": {"type": "string"}, "detail": {"type": "string"}}
+              },
+              "Forget": {
+                "type": "object",
+                "required": ["node", "member", "confirmed", "nodes"],
+                "properties": {
+                  "node": {"type": "string"},
+                  "member": {"type": "string"},
+                  "confirmed": {"type": "array", "items": {"type": "string"}},
+                  "nodes": {"$ref": "#/components/schemas/Missing"}
+                }
               },
               "Missing": {
                 "description": "Nodes whose data is missing from the response, with the reason.",

@@ -35,7 +35,7 @@ enum Route: String, CaseIterable, Sendable {
     func right(_ method: Method) -> ConsoleRight? {
         switch (self, method) {
         case (.retained, .get), (.message, .get), (.trace, .get): .operate
-        case (.client, .delete), (.message, .delete), (.drain, .post): .operate
+        case (.client, .delete), (.message, .delete), (.members, .delete), (.drain, .post): .operate
         // Anybody may log in, and out.
         case (.session, _): .metrics
         case (_, .get): .view
@@ -47,7 +47,8 @@ enum Route: String, CaseIterable, Sendable {
 
     func parameters(_ method: Method) -> Set<String> {
         switch self {
-        case .nodes, .members, .check, .session, .openAPI: []
+        case .nodes, .check, .session, .openAPI: []
+        case .members: method == .get ? [] : ["name"]
         case .status, .settings, .drain: ["node"]
         case .clients: ["search", "state", "sort", "node", "limit", "after"]
         case .client: method == .get ? ["id"] : ["id", "keep-out", "session"]

@@ -271,6 +271,12 @@ struct NodeMetrics: Sendable {
                 replicas.unsafeMessages
             ),
             Self.counter("replica_alone_seconds", "Time spent without an in-sync replica.", replicas.aloneSeconds),
+            Metric(
+                .gauge,
+                "dunlin_replica_unsafe_backlog_messages",
+                "Messages for unreachable nodes' persistent sessions that exist only in this node's memory.",
+                replicas.unsafeBacklog ?? 0
+            ),
         ]
     }
 

@@ -43,12 +43,15 @@ package struct ReplicasSection: StatusSection {
     /// Messages that were acknowledged while no backup was in step, and for how long that was so.
     package var unsafeMessages: UInt64
     package var aloneSeconds: UInt64
+    /// Messages for unreachable nodes' persistent sessions that exist only in this node's memory. Earlier releases omit it.
+    package var unsafeBacklog: Int?
 
     package enum CodingKeys: String, CodingKey {
         case wanted, batch, backups, copies
         case standIns = "stand_ins"
         case unsafeMessages = "unsafe"
         case aloneSeconds = "alone_seconds"
+        case unsafeBacklog = "unsafe_backlog"
     }
 
     package var text: String {
@@ -61,7 +64,7 @@ package struct ReplicasSection: StatusSection {
         }
         let standIns = self.standIns.map { "\($0.owner), sessions \($0.sessions)" }
         let alone = StatusText.duration(seconds: Int(clamping: self.aloneSeconds))
-        let section = StatusText.section(
+        var section = StatusText.section(
             "replicas",
             [
                 ("replicated to", backups.isEmpty ? "none" : backups.joined(separator: ", ")),
@@ -69,6 +72,9 @@ package struct ReplicasSection: StatusSection {
                 ("replicas held", copies.isEmpty ? "none" : copies.joined(separator: "; ")),
             ] + (standIns.isEmpty ? [] : [("promoted for", standIns.joined(separator: "; "))])
         )
+        if let backlog: Int = self.unsafeBacklog, backlog > 0 {
+            section += "  messages held only in memory for unreachable nodes: \(backlog)\n"
+        }
         guard self.wanted > 0, !self.backups.contains(where: \.inStep) else { return section }
         return section + "  no replica is in sync; newly acknowledged messages exist only on this node\n"
     }
@@ -85,7 +91,8 @@ extension ReplicasSection {
             },
             standIns: status.standIns.map { StandIn(owner: $0.owner, sessions: $0.sessions) },
             unsafeMessages: status.unsafeAnswers,
-            aloneSeconds: status.aloneSeconds
+            aloneSeconds: status.aloneSeconds,
+            unsafeBacklog: status.unsafeBacklog
         )
     }
 
@@ -97,6 +104,7 @@ extension ReplicasSection {
             ("replicas/stand-ins", status.standIns.count),
             ("replicas/unsafe", Int(clamping: status.unsafeAnswers)),
             ("replicas/alone-seconds", Int(clamping: status.aloneSeconds)),
+            ("replicas/unsafe-backlog", status.unsafeBacklog),
         ]
     }
 }

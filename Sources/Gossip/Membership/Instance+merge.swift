@@ -49,12 +49,17 @@ extension Instance {
     }
 
     private mutating func add(_ peer: Peer) {
+        guard !self.predatesRemoval(peer) else {
+            self.statistics.ignored += 1
+            return
+        }
         guard self.peers.count < self.settings.membersMax else {
             self.statistics.ignored += 1
             self.notice(.memberLimit(self.settings.membersMax))
             return
         }
         self.store(peer)
+        self.tombstones.removeAll(where: { $0.name == peer.name })
         self.probeList.insert(peer.name, using: &self.generator)
         self.broadcastAlive(peer)
         self.emit(.joined(peer.member))

@@ -238,6 +238,7 @@ extension Instance {
 
     /// Forgets members that left or died long ago, and the oldest dead ones if there are too many.
     mutating func reap() {
+        self.expireTombstones()
         guard self.activeCount < self.peers.count else { return }
         for peer in self.peers.values where !peer.isActive {
             // A network may be partitioned for days, and then dead members are all that each half has to find the other

@@ -91,7 +91,9 @@ extension Instance {
     /// Whether a table is this node's own. An agent's may begin with this node too, but has the agent in it.
     func isOwnTable(_ exchange: PushPull) -> Bool {
         exchange.entries.first?.alive == self.ownAlive
-            && exchange.entries.dropFirst().allSatisfy { self.peers[$0.alive.node] != nil }
+            && exchange.entries.dropFirst().allSatisfy {
+                self.peers[$0.alive.node] != nil || self.tombstone(of: $0.alive.node) != nil
+            }
     }
 
     /// A seed is this node itself: many hosts resolve their own name to 127.0.1.1. The address is skipped from now on.

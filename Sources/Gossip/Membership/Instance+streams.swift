@@ -104,6 +104,9 @@ extension Instance {
         for peer in self.peers.values.sorted(by: { $0.name < $1.name }) {
             exchange.entries.append(.init(alive: peer.alive, state: peer.state.rawValue))
         }
+        for tombstone in self.tombstones.suffix(max(0, self.settings.membersMax - self.peers.count)) {
+            exchange.entries.append(.init(alive: tombstone.alive, state: tombstone.state.rawValue))
+        }
         return Message.pushPull(exchange).encoded()
     }
 

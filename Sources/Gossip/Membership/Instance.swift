@@ -102,6 +102,8 @@ struct Instance: Sendable {
     var calls: [UInt32: Call] = [:]
     /// Counts the changes that may have changed `acquaintances`.
     var acquaintancesChanges = 0
+    /// The last entries of members that an operator has removed, oldest first.
+    var tombstones: [Peer] = []
 
     var streams: [StreamID: StreamPurpose] = [:]
     var lastStream: UInt64 = 0

@@ -171,6 +171,28 @@ package final class GossipNode: Sendable {
         }
     }
 
+    package static let memberNameBytesMax: Int = Instance.nameBytesMax
+
+    package func presence(of name: String) async -> MemberPresence {
+        let presence: MemberPresence? = await self.onLoop { (shell: GossipShell) -> MemberPresence in
+            shell.instance?.presence(of: name) ?? .unknown
+        }
+        return presence ?? .unknown
+    }
+
+    /// Removes a departed member from this node's member list and stored members. A live member is not removed.
+    ///
+    /// - Returns: The member's presence before the call.
+    package func removeDeparted(_ name: String) async -> MemberPresence {
+        let presence: MemberPresence? = await self.onLoop { (shell: GossipShell) -> MemberPresence in
+            let before: MemberPresence = shell.instance?.presence(of: name) ?? .unknown
+            shell.drive { $0.removeDeparted(name, now: $1) }
+            shell.keepAcquaintancesNow()
+            return before
+        }
+        return presence ?? .unknown
+    }
+
     /// Tells everyone that this node leaves, and returns when they have been told, within about a second.
     package func leave() async {
         guard !self.isShutDown.load(ordering: .acquiring) else { return }

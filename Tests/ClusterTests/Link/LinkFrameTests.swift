@@ -244,6 +244,8 @@ struct LinkFrameTests {
             retainedDigests: GoldenFrames.digests.reversed(),
             lacksBackup: true
         )
+        report.addition?.missingReplicas = 2
+        report.addition?.unsafeBacklog = 300
         var buffer = ByteBuffer()
         LinkFrame.checkReport(report).encode(into: &buffer)
         var decoder = LinkFrameDecoder(frameBytesMax: 10_000)

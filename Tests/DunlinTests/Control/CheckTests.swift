@@ -96,6 +96,18 @@ struct CheckTests {
         )
     }
 
+    @Test("missing replicas and an unsafe backlog are reported with their counts")
+    func reducedSafety() {
+        let answer: CheckQuestion.Answer = Self.answer { report in
+            report.addition = .init(wallMilliseconds: 0, retainedDigests: report.retainedDigests)
+            report.addition?.missingReplicas = 1
+            report.addition?.unsafeBacklog = 300
+        }
+        #expect(answer.differences.map(\.kind) == [.replicas, .backlog])
+        #expect(answer.text.contains("n2 has 1 in-sync replica fewer than configured"))
+        #expect(answer.text.contains("n2 holds 300 messages"))
+    }
+
     @Test("a copy that is behind is told from one that is wrong")
     func behind() {
         let answer = Self.answer { $0.peers[0].table.sequence = 4 }

@@ -60,10 +60,25 @@ struct ReplicasSectionTests {
         #expect(
             figures.map(\.name) == [
                 "replicas/backups", "replicas/copies", "replicas/stand-ins", "replicas/unsafe",
-                "replicas/alone-seconds",
+                "replicas/alone-seconds", "replicas/unsafe-backlog",
             ]
         )
-        #expect(figures.map(\.value) == [1, 1, 1, 40, 61])
+        #expect(figures.map(\.value) == [1, 1, 1, 40, 61, 0])
+    }
+
+    @Test("an unsafe backlog appears in the text and in $SYS")
+    func unsafeBacklog() {
+        let status: ReplicaStatus = Self.status { $0.unsafeBacklog = 7 }
+        #expect(ReplicasSection(status).text.contains("only in memory for unreachable nodes: 7\n"))
+        #expect(ReplicasSection.systemFigures(status).last?.value == 7)
+    }
+
+    @Test("the status of a release without the unsafe backlog is decoded")
+    func earlierRelease() throws {
+        let json: String =
+            #"{"wanted":1,"batch":0,"backups":[],"copies":[],"stand_ins":[],"unsafe":0,"alone_seconds":0}"#
+        let section: ReplicasSection = try JSONDecoder().decode(ReplicasSection.self, from: Data(json.utf8))
+        #expect(section.unsafeBacklog == nil)
     }
 
     @Test("as JSON it has every figure, and is the same after its way over the socket")
@@ -77,7 +92,11 @@ struct ReplicasSectionTests {
         let data = try JSONEncoder().encode(section)
         #expect(try JSONDecoder().decode(ReplicasSection.self, from: data) == section)
         let fields = try #require(try JSONSerialization.jsonObject(with: data) as? [String: Any])
-        #expect(Set(fields.keys) == ["wanted", "batch", "backups", "copies", "stand_ins", "unsafe", "alone_seconds"])
+        #expect(
+            Set(fields.keys) == [
+                "wanted", "batch", "backups", "copies", "stand_ins", "unsafe", "alone_seconds", "unsafe_backlog",
+            ]
+        )
         let backup = try #require((fields["backups"] as? [[String: Any]])?.first)
         #expect(Set(backup.keys) == ["name", "in_step", "batch"])
         let copy = try #require((fields["copies"] as? [[String: Any]])?.first)

@@ -1,0 +1,151 @@
+package import Cluster
+package import Gossip
+package import LocalBroker
+package import Logging
+import NIOCore
+import Support
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// Executes `node forget`.
+package struct ForgetQuestionHandler: Sendable {
+    private struct Responses: Sendable {
+        var answers: [String: ForgetLocallyQuestion.Answer] = [:]
+        var failures: [String: ForgetQuestion.Reason] = [:]
+    }
+
+    private static let peerTimeout: TimeAmount = .seconds(5)
+    private static let storageTimeout: TimeAmount = .seconds(2)
+
+    private let node: String
+    private let broker: Broker
+    private let ring: GossipNode
+    private let cluster: ClusterService?
+    private let logger: Logger
+
+    package init(node: String, broker: Broker, ring: GossipNode, cluster: ClusterService?, logger: Logger) {
+        self.node = node
+        self.broker = broker
+        self.ring = ring
+        self.cluster = cluster
+        self.logger = logger
+    }
+
+    /// Removes the member from all reachable nodes.
+    ///
+    /// - Throws: `ControlFailure` if the member is this node, is alive or is unknown. Nothing has changed in that case.
+    package func answer(_ question: ForgetQuestion) async throws -> ForgetQuestion.Answer {
+        let name: String = question.name
+        try await self.requireDeparted(name)
+        var responses: Responses = try await self.askAll(ForgetLocallyQuestion(name: name, isDryRun: false))
+        var confirmed: [String] = []
+        for (node, answer) in responses.answers {
+            if answer.isLive { responses.failures[node] = .failed } else { confirmed.append(node) }
+        }
+        // The member may have returned since the dry run.
+        guard !confirmed.isEmpty else { throw Self.liveMemberFailure(name, seenBy: self.node) }
+        var unconfirmed: [ForgetQuestion.UnconfirmedNode] = []
+        for (node, reason) in responses.failures where node != name {
+            unconfirmed.append(ForgetQuestion.UnconfirmedNode(name: node, answer: reason))
+        }
+        unconfirmed.sort(by: { $0.name < $1.name })
+        return ForgetQuestion.Answer(node: self.node, member: name, confirmed: confirmed.sorted(), nodes: unconfirmed)
+    }
+
+    /// Removes the member from this node, unless it is alive or the request is a dry run.
+    package func answerLocally(_ question: ForgetLocallyQuestion) async -> ForgetLocallyQuestion.Answer {
+        let name: String = question.name
+        let presence: MemberPresence
+        if question.isDryRun {
+            presence = await self.ring.presence(of: name)
+        } else {
+            presence = await self.ring.removeDeparted(name)
+        }
+        guard presence != .live else { return ForgetLocallyQuestion.Answer(isKnown: true, isLive: true) }
+        let holdsReplica: Bool = await self.holdsReplica(of: name)
+        let isKnown: Bool = presence == .departed || holdsReplica
+        if !question.isDryRun {
+            await self.cluster?.forget(member: name)
+            // If storage is failing, the only consequence is that a restarted node probes the member for an hour.
+            try? await self.broker.whenStored(within: Self.storageTimeout).get()
+            if isKnown { self.logger.notice("member removed by an operator", metadata: ["member": "\(name.logged)"]) }
+        }
+        return ForgetLocallyQuestion.Answer(isKnown: isKnown, isLive: false)
+    }
+
+    /// A stored replica can outlast its primary's entry in the member list.
+    private func holdsReplica(of name: String) async -> Bool {
+        guard let replicas: ReplicaStatus = await self.cluster?.status().replicas else { return false }
+        if replicas.copies.contains(where: { $0.owner == name }) { return true }
+        return replicas.standIns.contains(where: { $0.owner == name })
+    }
+
+    /// Consults all nodes, because another node may still reach the member or be the only one that remembers it.
+    private func requireDeparted(_ name: String) async throws {
+        guard name != self.node else {
+            throw ControlFailure(
+                "\(name.logged) cannot forget itself; stop it with \"node drain\", then run this command on another node"
+            )
+        }
+        let unknown: ControlFailure = ControlFailure(
+            "no responding node knows a member named '\(name.logged)'; run \"node members\" to list the names"
+        )
+        guard name.utf8.count <= GossipNode.memberNameBytesMax else { throw unknown }
+        let responses: Responses = try await self.askAll(ForgetLocallyQuestion(name: name, isDryRun: true))
+        if let witness: String = responses.answers.filter({ $0.value.isLive }).keys.min() {
+            throw Self.liveMemberFailure(name, seenBy: witness)
+        }
+        guard responses.answers.values.contains(where: { $0.isKnown }) else { throw unknown }
+    }
+
+    private static func liveMemberFailure(_ name: String, seenBy witness: String) -> ControlFailure {
+        ControlFailure(
+            """
+            \(name.logged) is still a live member according to \(witness.logged); stop it with "node drain", or wait \
+            until "node members" shows it as dead
+            """
+        )
+    }
+
+    private func askAll(_ question: ForgetLocallyQuestion) async throws -> Responses {
+        let line: [UInt8] = try ControlMessage.encode(
+            ControlMessage.Question(command: ForgetLocallyQuestion.command, body: question)
+        )
+        async let local: ForgetLocallyQuestion.Answer = self.answerLocally(question)
+        let peers: [PeerAnswer] = await self.cluster?.ask(ByteBuffer(bytes: line), within: Self.peerTimeout) ?? []
+        var responses: Responses = Responses()
+        responses.answers[self.node] = await local
+        for peer in peers {
+            switch peer.outcome {
+            case .answer(let buffer): Self.record(buffer, from: peer.name, in: &responses)
+            case .silent: responses.failures[peer.name] = .silent
+            case .unlinked: responses.failures[peer.name] = .unlinked
+            case .old: responses.failures[peer.name] = .old
+            }
+        }
+        // A member is not a link peer if either node runs with `--link-port off`.
+        let members: [Member] = await self.ring.members()
+        for member in members where member.isReachable && member.tags["role"] == "dunlin" {
+            guard responses.answers[member.name] == nil, responses.failures[member.name] == nil else { continue }
+            responses.failures[member.name] = .unlinked
+        }
+        return responses
+    }
+
+    private static func record(_ buffer: ByteBuffer, from peer: String, in responses: inout Responses) {
+        typealias Response = ControlMessage.Answer<ForgetLocallyQuestion.Answer>
+        let response: Response? = try? JSONDecoder().decode(Response.self, from: Data(buffer.readableBytesView))
+        if let answer: ForgetLocallyQuestion.Answer = response?.body {
+            responses.answers[peer] = answer
+        } else if response?.error?.hasSuffix("the command '\(ForgetLocallyQuestion.command)'") == true {
+            // All earlier releases end their error for an unknown command with these words.
+            responses.failures[peer] = .old
+        } else {
+            responses.failures[peer] = .failed
+        }
+    }
+}

@@ -1,0 +1,135 @@
+"""`node forget`, and what `node check` reports while a host is down."""
+
+import json
+import signal
+import subprocess
+from pathlib import Path
+
+from jsonschema import Draft202012Validator
+
+from conftest import Cluster
+from documentation import names, section
+from dunlin import Node, until
+from test_api import found
+from test_api_actions import do, token_of
+from test_console import FREE, ask
+from test_members import by_name, command, wait_for_state
+from test_node_check import asked, check, tally
+from test_node_status import status, wait_for_links
+from test_replicas import in_step, keep_session
+
+
+def start(cluster: Cluster, count: int, replicas: int = 1, data: Path | None = None) -> list[Node]:
+    nodes: list[Node] = []
+    for number in range(count):
+        storage = ["--data", str(data / f"data{number}")] if data else []
+        nodes.append(cluster.node(join=nodes[:1], ports=FREE, flags=["--replicas", str(replicas), *storage]))
+    wait_for_links(*nodes)
+    until(lambda: all(len(in_step(node)) == replicas for node in nodes), "all replicas are in sync")
+    return nodes
+
+
+def kill(victim: Node, *survivors: Node) -> None:
+    victim.kill()
+    for node in survivors:
+        wait_for_state(node, victim.name, "dead")
+
+
+def forget(node: Node, name: str, *flags: str) -> subprocess.CompletedProcess[str]:
+    return command("forget", name, "--node", node.name, *flags, folder=node.control)
+
+
+def findings(node: Node) -> set[tuple[str, str]]:
+    return {(finding["kind"], finding["node"]) for finding in json.loads(asked(node).stdout)["differences"]}
+
+
+def test_a_dead_member_is_removed_everywhere_and_can_rejoin(cluster: Cluster) -> None:
+    first, second, third = start(cluster, 3)
+    kill(third, first, second)
+    done = forget(second, third.name, "--json")
+    assert (done.returncode, done.stderr) == (0, "")
+    survivors = sorted([first.name, second.name])
+    assert json.loads(done.stdout) == {"node": second.name, "member": third.name, "confirmed": survivors, "nodes": []}
+    for node in (first, second):
+        assert sorted(by_name(node)) == survivors
+        assert f'peer="{third.name}"' not in ask(node, "/metrics")[1]
+    until(lambda: not findings(first), "the survivors replicate to each other")
+    assert check(first)["members"] == tally(2)
+    third.start_anywhere()
+    for node in (first, second):
+        wait_for_state(node, third.name, "alive")
+
+
+def test_a_live_member_the_node_itself_and_an_unknown_name_are_refused(cluster: Cluster) -> None:
+    first, second = start(cluster, 2)
+    for name, error in [
+        (second.name, "still a live member"),
+        (first.name, "cannot forget itself"),
+        ("nobody", "no responding node knows"),
+        ("x" * 70_000, "no responding node knows"),
+    ]:
+        done = forget(first, name)
+        assert (done.returncode, done.stdout) == (1, "")
+        assert error in done.stderr
+    assert check(first)["members"] == tally(2)
+
+
+def test_a_stored_member_stays_forgotten_after_a_restart(cluster: Cluster, tmp_path: Path) -> None:
+    first, second = start(cluster, 2, replicas=0, data=tmp_path)
+    kill(second, first)
+    assert first.terminate() == 0
+    first.start_anywhere()
+    assert forget(first, second.name).returncode == 0
+    first.kill()
+    first.start_anywhere()
+    assert "no responding node knows" in forget(first, second.name).stderr
+
+
+def test_a_node_that_cannot_be_contacted_is_reported(cluster: Cluster) -> None:
+    first, second = start(cluster, 2)
+    unlinked = cluster.node(join=[first], ports={"link": "off"})
+    wait_for_state(first, unlinked.name, "alive")
+    kill(second, first)
+    done = forget(first, second.name, "--json")
+    assert done.returncode == 1
+    assert f"{unlinked.name} has no link" in done.stderr
+    answer = json.loads(done.stdout)
+    assert answer["nodes"] == [{"name": unlinked.name, "answer": "unlinked"}]
+    assert second.name not in by_name(first)
+    assert names(section("reference/admin-commands.md", "Forget"), "field") == set(answer) - {"node"}
+
+
+def test_the_api_requires_a_login(cluster: Cluster) -> None:
+    first, second = start(cluster, 2)
+    path = f"members?name={second.name}"
+    headers = {"Authorization": f"Bearer {token_of(first)}"}
+    assert do(first, "DELETE", path, headers)[0] == 409
+    kill(second, first)
+    assert do(first, "DELETE", path)[0] == 401
+    assert do(first, "DELETE", "members", headers)[0] == 400
+    code, answer = do(first, "DELETE", path, headers)
+    assert (code, answer["confirmed"]) == (200, [first.name])
+    document = found(first, "openapi.json")
+    schema = document["paths"]["/members"]["delete"]["responses"]["200"]["content"]["application/json"]["schema"]
+    Draft202012Validator(schema | {"components": document["components"]}).validate(answer)
+
+
+def test_the_survivor_of_a_pair_is_reported_until_its_forgotten_partner_resumes(cluster: Cluster) -> None:
+    first, second = start(cluster, 2)
+    keep_session(second)
+    until(lambda: status(first)["replicas"]["copies"][0]["sessions"] == 1, "the session is replicated")
+    second.pause()
+    wait_for_state(first, second.name, "dead")
+    until(lambda: findings(first) == {("backup", first.name)}, "the survivor has no replica")
+    assert check(first, status=1)["members"] == tally(1)
+    assert forget(first, second.name).returncode == 0
+    second.process.send_signal(signal.SIGCONT)
+    wait_for_state(first, second.name, "alive")
+    until(lambda: not findings(first), "the pair is in sync again")
+
+
+def test_check_reports_fewer_replicas_than_configured(cluster: Cluster) -> None:
+    first, second, third = start(cluster, 3, replicas=2)
+    kill(third, first, second)
+    expected = {("replicas", first.name), ("replicas", second.name)}
+    until(lambda: findings(first) == expected, "each survivor lacks one replica")
