@@ -29,6 +29,7 @@ struct ClusterLedger {
         var acknowledgedAt: UInt64?
         /// The boot epochs of nodes that were linked to the client's node when it was told that it is subscribed.
         var linked: Set<UInt64> = []
+        var isUnsubscribed = false
 
         /// Compares level by level without allocating, as this is called for each message and subscription.
         func matches(_ topic: String) -> Bool {
@@ -105,6 +106,20 @@ struct ClusterLedger {
         var time: UInt64
     }
 
+    /// Something wrong with a delivery.
+    struct Finding {
+        enum Kind: String {
+            case invalid
+            case duplicate
+            /// A QoS 2 message, sent once, arrived twice on a non-shared subscription of a client that never disconnected.
+            case duplicateWhileConnected = "duplicate while connected"
+            case reordering
+        }
+
+        var kind: Kind
+        var text: String
+    }
+
     var messages: [Message] = []
     var subscriptions: [Subscription] = []
     var clients: [Client] = []
@@ -129,6 +144,10 @@ struct ClusterLedger {
     var isScripted = false
     /// No node is declared dead in this run.
     var areNodesSound = true
+    /// No fault excuses a duplicate or reordering.
+    var reportsAllAnomalies = false
+    /// Clients that are owed messages from every node, even one that was never linked with their own.
+    var owedByAllNodes: Set<Int> = []
 
     /// Sessions may have been lost with nodes that their clients were never connected to: those that took them over.
     var isUnsure: Bool { self.hasCopies && self.wasShortOfCopies }
@@ -146,15 +165,15 @@ struct ClusterLedger {
     // MARK: While it runs
 
     /// - Returns: what is wrong.
-    mutating func onReceived(_ client: Int, _ publish: Publish, at time: UInt64) -> String? {
+    mutating func onReceived(_ client: Int, _ publish: Publish, at time: UInt64) -> Finding? {
         let payload = String(buffer: publish.payload)
         // An empty payload deletes a retained message, and has no number to check.
         guard !payload.isEmpty else { return nil }
         guard let number = Int(payload), self.messages.indices.contains(number),
             self.messages[number].topic == publish.topic
-        else { return "is given what nobody has published: \(publish.topic) \(payload)" }
+        else { return Finding(kind: .invalid, text: "is given what nobody has published: \(publish.topic) \(payload)") }
         guard self.subscriptions.contains(where: { $0.client == client && $0.matches(publish.topic) }) else {
-            return "is given \(publish.topic) and has not subscribed to it"
+            return Finding(kind: .invalid, text: "is given \(publish.topic) and has not subscribed to it")
         }
         let generation = self.clients[client].generation
         let earlier = self.clients[client].received.last {
@@ -178,12 +197,30 @@ struct ClusterLedger {
             hasLost || self.isUnsure || self.hasSecondDeath || self.isExcusedBySplit(client)
             || self.clients[self.messages[number].publisher].isSplit || self.mayHaveTwoSessions(client)
             || self.isOfTwoSessions(number)
-        guard !publish.retain, !isUnclear else { return nil }
+        guard !publish.retain, !isUnclear || self.reportsAllAnomalies else { return nil }
         if earlier != nil, publish.qos == .exactlyOnce || self.messages[number].qos == .atMostOnce {
-            return "is given \(self.words(number)) twice, at \(publish.qos)"
+            return self.duplicate(client, number, qos: publish.qos)
         }
         guard earlier == nil else { return nil }
-        return self.disorder(client, number)
+        return self.disorder(client, number).map { Finding(kind: .reordering, text: $0) }
+    }
+
+    func hasStayedConnected(_ client: Int) -> Bool {
+        self.clients[client].visits.count == 1 && self.clients[client].departures.isEmpty
+    }
+
+    private func duplicate(_ client: Int, _ number: Int, qos: QoS) -> Finding {
+        let message = self.messages[number]
+        let isShared = self.subscriptions.contains {
+            $0.client == client && $0.group != nil && $0.matches(message.topic)
+        }
+        let isGuaranteed = qos == .exactlyOnce && !message.isResent && !isShared && self.hasStayedConnected(client)
+        let isWill = self.wills.contains { $0.message == number }
+        let note = isWill ? " (a will)" : message.isResent ? " (resent by its publisher)" : ""
+        return Finding(
+            kind: isGuaranteed ? .duplicateWhileConnected : .duplicate,
+            text: "is given \(self.words(number)) twice, at \(qos)\(note)"
+        )
     }
 
     /// Whether the nodes notice that a message was sent again, as its publisher's node has died and there is a copy of what that
@@ -373,8 +410,9 @@ struct ClusterLedger {
         let message = self.messages[number]
         guard message.acknowledgedAt != nil, message.qos != .atMostOnce, subscription.qos != .atMostOnce,
             let since = subscription.acknowledgedAt, since < message.sentAt, subscription.matches(message.topic),
-            subscription.generation == self.clients[subscription.client].generation
+            subscription.generation == self.clients[subscription.client].generation, !subscription.isUnsubscribed
         else { return false }
+        if self.owedByAllNodes.contains(subscription.client) { return true }
         return subscription.linked.contains(message.epoch) || message.wholeAt > since
     }
 

@@ -22,7 +22,7 @@ extension ClusterSimulation {
     private func disturb() {
         guard self.isBusy else { return }
         switch self.weather {
-        case .links: self.breakLink()
+        case .links, .outages: self.breakLink()
         case .pauses: if self.chance(60) { self.pause() } else { self.slander() }
         case .crashes: if !self.living.isEmpty { self.crash(self.pick(self.living)) }
         case .partitions: self.part()
@@ -37,7 +37,7 @@ extension ClusterSimulation {
     }
 
     /// A connection between two nodes breaks. One end is told of it, or both.
-    private func breakLink() {
+    func breakLink() {
         guard self.isBusy else { return }
         let links = self.network.live.filter { connection in
             if case .node = connection.opener { true } else { false }
@@ -45,7 +45,10 @@ extension ClusterSimulation {
         guard !links.isEmpty else { return }
         let link = self.pick(links)
         // In this weather nobody is silent for long.
-        let kind = Int.random(in: 0..<(self.weather == .links ? 8 : 10), using: &self.generator)
+        let kind = Int.random(
+            in: 0..<(self.weather == .links || self.weather == .outages ? 8 : 10),
+            using: &self.generator
+        )
         self.tell("the connection from \(link.opener) to \(link.called) is reset, \(kind)")
         if kind >= 8 { self.hasSilentLinks = true }
         link.reset(opener: kind != 8, called: kind != 9)
@@ -112,7 +115,7 @@ extension ClusterSimulation {
         var left = packets
         self.network.onPacketBetweenNodes = { [unowned self] in
             left -= 1
-            self.wasSuccessionOver = !self.isBusy || backup.process?.hub.hasSuccessor(owner) == true
+            self.wasSuccessionOver = !self.isBusy || backup.process?.hub.failover.hasSuccessor(owner) == true
             guard left <= 0 || self.wasSuccessionOver else { return }
             self.network.onPacketBetweenNodes = nil
             self.time.plan(inMilliseconds: 0) { if self.isBusy { self.end(backup, isTold: true) } }

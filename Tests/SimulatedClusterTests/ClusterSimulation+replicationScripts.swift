@@ -51,7 +51,7 @@ extension ClusterSimulation {
         self.network.cut(roles.backup.site, roles.third.site)
         self.end(roles.owner, isTold: true)
         self.send(3, by: publisher)
-        self.wait("the replica is promoted") { roles.backup.process?.hub.standIns.isEmpty == false }
+        self.wait("the replica is promoted") { roles.backup.process?.hub.failover.standIns.isEmpty == false }
         if script == .restartBeforeLink {
             self.start(roles.owner)
         } else {
@@ -69,7 +69,7 @@ extension ClusterSimulation {
         // The promoted replica cannot serve the session until it is linked with the third node.
         self.network.cut(roles.third.site, roles.backup.site)
         self.connect(subscriber, to: roles.backup, closingFirst: true)
-        self.wait("the replica is promoted") { roles.backup.process?.hub.standIns.isEmpty == false }
+        self.wait("the replica is promoted") { self.ledger.opened.contains(roles.owner.epoch) }
         self.network.heal(roles.owner.site, roles.backup.site)
         self.network.heal(roles.backup.site, roles.owner.site)
         self.membership.lookAtAll()

@@ -13,6 +13,7 @@ extension ClusterSimulation {
         self.judgeShares()
         self.judgeWills()
         self.judgeRetained()
+        self.finalCheck?()
     }
 
     /// One connection and one session for each client.
@@ -61,7 +62,9 @@ extension ClusterSimulation {
         guard self.weather != .links else { return false }
         let message = self.ledger.messages[number]
         let client = self.ledger.clients[subscription.client]
-        if self.ledger.hasSecondDeath || self.ledger.isScripted, self.clients[subscription.client].isKept {
+        if self.ledger.hasSecondDeath || self.ledger.isScripted || self.weather == .outages,
+            self.clients[subscription.client].isKept
+        {
             return false
         }
         if self.ledger.isExcusedBySplit(subscription.client) || self.ledger.isUnsure { return true }

@@ -16,9 +16,16 @@ extension ClusterSimulation {
         self.startedAt = self.time.now
         self.ledger.hasCopies = self.hasReplicas
         self.ledger.areDeathsCertain = self.weather == .crashes || self.weather == .links
-        if let script = self.script { self.play(script) } else { self.playByChance() }
+        if let script = self.script {
+            self.play(script)
+        } else if self.weather == .outages {
+            self.playOutage()
+        } else {
+            self.playByChance()
+        }
         self.calmDown()
         self.runUntilWhole()
+        if self.weather == .outages { self.finishOutage() }
         self.settle()
         self.probe()
         self.judge()
@@ -74,17 +81,19 @@ extension ClusterSimulation {
     private func watchSessions() {
         for client in self.clients where client.isKept {
             let sessions = self.living.compactMap { $0.process?.shard.sessions[client.clientID] }
+                .filter { $0.state.provisional == nil }
             if sessions.count(where: { $0.phase == .present && $0.crossing == nil }) > 1 { self.split(client) }
         }
     }
 
     /// Whether all nodes are alive and know each other, with links in both directions and equal tables.
     var isWhole: Bool {
-        self.nodes.allSatisfy { node in
+        let members = self.members
+        return members.allSatisfy { node in
             guard let process = node.process else { return false }
             // Nodes that stand in for dead ones come and go.
-            let links = process.hub.statistics.filter { link in self.nodes.contains { $0.name == link.peer } }
-            guard links.count == self.nodes.count - 1 else { return false }
+            let links = process.hub.statistics.filter { link in members.contains { $0.name == link.peer } }
+            guard links.count == members.count - 1 else { return false }
             return links.allSatisfy { link in
                 guard link.isInStep, let peer = self.nodes.first(where: { $0.name == link.peer })?.process else {
                     return false
@@ -104,7 +113,7 @@ extension ClusterSimulation {
         for client in self.clients where self.chance(70) && !self.movesAtDeath { self.keepMoving(client, until: end) }
     }
 
-    private func keepPublishing(_ client: VirtualClient, until end: UInt64) {
+    func keepPublishing(_ client: VirtualClient, until end: UInt64) {
         self.plan(in: self.chance(20) ? 0...2 : 5...400) { [unowned self] in
             guard self.time.now < end, self.isBusy else { return }
             if client.isOnline, client.unacknowledgedCount < 50 {
@@ -116,7 +125,7 @@ extension ClusterSimulation {
         }
     }
 
-    private func keepMoving(_ client: VirtualClient, until end: UInt64) {
+    func keepMoving(_ client: VirtualClient, until end: UInt64) {
         self.plan(in: self.chance(25) ? 0...20 : 200...4_000) { [unowned self] in
             guard self.time.now < end, self.isBusy else { return }
             if client.awayUntil > self.time.now {
@@ -125,8 +134,8 @@ extension ClusterSimulation {
                 // Some clients stay away for longer than the delays of their wills.
                 if self.chance(40) { client.awayUntil = self.time.now + self.random(1_000...5_000) }
                 if self.chance(30) { client.sayGoodbye() } else { client.drop() }
-            } else if self.waitedFor(by: client) == nil, !self.living.isEmpty {
-                self.connect(client, to: self.pick(self.living), closingFirst: self.chance(50))
+            } else if self.waitedFor(by: client) == nil, !self.connectable.isEmpty {
+                self.connect(client, to: self.pick(self.connectable), closingFirst: self.chance(50))
             }
             self.keepMoving(client, until: end)
         }
@@ -138,9 +147,9 @@ extension ClusterSimulation {
     private func calmDown() {
         self.isBusy = false
         self.tell("all faults are over")
-        self.network.silent = []
+        self.network.silent.subtract(self.members.map(\.site))
         self.network.healAll()
-        for node in self.nodes { self.start(node) }
+        for node in self.members { self.start(node) }
         self.membership.rehabilitate()
     }
 
@@ -166,6 +175,7 @@ extension ClusterSimulation {
 
     /// Clients come back, and messages on their way arrive.
     private func settle() {
+        self.wait("all nodes accept clients") { self.members.allSatisfy(\.isServing) }
         let limit = self.time.now + 40_000_000_000
         while self.broken == nil, self.time.now < limit,
             !self.clients.allSatisfy({ $0.isOnline && !$0.hasUnacknowledged })
@@ -183,7 +193,7 @@ extension ClusterSimulation {
     private func probe() {
         guard self.broken == nil else { return }
         var probes: [VirtualClient] = []
-        for node in self.nodes {
+        for node in self.members {
             let client = self.addClient()
             probes.append(client)
             self.connect(client, to: node, closingFirst: true)
@@ -219,7 +229,7 @@ extension ClusterSimulation {
     /// A last connection of each client discards its session.
     private func forget(_ client: VirtualClient) {
         let last = self.addClient(name: client.name)
-        self.connect(last, to: self.pick(self.nodes), closingFirst: true)
+        self.connect(last, to: self.pick(self.members), closingFirst: true)
         self.time.plan(inMilliseconds: 3_000) { last.drop() }
     }
 }

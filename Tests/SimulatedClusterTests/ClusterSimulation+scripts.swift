@@ -58,6 +58,14 @@ extension ClusterSimulation {
         case returnDuringClaim
         /// A node dies while its replica node and the publisher's node have declared each other dead.
         case deathInPartition
+        /// A client with a will stays connected to a node that is isolated for ten seconds.
+        case connectedBehindPartition
+        /// The node of an offline client is isolated three times in a row.
+        case repeatedPartitions
+        /// Clients unsubscribe at an isolated node while the other side has provisional copies of their sessions.
+        case unsubscribeBehindPartition
+        /// Clients end their sessions with Clean Start at an isolated node.
+        case cleanStartBehindPartition
 
         /// By whose rules it is judged.
         var weather: Weather {
@@ -66,7 +74,8 @@ extension ClusterSimulation {
             case .deathAfterJoin, .deathOfOldOwner, .deathOfNewOwner: .crashes
             case .deathBeforeDelivery, .deathBeforeRelease, .unreplicatedMigration, .unconfirmedMigration: .crashes
             case .claimBeforeLink, .restartBeforeLink, .deathInPartition: .crashes
-            case .returnDuringClaim: .partitions
+            case .returnDuringClaim, .connectedBehindPartition, .repeatedPartitions: .partitions
+            case .unsubscribeBehindPartition, .cleanStartBehindPartition: .partitions
             case .changeOfSides, .moveBeforeCut, .groupsInCut, .earlyMarker, .lostAnswer: .partitions
             case .oldCopy, .formerBackup, .groupsInLongSilence: .all
             }
@@ -110,6 +119,10 @@ extension ClusterSimulation {
         case .unconfirmedMigration: self.dieAfterMigration(roles, cutFrom: third)
         case .claimBeforeLink, .restartBeforeLink, .deathInPartition: self.promoteOutOfSight(roles, script)
         case .returnDuringClaim: self.returnDuringClaim(roles)
+        case .connectedBehindPartition: self.stayConnectedBehindPartition(roles)
+        case .repeatedPartitions: self.repeatPartitions(roles)
+        case .unsubscribeBehindPartition: self.unsubscribeBehindPartition(roles)
+        case .cleanStartBehindPartition: self.cleanStartBehindPartition(roles)
         }
         self.runWhileSound(milliseconds: 3_000)
         for client in self.clients {
@@ -131,7 +144,9 @@ extension ClusterSimulation {
             self.backup(of: owner) != nil && second.process?.hub.isInStep == true
         }
         // A real node takes time to open a copy. If it is alone then and has not begun, its clients do not wait.
-        if second.process?.hub.hasCopies(owner.name) != true { self.breaks("the backup has not begun with copies") }
+        if second.process?.hub.failover.hasCopies(owner.name) != true {
+            self.breaks("the backup has not begun with copies")
+        }
         self.end(owner, isTold: true)
         self.move(client, to: second)
         self.runWhileSound(milliseconds: 3_000)
@@ -277,8 +292,12 @@ extension ClusterSimulation {
         self.run(milliseconds: 1)
         self.network.healAll()
         // The rules excuse the order for a client that moves while a living node is taken for dead.
-        self.wait("the client has all messages in order", milliseconds: 3_000) {
-            self.ledger.clients[subscriber.index].received.map(\.message) == Array(0..<6)
+        self.wait("the client has all messages", milliseconds: 3_000) {
+            self.ledger.received(by: subscriber.index).count == 6
+        }
+        let order = self.ledger.clients[subscriber.index].received.map(\.message)
+        if order != Array(0..<6) {
+            self.report(order.count > 6 ? .duplicate : .reordering, "\(subscriber.name) receives \(order)")
         }
     }
 
@@ -351,8 +370,14 @@ extension ClusterSimulation {
 
     /// Connects a new client, which connects again only when the script says so, or is over.
     @discardableResult
-    func join(_ node: VirtualNode, isKept: Bool = true, subscribing filters: [String] = []) -> VirtualClient {
+    func join(
+        _ node: VirtualNode,
+        isKept: Bool = true,
+        hasWill: Bool = false,
+        subscribing filters: [String] = []
+    ) -> VirtualClient {
         let client = self.addClient(isKept: isKept)
+        if hasWill { client.willDelaySeconds = 0 }
         self.wishes[client.index] = filters.map { ($0, .exactlyOnce) }
         client.awayUntil = self.time.now + 3_600_000_000_000
         self.move(client, to: node)

@@ -42,12 +42,18 @@ extension ClusterSimulation {
     ) -> String? {
         let isQuiet = self.isQuiet(number, members)
         let isCalm = self.weather == .links
-        if receipts.count > 1, isQuiet, isCalm { return "came to \(receipts.map { "c\($0.client)" })" }
-        if Set(receipts.map(\.client)).count > 1, self.isForOne(number, members) {
-            return "came to several at QoS 2, \(receipts.map { "c\($0.client)" })"
+        let receivers = receipts.map { "c\($0.client)" }
+        if receipts.count > 1, isQuiet, isCalm {
+            self.report(.duplicate, "shared \(self.ledger.words(number)) came to \(receivers)")
+        } else if Set(receivers).count > 1, self.isForOne(number, members) {
+            self.report(.duplicate, "shared \(self.ledger.words(number)) came to several at QoS 2, \(receivers)")
         }
         guard receipts.isEmpty, members.allSatisfy({ $0.qos != .atMostOnce }) else { return nil }
         if self.ledger.isScripted { return "came to nobody" }
+        if self.weather == .outages {
+            // In this profile all members have persistent sessions.
+            return members.contains(where: { self.ledger.isOwed(number, to: $0) }) ? "came to nobody" : nil
+        }
         // At QoS 2, a message that one member has begun to receive is for nobody else, even if its session ends. (MQTT
         // 5, section 4.8.2)
         guard self.ledger.messages[number].qos == .atLeastOnce || (isQuiet && isCalm) else { return nil }
@@ -65,6 +71,7 @@ extension ClusterSimulation {
         let message = self.ledger.messages[number]
         guard !self.ledger.hasSecondDeath, message.qos == .exactlyOnce, members.allSatisfy({ $0.qos == .exactlyOnce })
         else { return false }
+        if self.ledger.reportsAllAnomalies { return true }
         return !Set(members.map(\.client) + [message.publisher]).contains { self.ledger.clients[$0].isSplit }
             && !(message.isResent && self.isForsaken(message))
     }

@@ -50,7 +50,7 @@ extension ClusterSimulation {
             guard let place = received.firstIndex(of: will.message),
                 let earlier = received[..<place].first(where: later.contains)
             else { continue }
-            return self.breaks("\(words), comes to c\(client) behind \(self.ledger.words(earlier))")
+            return self.report(.reordering, "\(words), comes to c\(client) behind \(self.ledger.words(earlier))")
         }
     }
 

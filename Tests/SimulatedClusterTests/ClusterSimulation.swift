@@ -18,6 +18,8 @@ final class ClusterSimulation: @unchecked Sendable {
         /// Nodes are out of reach of each other, all or some, both ways or one way.
         case partitions
         case all
+        /// One host stays unreachable while an operator restarts, drains, adds and replaces other nodes.
+        case outages
     }
 
     let seed: UInt64
@@ -60,6 +62,16 @@ final class ClusterSimulation: @unchecked Sendable {
 
     /// Some link may look whole to one of its ends.
     var hasSilentLinks = false
+    /// The node that clients must not connect to, because their sessions may not exist on its side of the partition.
+    var isolatedHost: VirtualNode?
+    /// The index of the node that has used each boot epoch. The ledger identifies processes by their epoch alone.
+    var epochOwners: [UInt64: Int] = [:]
+    /// Duplicates and reordering never end the run, so that loss is still checked.
+    var isSurvey = false
+    /// Duplicates and reordering that did not fail the run.
+    private(set) var anomalies: [String] = []
+    /// A script's own assertions, run together with the general ones.
+    var finalCheck: (() -> Void)?
 
     private static let subscriberMax = 6
     static let sharedTopic = "r/all"
@@ -87,6 +99,13 @@ final class ClusterSimulation: @unchecked Sendable {
             self.ledger.areNodesSound = false
             let hasDisk = script == .oldCopy || script == .deathAfterJoin || seed % 2 == 0
             self.nodes = (0..<3).map { VirtualNode(index: $0, hasDisk: hasDisk, simulation: self) }
+            return
+        }
+        guard weather != .outages else {
+            let count = Int.random(in: 2...5, using: &self.generator)
+            self.replicas = seed % 5 == 0 ? min(2, count - 1) : 1
+            for _ in 0..<count { _ = self.addNode() }
+            self.makeClients()
             return
         }
         let hasReplicas = Int.random(in: 0..<3, using: &self.generator) > 0 || movesAtDeath
@@ -169,9 +188,38 @@ final class ClusterSimulation: @unchecked Sendable {
         self.tell("BROKEN: \(rule)")
     }
 
+    /// Fails the run, unless the profile or a survey only collects findings of this kind.
+    func report(_ kind: ClusterLedger.Finding.Kind, _ text: String) {
+        let isTolerated =
+            switch kind {
+            case .invalid: false
+            case .duplicateWhileConnected: self.isSurvey
+            case .duplicate, .reordering: self.isSurvey || self.weather == .outages
+            }
+        guard isTolerated else { return self.breaks(text) }
+        self.anomalies.append("\(kind.rawValue): \(text)")
+        self.tell("\(kind.rawValue): \(text)")
+    }
+
     // MARK: Nodes
 
     var living: [VirtualNode] { self.nodes.filter(\.isAlive) }
+
+    /// All nodes except those that are gone for good.
+    var members: [VirtualNode] { self.nodes.filter { !$0.isRetired } }
+
+    /// The nodes that clients choose from.
+    var connectable: [VirtualNode] {
+        guard self.weather == .outages else { return self.living }
+        return self.nodes.filter { $0.isServing && $0 !== self.isolatedHost }
+    }
+
+    /// Adds a host with an empty disk, without starting it.
+    func addNode() -> VirtualNode {
+        let node = VirtualNode(index: self.nodes.count, hasDisk: true, simulation: self)
+        self.nodes.append(node)
+        return node
+    }
 
     func start(_ node: VirtualNode) {
         guard !node.isAlive, node.start == nil else { return }
@@ -189,8 +237,10 @@ final class ClusterSimulation: @unchecked Sendable {
 
     func end(_ node: VirtualNode, isTold: Bool) {
         guard let process = node.process else { return }
-        self.tell("\(node.name) \(isTold ? "is killed" : "vanishes")")
-        if self.ledger.hasCopies, !self.ledger.wasShortOfCopies, !self.ledger.hasSecondDeath, self.isShortOfCopies {
+        self.tell("\(node.name) \(node.hasLeft ? "exits" : isTold ? "is killed" : "vanishes")")
+        if self.weather != .outages, self.ledger.hasCopies, !self.ledger.wasShortOfCopies, !self.ledger.hasSecondDeath,
+            self.isShortOfCopies
+        {
             self.tell("some sessions may have no copy")
             self.ledger.wasShortOfCopies = true
         }
@@ -213,7 +263,7 @@ final class ClusterSimulation: @unchecked Sendable {
             || self.ledger.deaths.values.contains { self.time.now - $0 < 3_000_000_000 }
             || self.living.contains { node in
                 guard let hub = node.process?.hub else { return true }
-                return hub.lacksBackup() || hub.standIns.values.contains { !$0.isOver }
+                return hub.failover.lacksBackup() || hub.failover.standIns.values.contains { !$0.isOver }
             }
     }
 
@@ -265,10 +315,13 @@ final class ClusterSimulation: @unchecked Sendable {
         let from = client.node?.name ?? "?"
         self.tell("\(client.name) is connected to \(from), session present: \(isPresent)")
         if self.movesAtDeath { self.plan(in: 0...0) { [unowned self] in self.revokeWill(of: client) } }
+        if isPresent, client.expectsNewSession { self.breaks("\(client.name) finds an ended session at \(from)") }
         if !isPresent {
             // A kept session may be lost only with its node.
-            if client.isKept, ledgerClient.generation > 0 {
-                if self.ledger.isScripted { self.breaks("\(client.name) does not find its session at \(from)") }
+            if client.isKept, ledgerClient.generation > 0, !client.expectsNewSession {
+                if self.ledger.isScripted || self.weather == .outages {
+                    self.breaks("\(client.name) does not find its session at \(from)")
+                }
                 if !ledgerClient.isSplit, !self.ledger.isUnsure, self.ledger.isBack(client.index) {
                     self.breaks("\(client.name) is back at \(from) and has lost its session")
                 }
@@ -299,7 +352,10 @@ final class ClusterSimulation: @unchecked Sendable {
 
     /// A node says that another one has a session of the client as well. The news may be old.
     func onTwoSessions(of client: VirtualClient) {
-        let holders = self.living.count { $0.process?.shard.sessions[client.clientID]?.phase == .present }
+        let holders = self.living.count { node in
+            guard let session = node.process?.shard.sessions[client.clientID] else { return false }
+            return session.phase == .present && session.state.provisional == nil
+        }
         if holders > 1 { self.split(client) }
     }
 
@@ -309,6 +365,8 @@ final class ClusterSimulation: @unchecked Sendable {
         guard !self.ledger.clients[client.index].isSplit else { return }
         self.tell("\(client.name) has two sessions")
         self.ledger.clients[client.index].isSplit = true
+        // Drains also move sessions to nodes that their clients never visited, which the check below does not expect.
+        guard self.weather != .outages else { return }
         // Without a kept session, a client is connected though a node that may have an earlier one does not answer.
         let hasGivenUp = !client.isKept && self.ledger.clients[client.index].hasWaited
         guard !hasGivenUp || self.weather == .links else { return }
@@ -323,14 +381,17 @@ final class ClusterSimulation: @unchecked Sendable {
         self.plan(in: 1...500) { [unowned self] in self.reconnect(client) }
     }
 
-    private func reconnect(_ client: VirtualClient) {
-        guard client.node == nil, !self.isEnding, !self.living.isEmpty else { return }
+    func reconnect(_ client: VirtualClient) {
+        guard client.node == nil, !self.isEnding else { return }
+        guard !self.connectable.isEmpty else {
+            return self.plan(in: 1...500) { [unowned self] in self.reconnect(client) }
+        }
         guard client.awayUntil <= self.time.now else {
             self.time.plan(at: client.awayUntil) { [unowned self] in self.reconnect(client) }
             return
         }
         guard let home = self.waitedFor(by: client) else {
-            return self.connect(client, to: self.pick(self.living), closingFirst: true)
+            return self.connect(client, to: self.pick(self.connectable), closingFirst: true)
         }
         guard home.isAlive else { return self.plan(in: 1...500) { [unowned self] in self.reconnect(client) } }
         self.connect(client, to: home, closingFirst: true)
@@ -338,7 +399,7 @@ final class ClusterSimulation: @unchecked Sendable {
 
     /// The dead node that has the client's session in storage, if the client waits for it to come back.
     func waitedFor(by client: VirtualClient) -> VirtualNode? {
-        guard client.isPatient, client.isKept,
+        guard self.weather != .outages, client.isPatient, client.isKept,
             let last = self.ledger.clients[client.index].visits.last(where: \.isConnected),
             self.ledger.deaths[last.epoch] != nil, self.ledger.storing.contains(last.epoch)
         else { return nil }
@@ -422,8 +483,8 @@ final class ClusterSimulation: @unchecked Sendable {
     func onReceived(_ client: VirtualClient, _ publish: Publish) {
         self.tell("\(client.name) receives \(String(buffer: publish.payload)) on \(publish.topic), \(publish.qos)")
         self.judgeExpiry(of: publish, for: client)
-        if let wrong = self.ledger.onReceived(client.index, publish, at: self.time.now) {
-            self.breaks("\(client.name) \(wrong)")
+        if let finding = self.ledger.onReceived(client.index, publish, at: self.time.now) {
+            self.report(finding.kind, "\(client.name) \(finding.text)")
         }
         // The message is stored, and the sender may not know that yet. Let a node die now.
         guard let node = client.node else { return }

@@ -6,6 +6,7 @@ import Testing
 
 /// `DUNLIN_SIMULATION_RUNS` sets how many seeds each kind of weather runs with, `DUNLIN_SIMULATION_FIRST` the first one.
 /// `DUNLIN_SIMULATION_SEED` runs one alone, `DUNLIN_SIMULATION_WEATHER` leaves out the other weathers.
+/// `DUNLIN_SIMULATION_SURVEY=1` lists the findings of all seeds, without reruns or traces.
 @Suite("A simulated cluster")
 struct ClusterSimulationTests {
     private static var seeds: [UInt64] {
@@ -24,9 +25,25 @@ struct ClusterSimulationTests {
 
     /// `groupsInLongSilence` simulates half an hour, which needs the optimized build.
     private static var scripts: [ClusterSimulation.Script] {
-        ClusterSimulation.Script.allCases.filter { TestEnvironment.isFull || $0 != .groupsInLongSilence }.filter {
-            $0 != .deathInPartition
+        ClusterSimulation.Script.allCases.filter { TestEnvironment.isFull || $0 != .groupsInLongSilence }
+    }
+
+    private static var isSurvey: Bool { TestEnvironment.text("DUNLIN_SIMULATION_SURVEY") == "1" }
+
+    /// Runs a simulation and prints its duplicates and reordering.
+    ///
+    /// - Returns: a failure to rerun with a trace. A survey records failures here instead, and returns nil.
+    private static func run(_ simulation: ClusterSimulation, profile: String) -> String? {
+        simulation.isSurvey = Self.isSurvey
+        let failure = simulation.run()
+        let prefix = "FINDING profile=\(profile) seed=\(simulation.seed)"
+        for anomaly in simulation.anomalies { TestEnvironment.say("\(prefix) \(anomaly)") }
+        guard Self.isSurvey else { return failure }
+        if let failure {
+            TestEnvironment.say("\(prefix) failure: \(failure)")
+            Issue.record("DUNLIN_SIMULATION_SEED=\(simulation.seed) (\(profile)) failed")
         }
+        return nil
     }
 
     /// Runs a seed again, with words.
@@ -69,7 +86,7 @@ struct ClusterSimulationTests {
         var failures: [String] = []
         for seed in Self.seeds where failures.count < 10 {
             let simulation = try ClusterSimulation(seed: seed, weather: weather)
-            if let wrong = simulation.run() {
+            if let wrong = Self.run(simulation, profile: weather.rawValue) {
                 failures.append("DUNLIN_SIMULATION_SEED=\(seed) (\(weather)): \(wrong)\(try Self.story(seed, weather))")
             }
             received += simulation.ledger.clients.reduce(0) { $0 + $1.received.count }
@@ -99,9 +116,8 @@ struct ClusterSimulationTests {
     @Test("sessions that move while a node dies get the wills of its clients, before their next messages")
     func movesAtDeath() throws {
         for seed in Self.seeds {
-            guard let wrong = try ClusterSimulation(seed: seed, weather: .crashes, movesAtDeath: true).run() else {
-                continue
-            }
+            let simulation = try ClusterSimulation(seed: seed, weather: .crashes, movesAtDeath: true)
+            guard let wrong = Self.run(simulation, profile: "movesAtDeath") else { continue }
             Issue.record(
                 "DUNLIN_SIMULATION_SEED=\(seed): \(wrong)\(try Self.story(seed, .crashes, movesAtDeath: true))"
             )
@@ -114,10 +130,11 @@ struct ClusterSimulationTests {
         let share = [.groupsInLongSilence: 100, .deathAfterJoin: 5][script] ?? 20
         // Nodes have storage with even seeds, so two seeds cover both configurations.
         let minimum = script == .groupsInLongSilence ? 1 : 2
-        for seed in Self.seeds.prefix(max(minimum, Self.seeds.count / share)) {
-            guard let wrong = try ClusterSimulation(seed: seed, weather: script.weather, script: script).run() else {
-                continue
-            }
+        let runsAll = Self.isSurvey && script != .groupsInLongSilence
+        let count = runsAll ? Self.seeds.count : max(minimum, Self.seeds.count / share)
+        for seed in Self.seeds.prefix(count) {
+            let simulation = try ClusterSimulation(seed: seed, weather: script.weather, script: script)
+            guard let wrong = Self.run(simulation, profile: script.rawValue) else { continue }
             let story = try Self.story(seed, script.weather, script: script)
             Issue.record("DUNLIN_SIMULATION_SEED=\(seed): \(wrong)\(story)")
             break
@@ -132,16 +149,6 @@ struct ClusterSimulationTests {
     )
     func movedSessions(seed: UInt64) throws {
         #expect(try ClusterSimulation(seed: seed, weather: .crashes, script: .movedMember).run() == nil)
-    }
-
-    @Test("messages for a dead node reach its sessions when a partition from its replica node heals")
-    func deathInPartition() throws {
-        let violation = try ClusterSimulation(seed: 1, weather: .crashes, script: .deathInPartition).run()
-        withKnownIssue("These messages are lost, as docs/guides/delivery-guarantees.md states.") {
-            #expect(violation == nil)
-        } when: {
-            violation?.contains("never gets") ?? true
-        }
     }
 
     @Test("a node that stops in the middle of its work does not take that for a clock that was set")

@@ -21,6 +21,12 @@ final class VirtualClient {
     let isKept: Bool
     /// It asks for its earlier session even if that is not kept.
     var resumes = false
+    /// Its next connection sets Clean Start even though its session is persistent.
+    var startsClean = false
+    /// Its next connection must not find a session.
+    var expectsNewSession = false
+    var sessionExpirySeconds: UInt32 = 3_600
+    private(set) var isUnsubscribing = false
     /// It always returns to the node that has stored its session, however long that node is away.
     let isPatient: Bool
     /// It does not connect before.
@@ -123,8 +129,9 @@ final class VirtualClient {
 
     fileprivate func onActive(_ channel: VirtualChannel) {
         self.channel = channel
-        var connect = Connect(version: .v5, cleanStart: !self.isKept && !self.resumes, clientIdentifier: self.name)
-        if self.isKept { connect.properties.sessionExpiryInterval = 3_600 }
+        let cleanStart = self.startsClean || (!self.isKept && !self.resumes)
+        var connect = Connect(version: .v5, cleanStart: cleanStart, clientIdentifier: self.name)
+        if self.isKept { connect.properties.sessionExpiryInterval = self.sessionExpirySeconds }
         if let delay = self.willDelaySeconds {
             let number = self.simulation.makeWill(of: self, delaySeconds: delay)
             var will = Will(
@@ -195,6 +202,11 @@ final class VirtualClient {
         self.send(.subscribe(Subscribe(packetID: packetID, subscriptions: wanted)))
     }
 
+    func unsubscribe(from filter: String) {
+        self.isUnsubscribing = true
+        self.send(.unsubscribe(Unsubscribe(packetID: self.nextPacketID(), filters: [filter])))
+    }
+
     // MARK: Receiving
 
     fileprivate func onPacket(_ packet: Packet) {
@@ -208,6 +220,7 @@ final class VirtualClient {
                 return self.simulation.breaks("\(self.name) may not subscribe: \(answer.reasons)")
             }
             self.simulation.onSubscribed(self, numbers)
+        case .unsubAck: self.isUnsubscribing = false
         case .disconnect(let packet):
             self.simulation.tell("\(self.name) is told goodbye: \(packet.reason)")
             // Closes both ends. A client that says goodbye waits for that.
@@ -229,6 +242,8 @@ final class VirtualClient {
             self.outgoing = []
         }
         self.simulation.onConnected(self, isPresent: answer.sessionPresent, forgotten: lost)
+        self.startsClean = false
+        self.expectsNewSession = false
         for item in self.outgoing {
             if item.isReceived {
                 self.send(.ack(Ack(.pubRel, packetID: item.publish.packetID)))

@@ -44,6 +44,10 @@ final class VirtualClock: @unchecked Sendable {
         self.skewMilliseconds = Self.skew(using: &generator)
     }
 
+    func skipMillisecond() {
+        self.skewMilliseconds += 1
+    }
+
     /// The host starts anew, not just the process.
     func restart() {
         self.boots += 1

@@ -19,6 +19,8 @@ final class VirtualMembership {
     private(set) var farewells: [Farewell] = []
     /// Nodes that were found, for the first time or again.
     private var reunions: [Farewell] = []
+    /// The nodes that learn that a process has left gracefully, by its boot epoch.
+    private var leaveWitnesses: [UInt64: Set<Int>] = [:]
 
     /// Interrupted paths only delay traffic: no node is declared dead because of them.
     var ignoresPartitions = false
@@ -60,12 +62,42 @@ final class VirtualMembership {
 
     /// All nodes know all others.
     var isComplete: Bool {
-        self.nodes.allSatisfy { observer in
+        self.simulation.members.allSatisfy { observer in
             self.nodes.allSatisfy { target in
-                target === observer
+                if target.isRetired { return !self.believes(observer.index, in: target.index) }
+                return target === observer
                     || (target.epoch == self.views[observer.index]?[target.index] && self.isAwake(target))
             }
         }
+    }
+
+    /// The names of the other nodes that a node believes to be alive.
+    func peers(of observer: VirtualNode) -> Set<String> {
+        Set(self.nodes.filter { self.believes(observer.index, in: $0.index) }.map(\.name))
+    }
+
+    /// Gossips a node's changed tags to the nodes that can reach it.
+    func announceTags(of target: VirtualNode) {
+        let epoch = target.epoch
+        for observer in self.witnesses(of: target) {
+            guard let process = observer.process else { continue }
+            self.time.plan(at: self.time.now + self.simulation.random(5...60), on: process.loop) {
+                guard target.process?.epoch == epoch else { return }
+                process.links.backups?.note(tags: target.tags, of: target.name)
+                process.links.backups?.updateMembers()
+            }
+        }
+    }
+
+    /// Gossips a graceful leave. Nodes behind a partition see only a failure.
+    func announceLeave(of target: VirtualNode) {
+        let witnesses = self.witnesses(of: target)
+        self.leaveWitnesses[target.epoch] = Set(witnesses.map(\.index))
+        for observer in witnesses { self.look(observer, target, fast: true) }
+    }
+
+    private func witnesses(of target: VirtualNode) -> [VirtualNode] {
+        self.simulation.living.filter { $0 !== target && self.isSeen(target, by: $0) }
     }
 
     /// All others take a node for dead for a while.
@@ -87,7 +119,7 @@ final class VirtualMembership {
     /// A link has proven that a process is dead. All nodes are told.
     func confirmDead(_ name: String, epoch: UInt64, by observer: VirtualNode) {
         guard let target = self.nodes.first(where: { $0.name == name }) else { return }
-        if target.process?.epoch == epoch {
+        if target.process?.epoch == epoch, !target.isClosingLinks {
             self.simulation.breaks("\(observer.name) holds \(name) for proven dead, and it lives")
         }
         self.lookAtAll(fast: true)
@@ -121,7 +153,8 @@ final class VirtualMembership {
         guard let known = self.views[observer.index]?.removeValue(forKey: target.index) else { return }
         self.simulation.tell("\(observer.name) takes \(target.name) for gone")
         self.farewells.append(Farewell(observer: observer.index, target: target.index, time: self.time.now))
-        observer.process?.hub.memberGone(name: target.name, epoch: known)
+        let hasLeft = self.leaveWitnesses[known]?.contains(observer.index) == true
+        observer.process?.hub.memberGone(name: target.name, epoch: known, hasLeft: hasLeft)
     }
 
     /// Whether gossip can get from one node to another, also through other nodes.
@@ -144,6 +177,6 @@ final class VirtualMembership {
     }
 
     private func isAwake(_ node: VirtualNode) -> Bool {
-        node.process.map { $0.loop.pausedUntil <= self.time.now } ?? false
+        node.process.map { !node.hasLeft && $0.loop.pausedUntil <= self.time.now } ?? false
     }
 }

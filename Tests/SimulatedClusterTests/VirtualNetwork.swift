@@ -222,6 +222,10 @@ final class VirtualNetwork {
         self.listeners["\(address)"] = Listener(site: site, loop: loop, address: address, initialize: initialize)
     }
 
+    func stopListening(at address: SocketAddress) {
+        self.listeners["\(address)"] = nil
+    }
+
     /// A site's process is gone. Nobody listens there any more. The other ends of its connections are told, or hear
     /// nothing more.
     func end(_ site: VirtualSite, isTold: Bool) {

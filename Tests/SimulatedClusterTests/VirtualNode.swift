@@ -11,7 +11,18 @@ final class VirtualNode: @unchecked Sendable {
     let index: Int
     let name: String
     /// Its data directory; nil if it has none.
-    let disk: MemoryStorage?
+    private(set) var disk: MemoryStorage?
+    /// The replicas and promoted replicas that the last process left on the disk.
+    private var storedReplicas: [any Storage] = []
+    /// The host is gone for good.
+    var isRetired = false
+    /// Whether the process accepts clients.
+    var isServing = false
+    /// The last two stages of a graceful stop.
+    var isClosingLinks = false
+    var hasLeft = false
+    /// The tags that gossip reports to other nodes.
+    var tags: [String: String] = [:]
     private var hasReplicas: Bool { self.simulation.hasReplicas }
     private let diskDelayMaxMilliseconds: Double
     unowned let simulation: ClusterSimulation
@@ -32,13 +43,14 @@ final class VirtualNode: @unchecked Sendable {
         let broker: Broker
         let shard: Shard
         let links: ClusterService.Links
+        let service: ClusterService
 
         init(
             epoch: UInt64,
             loop: VirtualLoop,
             executor: VirtualExecutor,
             broker: Broker,
-            links: ClusterService.Links
+            service: ClusterService
         ) {
             self.epoch = epoch
             self.startedAt = loop.time.now
@@ -46,7 +58,8 @@ final class VirtualNode: @unchecked Sendable {
             self.executor = executor
             self.broker = broker
             self.shard = broker.linkShard
-            self.links = links
+            self.links = service.state.value
+            self.service = service
         }
 
         var hub: LinkHub { self.links.hub }
@@ -77,15 +90,39 @@ final class VirtualNode: @unchecked Sendable {
         self.start = (loop, executor)
         Task(executorPreference: executor) {
             do {
+                // The boot epoch comes from the wall clock. Adjusting that keeps it equal to the stored epoch.
+                while !self.claimEpoch(self.clock.milliseconds) { self.clock.skipMillisecond() }
                 let broker = try await self.makeBroker(loop, executor)
+                let found = try await self.findReplicas()
                 guard !loop.isDead else { return }
-                self.process = try self.join(broker, loop, executor)
+                self.process = try self.join(broker, found: found, loop, executor)
                 self.start = nil
                 self.simulation.onStarted(self)
             } catch {
                 if !loop.isDead { self.simulation.breaks("\(self.name) cannot start: \(error)") }
             }
         }
+    }
+
+    /// Returns false if another node has used this boot epoch.
+    private func claimEpoch(_ epoch: UInt64) -> Bool {
+        guard self.simulation.epochOwners[epoch, default: self.index] == self.index else { return false }
+        self.simulation.epochOwners[epoch] = self.index
+        return true
+    }
+
+    private func findReplicas() async throws -> [OwnerCopies] {
+        var copies: [StoredCopy] = []
+        for storage in self.storedReplicas {
+            if let copy = try await StoredCopy(storage: storage, directory: nil) { copies.append(copy) }
+        }
+        return await OwnerCopies.group(copies, in: nil, self.logger)
+    }
+
+    /// Replaces the data directory of a stopped node, which loses its replicas.
+    func replaceDisk(with disk: MemoryStorage) {
+        self.disk = disk
+        self.storedReplicas = []
     }
 
     /// As `Broker.make`, on the virtual loop.
@@ -137,9 +174,17 @@ final class VirtualNode: @unchecked Sendable {
     }
 
     /// Opens the links, and accepts clients once the node has the tables of the others.
-    private func join(_ broker: Broker, _ loop: VirtualLoop, _ executor: VirtualExecutor) throws -> Process {
+    private func join(
+        _ broker: Broker,
+        found: [OwnerCopies],
+        _ loop: VirtualLoop,
+        _ executor: VirtualExecutor
+    ) throws -> Process {
         // Like gossip, for a clock that was set back since the last start: the boot epoch still grows.
         self.epoch = max(self.epoch + 1, broker.identity.bootEpoch)
+        while !self.claimEpoch(self.epoch) { self.epoch += 1 }
+        let replicas = self.replicaConfiguration(of: broker)
+        self.tags = replicas.tags
         let transport = VirtualTransport(
             network: self.simulation.network,
             loop: loop,
@@ -156,28 +201,61 @@ final class VirtualNode: @unchecked Sendable {
         ) { [unowned self] name, epoch in
             self.simulation.membership.confirmDead(name, epoch: epoch, by: self)
         }
-        if self.hasReplicas { self.beginCopies(of: broker, links.value, loop, executor) }
+        if self.hasReplicas {
+            configuration.replicas = replicas
+            links.value.beginCopies(
+                of: broker,
+                configuration,
+                found: found,
+                room: ReplicaRoom(always: nil),
+                maker: VirtualStandInMaker(node: self, host: broker, loop: loop, processExecutor: executor)
+            )
+        }
+        let service = ClusterService(
+            broker: broker,
+            state: links,
+            linkAddress: transport.address,
+            replicaTags: replicas.tags
+        )
         _ = links.value.hub.listen(host: "", port: 0)
         let shard = broker.shards[0]
         let listener = try ListenerContext(.init(host: "127.0.0.1", port: 1883), of: broker.shared.configuration)
         let address = try self.clientAddress
         let network = self.simulation.network
         let site = self.site
-        let serve = {
-            links.value.hub.whenInStep(within: .seconds(5)).assumeIsolated().whenComplete { _ in
-                guard !loop.isDead else { return }
-                shard.value.publishLeftWills()
-                network.listen(at: address, site: site, loop: loop) { channel in
-                    try channel.pipeline.syncOperations.addHandler(Connection(shard: shard.value, listener: listener))
-                }
+        let accept: () -> Void = {
+            shard.value.publishLeftWills()
+            network.listen(at: address, site: site, loop: loop) { channel in
+                try channel.pipeline.syncOperations.addHandler(Connection(shard: shard.value, listener: listener))
             }
+            self.isServing = true
+            self.simulation.tell("\(self.name) accepts clients")
         }
+        let serve = { Self.awaitCluster(service, loop, executor, then: accept) }
         if broker.hasHadCopies {
             self.loadSessions(of: broker, links.value.hub, loop, executor, then: serve)
         } else {
             serve()
         }
-        return Process(epoch: self.epoch, loop: loop, executor: executor, broker: broker, links: links.value)
+        return Process(epoch: self.epoch, loop: loop, executor: executor, broker: broker, service: service)
+    }
+
+    /// The waits of `ClusterNode.waitForOthers` after the sessions are loaded.
+    private static func awaitCluster(
+        _ service: ClusterService,
+        _ loop: VirtualLoop,
+        _ executor: VirtualExecutor,
+        then accept: @escaping () -> Void
+    ) {
+        let done = NIOLoopBound(accept, eventLoop: loop)
+        service.state.value.hub.whenInStep(within: .seconds(2)).whenSuccess { _ in
+            guard !loop.isDead else { return }
+            Task(executorPreference: executor) {
+                if !loop.isDead { await service.openLeftCopies(within: .seconds(2)) }
+                if !loop.isDead { await service.awaitFailoverRoutes(within: .seconds(10)) }
+                if !loop.isDead { done.value() }
+            }
+        }
     }
 
     /// With copies, another node may have taken over the sessions that are on the disk.
@@ -190,7 +268,7 @@ final class VirtualNode: @unchecked Sendable {
     ) {
         let done = NIOLoopBound(serve, eventLoop: loop)
         let hub = NIOLoopBound(hub, eventLoop: loop)
-        hub.value.whenFirstWords(within: .seconds(2), orAloneFor: nil).whenSuccess { taken in
+        hub.value.failover.whenFirstWords(within: .seconds(2), orAloneFor: nil).whenSuccess { taken in
             Task(executorPreference: executor) {
                 do {
                     let goneCount = try await broker.loadSessions(taken: taken?.batch, isOld: taken?.isOld == true)
@@ -202,28 +280,19 @@ final class VirtualNode: @unchecked Sendable {
                     if !loop.isDead { self.simulation.breaks("\(self.name) cannot load its sessions: \(error)") }
                 }
                 guard !loop.isDead else { return }
-                hub.value.beginLinks()
+                hub.value.failover.beginLinks()
                 done.value()
             }
         }
     }
 
-    private func beginCopies(
-        of broker: Broker,
-        _ links: ClusterService.Links,
-        _ loop: VirtualLoop,
-        _ executor: VirtualExecutor
-    ) {
-        var configuration = self.clusterConfiguration
-        configuration.replicas = ReplicaConfiguration(count: self.simulation.replicas, hasStorage: self.disk != nil)
-        configuration.replicas.isAutomatic = self.simulation.script == .deathAfterJoin
-        links.beginCopies(
-            of: broker,
-            configuration,
-            found: [],
-            room: ReplicaRoom(always: nil),
-            maker: VirtualStandInMaker(node: self, host: broker, loop: loop, processExecutor: executor)
-        )
+    /// Call this before replication begins, which advances the batch number.
+    private func replicaConfiguration(of broker: Broker) -> ReplicaConfiguration {
+        var replicas = ReplicaConfiguration(count: self.simulation.replicas, hasStorage: self.disk != nil)
+        replicas.isAutomatic = self.simulation.script == .deathAfterJoin
+        if self.disk != nil { replicas.lastBootEpoch = broker.lastBootEpoch }
+        replicas.lastBatch = broker.lastStoredBatch
+        return replicas
     }
 
     /// Each has a port of its own.
@@ -233,17 +302,18 @@ final class VirtualNode: @unchecked Sendable {
         return VirtualTransport(network: self.simulation.network, loop: loop, site: self.site, address: address)
     }
 
-    /// What other nodes know of it, as gossip would tell them.
-    var tags: [String: String] {
-        var replicas = ReplicaConfiguration(count: self.simulation.replicas, hasStorage: self.disk != nil)
-        if self.disk != nil { replicas.lastBootEpoch = self.process?.broker.lastBootEpoch ?? 0 }
-        return replicas.tags
-    }
-
     /// The process is killed.
     func end() {
         guard let process = self.process else { return }
         process.loop.isDead = true
+        if self.disk != nil {
+            let replicas: [any Storage] = process.hub.failover.keeper?.stores.compactMap(\.wholeStorage) ?? []
+            let promoted: [any Storage] = process.hub.failover.succession?.promotedStorages ?? []
+            self.storedReplicas = replicas + promoted
+        }
+        self.isServing = false
+        self.isClosingLinks = false
+        self.hasLeft = false
         self.earlierProcesses.append(process)
         self.process = nil
     }

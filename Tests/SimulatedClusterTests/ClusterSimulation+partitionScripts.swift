@@ -1,0 +1,139 @@
+import Protocol
+
+@testable import Cluster
+@testable import LocalBroker
+
+/// Scripts in which a running node is isolated, its replica node adopts its sessions provisionally, and the two copies
+/// are merged afterwards. Nothing excuses loss, duplicates or reordering.
+extension ClusterSimulation {
+    func stayConnectedBehindPartition(_ roles: Roles) {
+        self.ledger.reportsAllAnomalies = true
+        let subscriber = self.join(roles.owner, hasWill: true, subscribing: ["t/0"])
+        let publishers = self.nodes.map { self.join($0, subscribing: ["\(Self.willTopic)#"]) }
+        self.publishSteadily(by: publishers, seconds: 1)
+        self.isolate(roles.owner)
+        self.publishSteadily(by: publishers, seconds: 10)
+        self.waitForProvisionalSessions(of: [subscriber])
+        self.healPartition()
+        self.publishSteadily(by: publishers, seconds: 3)
+        self.waitForRecovery()
+        self.finalCheck = { [unowned self] in
+            if !self.ledger.hasStayedConnected(subscriber.index) {
+                self.breaks("\(subscriber.name) was disconnected")
+            }
+            self.expectNothing(
+                on: "\(Self.willTopic)\(subscriber.index)",
+                at: publishers,
+                "the will of a connected client"
+            )
+        }
+    }
+
+    func repeatPartitions(_ roles: Roles) {
+        self.ledger.reportsAllAnomalies = true
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        subscriber.drop()
+        let publishers = self.nodes.map { self.join($0, isKept: false) }
+        for _ in 0..<3 where self.broken == nil {
+            self.publishSteadily(by: publishers, seconds: 1)
+            self.isolate(roles.owner)
+            self.publishSteadily(by: publishers, seconds: 6)
+            self.healPartition()
+            self.waitForRecovery()
+        }
+    }
+
+    /// One subscriber stays connected, and the other is offline when the partition heals.
+    func unsubscribeBehindPartition(_ roles: Roles) {
+        self.ledger.reportsAllAnomalies = true
+        let subscribers = (0..<2).map { _ in self.join(roles.owner, subscribing: ["t/0", "t/1"]) }
+        let publisher = self.join(roles.third, isKept: false)
+        self.isolate(roles.owner)
+        self.waitForProvisionalSessions(of: subscribers)
+        for subscriber in subscribers { subscriber.unsubscribe(from: "t/1") }
+        self.wait("UNSUBACK arrives") { subscribers.allSatisfy { !$0.isUnsubscribing } }
+        for index in self.ledger.subscriptions.indices where self.ledger.subscriptions[index].filter == "t/1" {
+            self.ledger.subscriptions[index].isUnsubscribed = true
+        }
+        subscribers[1].drop()
+        self.publishSteadily(by: [publisher], seconds: 1)
+        self.healPartition()
+        self.waitForRecovery()
+        for topic in ["t/0", "t/1"] { self.send(3, on: topic, by: publisher) }
+        self.finalCheck = { [unowned self] in
+            self.expectNothing(on: "t/1", at: subscribers, "although it has unsubscribed")
+        }
+    }
+
+    /// When the partition heals, the first client is connected with a new session, the second is offline with a new
+    /// session, and the third has no session at all.
+    func cleanStartBehindPartition(_ roles: Roles) {
+        self.ledger.reportsAllAnomalies = true
+        let subscribers = (0..<3).map { _ in self.join(roles.owner, subscribing: ["t/0"]) }
+        for subscriber in subscribers { subscriber.drop() }
+        let publisher = self.join(roles.third, isKept: false)
+        self.publishSteadily(by: [publisher], seconds: 1)
+        self.isolate(roles.owner)
+        self.publishSteadily(by: [publisher], seconds: 5)
+        self.waitForProvisionalSessions(of: subscribers)
+        let ended = subscribers[2]
+        ended.sessionExpirySeconds = 0
+        for subscriber in subscribers {
+            self.wishes[subscriber.index] = [(filter: "t/1", qos: .exactlyOnce)]
+            subscriber.startsClean = true
+            subscriber.expectsNewSession = true
+            self.move(subscriber, to: roles.owner)
+        }
+        self.wait("the new sessions are subscribed") {
+            self.ledger.subscriptions.allSatisfy { $0.acknowledgedAt != nil }
+        }
+        for subscriber in subscribers.dropFirst() { subscriber.drop() }
+        ended.sessionExpirySeconds = 3_600
+        ended.expectsNewSession = true
+        self.publishSteadily(by: [publisher], seconds: 1)
+        self.healPartition()
+        self.waitForRecovery()
+        for topic in ["t/0", "t/1"] { self.send(3, on: topic, by: publisher) }
+        self.finalCheck = { [unowned self] in
+            self.expectNothing(on: "t/0", at: subscribers, "which belongs to a session that Clean Start ended")
+        }
+    }
+
+    private func publishSteadily(by publishers: [VirtualClient], seconds: Int) {
+        for _ in 0..<(2 * seconds) {
+            self.runWhileSound(milliseconds: 500)
+            for publisher in publishers { self.send(1, by: publisher) }
+        }
+    }
+
+    private func waitForProvisionalSessions(of clients: [VirtualClient]) {
+        self.wait("the sessions are adopted provisionally") {
+            clients.allSatisfy { client in
+                self.living.contains { $0.process?.shard.sessions[client.clientID]?.state.provisional != nil }
+            }
+        }
+    }
+
+    private func healPartition() {
+        self.tell("the partition heals")
+        self.network.healAll()
+        self.membership.lookAtAll()
+    }
+
+    private func waitForRecovery() {
+        self.wait("all nodes are linked and all messages are acknowledged", stepMilliseconds: 50) {
+            self.isWhole && self.clients.allSatisfy { !$0.hasUnacknowledged }
+        }
+        self.waitForReplicas()
+        // Sessions are merged only after the links are up.
+        self.runWhileSound(milliseconds: 2_000)
+    }
+
+    private func expectNothing(on topic: String, at clients: [VirtualClient], _ reason: String) {
+        for client in clients {
+            let received = self.ledger.clients[client.index].received.map(\.message)
+            guard let number = received.first(where: { self.ledger.messages[$0].topic == topic }) else { continue }
+            self.breaks("\(client.name) receives \(self.ledger.words(number)), \(reason)")
+        }
+    }
+}
