@@ -32,9 +32,10 @@ package struct ClusterConfiguration: Sendable {
 
 extension ClusterConfiguration {
     /// The same, for a node that has the sessions of an earlier process.
-    func goingOn(after lastBootEpoch: UInt64) -> ClusterConfiguration {
+    func goingOn(after lastBootEpoch: UInt64, batch: UInt64) -> ClusterConfiguration {
         var configuration = self
         configuration.replicas.lastBootEpoch = lastBootEpoch
+        configuration.replicas.lastBatch = batch
         return configuration
     }
 }

@@ -71,6 +71,16 @@ package final class ClusterService: Sendable {
         self.replicaTags = replicaTags
     }
 
+    /// Wraps links that were made with `makeLinks`.
+    convenience init(
+        broker: Broker,
+        state: NIOLoopBound<Links>,
+        linkAddress: SocketAddress,
+        replicaTags: [String: String]
+    ) {
+        self.init(broker: broker, state: state, ring: Ring(), linkAddress: linkAddress, replicaTags: replicaTags)
+    }
+
     package var linkPort: Int { self.linkAddress.port ?? 0 }
 
     // MARK: Starting and stopping
@@ -90,7 +100,7 @@ package final class ClusterService: Sendable {
         guard (1...255).contains(configuration.name.utf8.count) else {
             throw ClusterError.invalidName(configuration.name)
         }
-        let configuration = configuration.goingOn(after: broker.lastBootEpoch)
+        let configuration = configuration.goingOn(after: broker.lastBootEpoch, batch: broker.lastStoredBatch)
         let loop = broker.linkLoop
         let ring = Ring()
         let bound = try await loop.submit {
@@ -155,7 +165,7 @@ package final class ClusterService: Sendable {
             generator: generator
         )
         for position in broker.peerPositions { hub.restore(position) }
-        hub.firstWords = configuration.lastBootEpoch.map { FirstWords(bootEpoch: $0) }
+        hub.failover.firstWords = configuration.lastBootEpoch.map { FirstWords(bootEpoch: $0) }
         let links = NIOLoopBound(Links(host: host, hub: hub), eventLoop: loop)
         let routes = RouteObserver(loop: loop, links: links)
         var settings = TakeoverCore.Settings()
@@ -171,6 +181,8 @@ package final class ClusterService: Sendable {
         )
         links.value.takeover = takeover
         hub.observer = takeover
+        hub.failover.broker = broker
+        hub.failover.isMerging = { [weak takeover] in takeover?.isMerging ?? false }
         host.onFirstPeer = { [unowned hub] in
             hub.ownTableChanged(broker.observe(routes).map(TableChange.init))
             broker.setSessionClaims(ClaimForwarder(loop: loop, shell: NIOLoopBound(takeover, eventLoop: loop)))
@@ -207,13 +219,13 @@ package final class ClusterService: Sendable {
     ) async -> LinkHello.Successor? {
         // Fails only if the loop is gone.
         (try? await self.loop.flatSubmit {
-            self.state.value.hub.whenFirstWords(within: timeout, orAloneFor: patience)
+            self.state.value.hub.failover.whenFirstWords(within: timeout, orAloneFor: patience)
         }.get()) ?? nil
     }
 
     /// Opens and accepts links from now on, if they have waited for the broker's sessions.
     package func beginLinks() {
-        self.loop.execute { self.state.value.hub.beginLinks() }
+        self.loop.execute { self.state.value.hub.failover.beginLinks() }
     }
 
     /// Waits until the broker has the subscriptions and retained messages of all members found so far, so that the
@@ -234,8 +246,9 @@ package final class ClusterService: Sendable {
     /// Has `firstSync` return at once, as the node is not going to serve clients.
     package func endFirstSync() {
         self.loop.execute {
-            self.state.value.hub.finishFirstWords()
+            self.state.value.hub.failover.finishFirstWords()
             self.state.value.hub.finishFirstSync(false)
+            self.state.value.hub.isStartAbandoned = true
         }
     }
 
@@ -303,6 +316,7 @@ extension LinkHub {
             port > 0,
             let address = try? SocketAddress(ipAddress: member.address, port: Int(port))
         else { return self.memberGone(name: member.name, epoch: member.bootEpoch ?? .max) }
+        if member.tags[ReplicaConfiguration.countTag] != nil { self.failover.broker?.enableReconciliation() }
         self.memberAlive(name: member.name, epoch: epoch, address: address)
     }
 }

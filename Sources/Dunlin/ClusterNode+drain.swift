@@ -10,6 +10,8 @@ import Synchronization
 extension ClusterNode {
     /// How long it may take until other nodes have the sessions of absent clients.
     private static let sessionsTime = TimeAmount.seconds(15)
+    /// How much of that may be spent on adopting the sessions of a node that has just failed.
+    private static let failoverTime: TimeAmount = .seconds(8)
 
     /// How long a stop may take behind its notice, except for the last writes to the disk. Whoever stops a node must not kill it before.
     package static func stopTimeMax(drainSeconds: Int) -> TimeAmount {
@@ -48,10 +50,12 @@ extension ClusterNode {
         }
         self.logger.notice("draining clients to other nodes before stopping\(hint)")
         await self.broker.drainClients(over: .seconds(Int64(self.configuration.drainSeconds)), to: servers)
+        guard let cluster else { return }
+        let deadline: NIODeadline = .now() + Self.sessionsTime
+        await cluster.finishFailovers(within: Self.failoverTime)
         // Leave out nodes that have begun to stop meanwhile.
         let others = Set(ClientServers.members(await ring.members()).filter { !$0.isLocal }.map(\.name))
-        guard let cluster else { return }
-        let (all, left) = await cluster.giveSessionsAway(to: others, within: Self.sessionsTime)
+        let (all, left) = await cluster.giveSessionsAway(to: others, within: deadline - .now())
         guard all > 0 || left > 0 else { return }
         self.logger.log(
             level: left == 0 ? .notice : .warning,

@@ -10,6 +10,8 @@ import Support
 /// A node joins the cluster before it serves clients.
 extension ClusterNode {
     private static let firstSyncTimeout = TimeAmount.seconds(2)
+    /// Enough to declare a host dead and promote its replica.
+    private static let failoverTimeout: TimeAmount = .seconds(10)
     private static let namesOfLineMax = 8
 
     /// Waits until this node has the others' data, so that its first clients miss nothing. For a bounded time, as the
@@ -29,6 +31,9 @@ extension ClusterNode {
             await cluster.firstSync(within: Self.firstSyncTimeout, orAloneFor: rest)
         }
         if !self.isEnding { await cluster.openLeftCopies(within: Self.firstSyncTimeout) }
+        if !self.isEnding {
+            await self.untilEnd(cluster) { await cluster.awaitFailoverRoutes(within: Self.failoverTimeout) }
+        }
         guard !isInStep, !self.isEnding else { return }
         let isAlone = await !ring.members().contains { !$0.isLocal && $0.isReachable }
         guard knowsOthers || !isAlone else { return }

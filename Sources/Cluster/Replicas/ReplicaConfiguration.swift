@@ -13,6 +13,8 @@ package struct ReplicaConfiguration: Sendable, Hashable {
     package var directory: String?
     /// The boot epoch whose sessions the node goes on with; 0 for none.
     package var lastBootEpoch: UInt64 = 0
+    /// The last batch in its storage at startup. A replica that has later ones must not be discarded.
+    package var lastBatch: UInt64 = 0
 
     package init(
         count: Int = 0,
@@ -44,6 +46,8 @@ extension ReplicaConfiguration {
     static let zoneTag = "zone"
     static let storageTag = "storage"
     static let lastBootEpochTag = "after"
+    /// Not among `tagNames`, as that would reject configurations that earlier releases accept.
+    static let lastBatchTag: String = "after-batch"
 
     /// The names of the tags that `tags` may have.
     package static let tagNames = [Self.countTag, Self.zoneTag, Self.storageTag, Self.lastBootEpochTag]
@@ -61,6 +65,7 @@ extension ReplicaConfiguration {
         tags[Self.zoneTag] = self.zone
         if self.hasStorage { tags[Self.storageTag] = "1" }
         if self.lastBootEpoch > 0 { tags[Self.lastBootEpochTag] = "\(self.lastBootEpoch)" }
+        if self.lastBootEpoch > 0 { tags[Self.lastBatchTag] = "\(self.lastBatch)" }
         return tags
     }
 }

@@ -55,6 +55,8 @@ package struct ReplicaStatus: Sendable, Equatable {
     /// Answers to clients that went out while no backup was in step, and for how many seconds that was so.
     package var unsafeAnswers: UInt64 = 0
     package var aloneSeconds: UInt64 = 0
+    /// Messages for the persistent sessions of unreachable nodes that are only in this node's memory.
+    package var unsafeBacklog: Int = 0
 
     package init() {}
 }

@@ -38,12 +38,12 @@ struct TakenOver {
     }
 }
 
-extension LinkHub {
+extension FailoverCoordinator {
     /// Whether a member's link is refused for now, as it would bring what is for the sessions that this node had.
     func mustWait(_ hello: LinkHello) -> Bool {
         guard let takenOver = self.takenOver else { return false }
-        let former = NodeID(name: self.configuration.name, epoch: takenOver.successor.epoch)
-        return takenOver.mustWait(hello, isStandInOpen: self.isStoodInFor(former), now: self.loop.now)
+        let former = NodeID(name: self.hub.configuration.name, epoch: takenOver.successor.epoch)
+        return takenOver.mustWait(hello, isStandInOpen: self.isStoodInFor(former), now: self.hub.loop.now)
     }
 
     /// Waits until all members that are found have said hello.
@@ -54,13 +54,13 @@ extension LinkHub {
         within timeout: TimeAmount,
         orAloneFor patience: TimeAmount?
     ) -> EventLoopFuture<LinkHello.Successor?> {
-        guard self.firstWords != nil else { return self.loop.makeSucceededFuture(nil) }
-        let promise = self.loop.makePromise(of: LinkHello.Successor?.self)
+        guard self.firstWords != nil else { return self.hub.loop.makeSucceededFuture(nil) }
+        let promise = self.hub.loop.makePromise(of: LinkHello.Successor?.self)
         self.firstWords?.promise = promise
-        self.loop.assumeIsolated().scheduleTask(in: timeout) { [weak self] in self?.finishFirstWords() }
+        self.hub.loop.assumeIsolated().scheduleTask(in: timeout) { [weak self] in self?.finishFirstWords() }
         if let patience {
-            self.loop.assumeIsolated().scheduleTask(in: patience) { [weak self] in
-                if let self, self.peers.isEmpty { self.finishFirstWords() }
+            self.hub.loop.assumeIsolated().scheduleTask(in: patience) { [weak self] in
+                if let self, self.hub.peers.isEmpty { self.finishFirstWords() }
             }
         }
         self.finishFirstWordsIfHeard()
@@ -68,8 +68,8 @@ extension LinkHub {
     }
 
     func finishFirstWordsIfHeard() {
-        guard let words = self.firstWords, !self.peers.isEmpty, words.heard.isSuperset(of: self.peers.keys),
-            self.knowsAllMembers
+        guard let words = self.firstWords, !self.hub.peers.isEmpty, words.heard.isSuperset(of: self.hub.peers.keys),
+            self.hub.knowsAllMembers
         else { return }
         self.finishFirstWords()
     }
@@ -82,9 +82,9 @@ extension LinkHub {
     func beginLinks() {
         self.finishFirstWords()
         if let successor = self.firstWords?.successor {
-            self.takenOver = TakenOver(successor: successor, since: self.loop.now)
+            self.takenOver = TakenOver(successor: successor, since: self.hub.loop.now)
         }
         self.firstWords = nil
-        for peer in self.peers.values.sorted(by: { $0.name < $1.name }) { peer.outgoing.connect() }
+        for peer in self.hub.peers.values.sorted(by: { $0.name < $1.name }) { peer.outgoing.connect() }
     }
 }

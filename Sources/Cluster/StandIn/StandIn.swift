@@ -34,6 +34,8 @@ final class StandIn: Sendable {
     /// The same if it has wills. A member links with it only once that has declared the owner dead too, and its subscribers
     /// would miss them. With the barrier this stays below the time that claims wait for a stand-in.
     private static let syncTimeMaxForWills = TimeAmount.seconds(3)
+    /// How long adoption waits for all members to link with it, which each does once it has declared the primary dead.
+    private static let agreementTimeMax: TimeAmount = .seconds(5)
     /// Another round of giving sessions away follows until none is left.
     private static let roundTimeMax = TimeAmount.minutes(1)
     private static let pause = TimeAmount.milliseconds(50)
@@ -110,9 +112,16 @@ final class StandIn: Sendable {
         await self.cluster.releaseClaims()
     }
 
+    /// The primary is proven dead after all, so nothing is postponed any longer.
+    func confirmDeath() async {
+        guard !self.notice.isOwnerDead, !Task.isCancelled else { return }
+        self.broker.onProvenDead(bootEpoch: self.notice.owner.epoch)
+        await self.broker.acceptClients()
+    }
+
     /// Gives all sessions to a node. Returns when none is left, or the task is cancelled.
     func giveAll(to node: String) async {
-        if !self.notice.isOwnerDead, !Task.isCancelled { await self.broker.acceptClients() }
+        if !self.notice.isOwnerDead { await self.cluster.wait(atMost: Self.agreementTimeMax) { $0.isInStep } }
         while !Task.isCancelled {
             let (_, left) = await self.cluster.giveSessionsAway(to: [node], within: Self.roundTimeMax)
             guard left == 0 else { continue }
@@ -122,15 +131,23 @@ final class StandIn: Sendable {
         }
     }
 
-    /// - Parameter deletes: whether nobody needs the sessions any more.
-    func stop(deletes: Bool) async {
+    /// Closes the storage without deleting it.
+    ///
+    /// - Returns: how many messages it has stored since its promotion.
+    @discardableResult
+    func stop() async -> UInt64 {
         let tasks = self.tasks.withLock { $0.take() } ?? []
         for task in tasks { task.cancel() }
         await self.cluster.stop()
         for task in tasks { await task.value }
+        let stored: UInt64? = await self.cluster.run { [broker] in broker.storedMessageCount }
         await self.broker.stop()
+        return stored ?? 0
+    }
+
+    func deleteStorage() {
         // What cannot be deleted is deleted with the next copy.
-        if deletes, let directory = self.directory { try? FileManager.default.removeItem(atPath: directory) }
+        if let directory = self.directory { try? FileManager.default.removeItem(atPath: directory) }
     }
 }
 
@@ -139,15 +156,16 @@ extension ClusterService {
     fileprivate func follow(_ view: StandIn.View, for owner: NodeID) {
         self.loop.execute {
             let hub = self.state.value.hub
-            hub.standsInFor = owner
-            hub.successors = view.successors
-            hub.opening = view.open
+            hub.failover.standsInFor = owner
+            hub.failover.core.successors = view.successors
+            hub.failover.core.opening = view.open
             let names = Set(view.members.map(\.node.name))
-            for peer in hub.peers.values where !names.contains(peer.name) && !hub.isStandIn(peer.name) {
+            for peer in hub.peers.values where !names.contains(peer.name) && !hub.failover.isStandIn(peer.name) {
                 hub.memberGone(name: peer.name, epoch: peer.epoch)
             }
             for (name, gone) in hub.gone
-            where gone.isSilent && !names.contains(name) && !view.silent.contains(name) && !hub.isStandIn(name) {
+            where gone.isSilent && !names.contains(name) && !view.silent.contains(name) && !hub.failover.isStandIn(name)
+            {
                 hub.onProvenDead(NodeID(name: name, epoch: gone.epoch))
             }
             for member in view.members.sorted(by: { $0.node < $1.node }) {
@@ -158,7 +176,7 @@ extension ClusterService {
 
     /// Runs something on the links' loop. Returns nil if that is gone: what is submitted to it then never ends.
     @discardableResult
-    fileprivate func run<Value: Sendable>(
+    func run<Value: Sendable>(
         in time: TimeAmount = .zero,
         _ body: @escaping @Sendable () -> Value
     ) async -> Value? {

@@ -27,3 +27,14 @@ package struct StandInNotice: Hashable, Sendable {
         LinkHello.Successor(epoch: self.owner.epoch, batch: self.batch, isOld: self.isOld)
     }
 }
+
+/// A stand-in as another node knows it.
+struct KnownStandIn {
+    let notice: StandInNotice
+    /// The member in whose process it is.
+    let host: String
+    /// It has ended.
+    var isOver = false
+    /// Another one of the same owner, which counts if this one ends before it is done.
+    var rival: (notice: StandInNotice, host: String)?
+}

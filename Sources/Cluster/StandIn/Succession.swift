@@ -12,7 +12,10 @@ final class Succession {
         /// Who had sessions in it.
         let clients: ClientIndex
         var isOwnerDead: Bool
+        var copy: StoredCopy?
         var standIn: StandIn?
+        /// Its sessions are to be handed to this node.
+        var isAdopting: Bool = false
         /// It has other nodes' tables, or has waited long enough for them.
         var isServing = false
         var giving: Task<Void, Never>?
@@ -46,6 +49,12 @@ final class Succession {
     private var awaited: (owners: Set<NodeID>, promise: EventLoopPromise<Void>)?
     /// Tells whether a member has the sessions of its last boot epoch.
     var goesOn: (String) -> Bool = { _ in true }
+    /// The last batch that a member found in its storage at startup.
+    var startBatch: (String) -> UInt64? = { _ in nil }
+    /// Messages that promoted replicas have stored. They had no replica until their sessions were adopted.
+    private(set) var unsafeMessages: UInt64 = 0
+    /// The node is draining, and must hand on the sessions in its replicas even if that causes duplicates.
+    private var isLeaving: Bool = false
     /// Up to which batch the backups of this node have its copy, if a member is none of them.
     var copiedElsewhere: (String) -> UInt64? = { _ in nil }
     /// This node's backups that are in step; nil if it wants only one.
@@ -76,17 +85,51 @@ final class Succession {
         }.sorted { $0.owner < $1.owner }
     }
 
+    /// For the simulator, which carries them over to the next process.
+    var promotedStorages: [any Storage] { self.opened.values.compactMap(\.copy?.storage) }
+
+    /// The primaries whose replicas this node would promote, or has promoted.
+    private var heldReplicas: [NodeID] { (self.keeper.wholeOwners.filter(self.isNewest) + self.opened.keys).sorted() }
+
+    var hasSessionsToAdopt: Bool { !self.opened.isEmpty || self.heldReplicas.contains(where: self.core.isAbsent) }
+
+    private var adoptsEarly: Bool { self.hub.failover.core.adoptsEarly || self.isLeaving }
+
+    func prepareToLeave() {
+        self.isLeaving = true
+    }
+
     // MARK: Members
 
     func onAlive(_ node: NodeID) {
-        guard !self.hub.isStandIn(node.name) else { return }
-        self.core.onAlive(node, goesOn: self.goesOn(node.name))
+        guard !self.hub.failover.isStandIn(node.name) else { return }
+        var goesOn: Bool = self.goesOn(node.name)
+        // The member is about to replace its replica, which may have data that the member lacks.
+        if let owner = self.keeper.wholeOwners.first(where: { $0.name == node.name }) {
+            if self.keeper.wasPromoted(node.name) {
+                self.salvage(owner)
+            } else if owner.epoch < node.epoch, self.startBatch(node.name) ?? .max < self.keeper.batch(of: node.name) {
+                goesOn = false
+                self.core.onGone(owner, isDead: true, now: self.hub.loop.now)
+                self.core.onClient(of: owner, now: self.hub.loop.now)
+            }
+        }
+        self.core.onAlive(node, goesOn: goesOn)
+        self.decide()
+    }
+
+    /// The operator states that a host will not return.
+    func onForgotten(_ name: String) {
+        for owner in self.heldReplicas where owner.name == name {
+            self.core.onGone(owner, isDead: true, now: self.hub.loop.now)
+        }
+        self.keeper.removeUnusable { $0 == name }
         self.decide()
     }
 
     /// - Parameter address: where the node accepted links.
     func onGone(_ node: NodeID, isDead: Bool, address: SocketAddress) {
-        guard !self.hub.isStandIn(node.name), !self.isStopping else { return }
+        guard !self.hub.failover.isStandIn(node.name), !self.isStopping else { return }
         if !isDead { self.seekProof(of: node, at: address) }
         self.core.onGone(node, isDead: isDead, now: self.hub.loop.now)
         self.decide()
@@ -116,12 +159,27 @@ final class Succession {
             if let notice = opened.standIn?.notice, !opened.isClosing { self.send(.standIn(notice), to: peer) }
         }
         self.tellOfBackups(peer)
+        self.announceReplicas(to: peer)
         // The peer will never hear of a stand-in that is just ending, so it must hear that its sessions have moved.
-        var successors = self.hub.successors
-        for (owner, opened) in self.opened where opened.isClosing && opened.isGiven && self.hub.isStoodInFor(owner) {
+        var successors = self.hub.failover.core.successors
+        for (owner, opened) in self.opened
+        where opened.isClosing && opened.isGiven && self.hub.failover.isStoodInFor(owner) {
             successors[owner.name] = opened.standIn?.notice.successor
         }
         self.send(.successors(successors), to: peer)
+    }
+
+    /// Tells all peers which replicas are here if that has changed, and a newly linked one in any case.
+    private func announceReplicas(to newPeer: String? = nil) {
+        let held: [NodeID] = self.heldReplicas
+        let before: [NodeID]? = self.hub.failover.core.heldReplicas.updateValue(
+            held,
+            forKey: self.hub.configuration.name
+        )
+        for peer in self.hub.peers.keys.sorted()
+        where (held != before || peer == newPeer) && self.hub.hasIdentities(peer) {
+            self.send(.heldReplicas(held), to: peer)
+        }
     }
 
     /// Former backups must not open what they still have.
@@ -150,7 +208,7 @@ final class Succession {
         for owner in self.order.duties
         where self.core.isAbsent(owner) && self.opened[owner] == nil && !whole.contains(owner) {
             self.order.onNoCopy(of: owner, at: self.hub.configuration.name)
-            if !self.hub.hasSuccessor(owner) { self.sendToAll(.noCopy(owner: owner)) }
+            if !self.hub.failover.hasSuccessor(owner) { self.sendToAll(.noCopy(owner: owner)) }
         }
         self.order.keep { name in
             self.hub.peers[name] != nil || self.hub.gone[name] != nil || whole.contains { $0.name == name }
@@ -166,21 +224,32 @@ final class Succession {
     private func closeOutdated() {
         for (owner, opened) in self.opened {
             guard let notice = opened.standIn?.notice else { continue }
-            let counted = self.hub.standIns[owner]
+            let counted = self.hub.failover.core.standIns[owner]
             if counted?.notice.node != notice.node || counted?.isOver == true { self.close(owner, isDone: false) }
         }
-        for owner in self.keeper.wholeOwners where self.hub.hasSuccessor(owner) { self.keeper.discard(owner.name) }
+        for owner in self.keeper.wholeOwners where self.isRecovered(owner) {
+            if self.keeper.wasPromoted(owner.name) { self.salvage(owner) } else { self.keeper.discard(owner.name) }
+        }
+        self.keeper.removeUnusable { self.hub.peers[$0] == nil && self.hub.failover.core.successors[$0] != nil }
+    }
+
+    /// Whether a completed failover has recovered every acknowledged message that the replica here has.
+    private func isRecovered(_ owner: NodeID) -> Bool {
+        // A replica in the primary's list was in sync, even if it lacks the last unacknowledged batches.
+        let wasInSync: Bool =
+            self.hub.failover.core.adopters[owner.name].map { self.order.isInSync($0, for: owner) } ?? false
+        return self.hub.failover.core.isRecovered(owner, through: wasInSync ? 0 : self.keeper.batch(of: owner.name))
     }
 
     /// Whether the copy of an owner is the newest one, as far as is known.
     private func isNewest(_ owner: NodeID) -> Bool {
-        !self.hub.hasSuccessor(owner) && !self.hub.isOpenElsewhere(owner, since: self.keeper.batch(of: owner.name))
+        !self.isRecovered(owner) && !self.hub.failover.isOpenElsewhere(owner, since: self.keeper.batch(of: owner.name))
     }
 
     /// Owners that may have had another backup before they died, and members that could know it have not said so. Also those
     /// with a backup that comes before this node and is only silent: it may be taking over on its side.
     private var doubtful: Set<NodeID> {
-        let untold = self.hub.untoldMembers
+        let untold = self.hub.failover.untoldMembers
         return self.core.dead.filter { owner in
             let isNext = self.order.isNext(for: owner) { self.hub.gone[$0.name]?.isSilent == true }
             return !isNext
@@ -196,16 +265,17 @@ final class Succession {
             hub.peers[owner.name]?.epoch == owner.epoch && hub.peers[owner.name]?.outgoing.phase == .up
         }
         self.decide()
+        self.announceReplicas()
         for opened in self.opened.values { opened.standIn?.follow(self.view) }
-        // Members that are out of reach may still have messages for its sessions.
-        guard !self.hub.hasSilentMembers else { return }
+        // Unreachable members may still have messages for its sessions, and older releases cannot redirect them.
+        guard self.adoptsEarly || !self.hub.failover.hasSilentMembers else { return }
         for (owner, opened) in self.opened where opened.isGiven { self.close(owner, isDone: true) }
     }
 
     /// This node and its peers, for a stand-in. Stand-ins find each other through their hosts.
     private var view: StandIn.View {
         var members: Set<StandIn.Member> = []
-        for peer in self.hub.peers.values where !self.hub.isStandIn(peer.name) {
+        for peer in self.hub.peers.values where !self.hub.failover.isStandIn(peer.name) {
             let node = NodeID(name: peer.name, epoch: peer.epoch)
             members.insert(StandIn.Member(node: node, address: peer.outgoing.address))
         }
@@ -217,13 +287,13 @@ final class Succession {
         return StandIn.View(
             members: members,
             silent: silent,
-            successors: self.hub.successors,
-            open: self.hub.openCopies
+            successors: self.hub.failover.core.successors,
+            open: self.hub.failover.core.openCopies
         )
     }
 
     func send(_ message: TakeoverMessage, to peer: String) {
-        if self.hub.knowsStandIns(peer) { self.hub.send(control: message.encode(), to: peer) }
+        if self.hub.failover.knowsStandIns(peer) { self.hub.send(control: message.encode(), to: peer) }
     }
 
     private func sendToAll(_ message: TakeoverMessage) {
@@ -236,7 +306,7 @@ final class Succession {
     func onClient(_ clientID: String) -> [NodeID] {
         // One that another backup has opened may be needed yet, if that dies.
         let kept = self.keeper.owners(of: clientID).filter {
-            self.isNewest($0) || self.hub.hasSeveralCopies($0.name) && !self.hub.hasSuccessor($0)
+            self.isNewest($0) || self.hub.failover.hasSeveralCopies($0.name) && !self.hub.failover.hasSuccessor($0)
         }
         let client = ClientIndex.hash(clientID)
         let opened = self.opened.filter { !$0.value.isClosing && $0.value.clients.contains(client) }.keys
@@ -272,10 +342,16 @@ final class Succession {
     private func decide() {
         guard !self.isStopping else { return }
         let copies = self.keeper.wholeOwners.filter { self.isNewest($0) && self.isNext(for: $0) }
-        for instruction in self.core.decide(copies: copies, doubtful: self.doubtful, now: self.hub.loop.now) {
+        for instruction in self.core.decide(
+            copies: copies,
+            doubtful: self.doubtful,
+            adoptsEarly: self.adoptsEarly,
+            now: self.hub.loop.now
+        ) {
             switch instruction {
             case .open(let owner, let isOwnerDead): self.open(owner, isOwnerDead: isOwnerDead)
             case .settle(let owner): self.settle(owner)
+            case .adopt(let owner): self.adopt(owner)
             case .close(let owner): self.close(owner, isDone: false)
             }
         }
@@ -285,7 +361,7 @@ final class Succession {
         let opened = Opened(clients: self.keeper.clients(of: owner.name), isOwnerDead: isOwnerDead)
         self.opened[owner] = opened
         // The owner may be back before the copy is open.
-        self.hub.opening[owner] = LinkHello.Successor(
+        self.hub.failover.core.opening[owner] = LinkHello.Successor(
             epoch: owner.epoch,
             batch: self.keeper.batch(of: owner.name),
             isOld: self.keeper.isOld(owner.name)
@@ -294,6 +370,7 @@ final class Succession {
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
         self.keeper.takeOut(owner.name) { [maker, logger = self.hub.logger] copy in
             guard var copy else { return bound.value.onClosed(owner) }
+            bound.value.opened[owner]?.copy = copy
             copy.turn = bound.value.order.predecessors(for: owner).count
             Task(executorPreference: maker.executor) { [copy] in
                 do {
@@ -321,11 +398,11 @@ final class Succession {
             "replica promoted; this node now serves the sessions of an unavailable node",
             metadata: ["owner": "\(notice.owner.name)", "dead": "\(opened.isOwnerDead)"]
         )
-        if self.hub.hasSeveralCopies(notice.owner.name) { self.hub.awaitCopies(of: notice.node.name) }
+        if self.hub.failover.hasSeveralCopies(notice.owner.name) { self.hub.failover.awaitCopies(of: notice.node.name) }
         standIn.begin(with: self.view)
         self.sendToAll(.standIn(notice))
-        self.hub.onStandIn(notice, at: self.hub.configuration.name)
-        self.hub.opening[notice.owner] = nil
+        self.hub.failover.onStandIn(notice, at: self.hub.configuration.name)
+        self.hub.failover.core.opening[notice.owner] = nil
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
         standIn.start(on: self.maker.executor) {
             await standIn.serve()
@@ -336,13 +413,24 @@ final class Succession {
     private func onServing(_ owner: NodeID) {
         self.noteOpen(owner)
         self.opened[owner]?.isServing = true
+        self.closeOutdated()
         if self.opened[owner]?.isOwnerDead == true { self.settle(owner) }
+        if self.opened[owner]?.isAdopting == true { self.adopt(owner) }
     }
 
     /// This node takes over the sessions for good.
     private func settle(_ owner: NodeID) {
         guard let opened = self.opened[owner] else { return }
         opened.isOwnerDead = true
+        if let standIn = opened.standIn, opened.isServing, !opened.isClosing {
+            standIn.start(on: self.maker.executor) { await standIn.confirmDeath() }
+        }
+        self.adopt(owner)
+    }
+
+    private func adopt(_ owner: NodeID) {
+        guard let opened = self.opened[owner] else { return }
+        opened.isAdopting = true
         // Before that it knows neither who subscribes to wills nor which sessions have moved already.
         guard let standIn = opened.standIn, opened.isServing, opened.giving == nil, !opened.isClosing else { return }
         let name = self.hub.configuration.name
@@ -352,7 +440,7 @@ final class Succession {
             guard !Task.isCancelled else { return }
             bound.eventLoop.execute {
                 bound.value.opened[owner]?.isGiven = true
-                bound.value.hub.onCopied(standIn.notice.node.name)
+                bound.value.hub.failover.onCopied(standIn.notice.node.name)
             }
         }
     }
@@ -373,11 +461,41 @@ final class Succession {
         if !isDone { self.announceEnd(of: notice.node, isDone: false) }
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
         let deletes = !self.isStopping
+        let copy: StoredCopy? = isDone || !self.adoptsEarly ? nil : self.opened[notice.owner]?.copy
         self.opened[notice.owner]?.ending = Task(executorPreference: self.maker.executor) {
-            await standIn.stop(deletes: deletes)
+            let stored: UInt64 = await standIn.stop()
+            let unfinished: StoredCopy? = stored > 0 || copy?.head.wasPromoted == true ? copy : nil
+            if deletes, unfinished == nil { standIn.deleteStorage() }
             bound.eventLoop.execute {
+                bound.value.unsafeMessages += stored
                 if isDone { bound.value.announceEnd(of: notice.node, isDone: true) }
-                bound.value.onClosed(notice.owner)
+                bound.value.promoteDetached(unfinished, of: notice.owner)
+            }
+        }
+    }
+
+    /// Recovers the messages of a replica that an earlier process had promoted, although the sessions are elsewhere now.
+    private func salvage(_ owner: NodeID) {
+        guard self.opened[owner] == nil else { return }
+        self.opened[owner] = Opened(clients: ClientIndex(), isOwnerDead: false)
+        self.keeper.takeOut(owner.name) { [weak self] in self?.promoteDetached($0, of: owner, isOpen: true) }
+    }
+
+    /// Closes a failover. If there is a replica with messages of its own, its sessions are then adopted and merged.
+    private func promoteDetached(_ copy: StoredCopy?, of owner: NodeID, isOpen: Bool = false) {
+        guard let copy else { return self.onClosed(owner) }
+        self.opened[owner]?.copy = copy
+        guard !self.isStopping else { return }
+        let bound: NIOLoopBound<Succession> = NIOLoopBound(self, eventLoop: self.hub.loop)
+        self.opened[owner]?.ending = Task(executorPreference: self.maker.executor) {
+            [root = self.keeper.directory, logger = self.hub.logger] in
+            if isOpen { await copy.close() }
+            let detached: [StoredCopy] = await copy.detached(in: root, logger).map { [$0] } ?? []
+            let found: [OwnerCopies] = await OwnerCopies.group(detached, in: root, logger)
+            bound.eventLoop.execute {
+                bound.value.keeper.add(found)
+                bound.value.onClosed(owner)
+                for copy in detached { bound.value.core.onClient(of: copy.head.process, now: bound.eventLoop.now) }
             }
         }
     }
@@ -386,12 +504,12 @@ final class Succession {
         self.ended.append((node, isDone))
         if self.ended.count > Self.endedMax { _ = self.ended.popFirst() }
         self.sendToAll(.standInOver(node, isDone: isDone))
-        self.hub.onStandInOver(node, isDone: isDone)
+        self.hub.failover.onStandInOver(node, isDone: isDone)
     }
 
     private func onClosed(_ owner: NodeID) {
         self.opened[owner] = nil
-        self.hub.opening[owner] = nil
+        self.hub.failover.core.opening[owner] = nil
         self.keeper.onDeleted(owner.name)
         self.core.onClosed(owner)
         self.noteOpen(owner)

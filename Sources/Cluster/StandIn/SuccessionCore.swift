@@ -2,9 +2,11 @@ package import NIOCore
 
 /// Decides when this node opens a copy that it has of another one, the copy's owner.
 ///
-/// An owner that is proven dead is succeeded at once, unless another node may have a newer copy. One that is only silent may
-/// be well behind a broken network, with its clients: its copy is opened when one of them comes here, else after some minutes.
-/// If the owner is heard again, it was not dead, and what was opened is closed again.
+/// A primary that is proven dead is succeeded at once, unless another node may have a newer replica. One that is only
+/// unreachable may still serve its clients behind a network partition, so its sessions are adopted provisionally.
+///
+/// While a member runs a release that cannot merge them back, the replica is promoted only for a client or after some
+/// minutes, and is closed again if the primary returns.
 ///
 /// A value without IO or clock.
 package struct SuccessionCore: Sendable {
@@ -14,6 +16,11 @@ package struct SuccessionCore: Sendable {
         /// After so long a silence it counts as dead: other nodes keep nothing for it any longer.
         package var goneMax = TimeAmount.minutes(30)
 
+        /// How long early adoption waits for proof of death, which spares wills their postponement.
+        package var proofTime: TimeAmount = .milliseconds(250)
+        /// How long it waits for news of a newer replica.
+        package var doubtTime: TimeAmount = .seconds(2)
+
         package init() {}
     }
 
@@ -22,6 +29,8 @@ package struct SuccessionCore: Sendable {
         case open(NodeID, isOwnerDead: Bool)
         /// The owner is dead for certain: take its sessions over for good.
         case settle(NodeID)
+        /// The owner may be alive: take its sessions over provisionally.
+        case adopt(NodeID)
         /// The owner lives and has its sessions.
         case close(NodeID)
     }
@@ -32,11 +41,14 @@ package struct SuccessionCore: Sendable {
         var isDead: Bool
         /// A client of it has come to this side of the network.
         var isWanted = false
+        /// This node has just started, and gossip may not have found the owner yet.
+        var isPresumed: Bool = false
     }
 
     /// What becomes of a copy that was opened.
     private enum Use: Sendable {
         case open
+        case adopting
         /// The sessions are being taken over for good.
         case settling
         case closing
@@ -107,12 +119,17 @@ package struct SuccessionCore: Sendable {
     /// - Parameters:
     ///   - copies: the owners of which this node has whole copies that are not open.
     ///   - doubtful: owners of which other nodes may have newer copies. Their death alone is no reason to use the ones here.
+    ///   - adoptsEarly: sessions are adopted without proof of death.
     package mutating func decide(
         copies: [NodeID],
         doubtful: Set<NodeID> = [],
+        adoptsEarly: Bool = false,
         now: NIODeadline
     ) -> [Instruction] {
         self.clients = self.clients.filter { now - $0.value < Self.clientTime }
+        for (owner, absence) in self.absences where now - absence.since > self.settings.goneMax * 2 {
+            if self.opened[owner] == nil, !copies.contains(owner) { self.absences[owner] = nil }
+        }
         var instructions: [Instruction] = []
         for owner in self.opened.keys.sorted() where self.opened[owner] != .closing {
             guard let absence = self.absences[owner] else {
@@ -120,20 +137,25 @@ package struct SuccessionCore: Sendable {
                 instructions.append(.close(owner))
                 continue
             }
-            guard self.opened[owner] == .open, self.isDead(absence, now, isDoubtful: doubtful.contains(owner)) else {
-                continue
+            if self.opened[owner] != .settling, self.isDead(absence, now, isDoubtful: doubtful.contains(owner)) {
+                self.opened[owner] = .settling
+                instructions.append(.settle(owner))
+            } else if self.opened[owner] == .open, adoptsEarly {
+                self.opened[owner] = .adopting
+                instructions.append(.adopt(owner))
             }
-            self.opened[owner] = .settling
-            instructions.append(.settle(owner))
         }
         for owner in copies.sorted() where self.opened[owner] == nil {
             // A copy from before this node's start: its owner is not there, and may come yet.
             if self.absences[owner] == nil, self.members[owner.name] == nil {
                 self.onGone(owner, isDead: false, now: now)
+                self.absences[owner]?.isPresumed = true
             }
             guard let absence = self.absences[owner] else { continue }
             let isDead = self.isDead(absence, now, isDoubtful: doubtful.contains(owner))
-            guard isDead || absence.isWanted || now - absence.since >= self.settings.silenceMax else { continue }
+            let early: TimeAmount = doubtful.contains(owner) ? self.settings.doubtTime : self.settings.proofTime
+            let patience: TimeAmount = adoptsEarly && !absence.isPresumed ? early : self.settings.silenceMax
+            guard isDead || absence.isWanted || now - absence.since >= patience else { continue }
             self.opened[owner] = isDead ? .settling : .open
             instructions.append(.open(owner, isOwnerDead: isDead))
         }

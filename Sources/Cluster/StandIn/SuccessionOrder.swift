@@ -39,6 +39,12 @@ struct SuccessionOrder: Sendable {
         (self.lists[owner.name]?.first { $0.owner == owner }?.backups ?? []).prefix { $0.name != self.own }
     }
 
+    /// Whether the owner's last list names this node as in sync.
+    func isInSync(_ backup: String, for owner: NodeID) -> Bool {
+        let names: [String] = self.lists[owner.name]?.first { $0.owner == owner }?.backups.map(\.name) ?? []
+        return names.contains(backup)
+    }
+
     /// The owners for which other backups would wait for this node.
     var duties: [NodeID] {
         self.lists.values.joined().filter { $0.backups.contains { $0.name == self.own } }.map(\.owner).sorted()

@@ -28,7 +28,7 @@ final class WillBarrier {
     }
 
     /// Calls `body` when the wills so far have arrived.
-    private func whenPassed(_ body: @escaping () -> Void) {
+    func whenPassed(_ body: @escaping () -> Void) {
         let wills = self.wills()
         guard wills > self.core.passed else { return body() }
         self.waiting.append((wills, body))
@@ -50,7 +50,7 @@ final class WillBarrier {
         let hub = self.hub
         let question = self.core.advance(
             wills: self.wills(),
-            peers: Set(hub.peers.keys.filter(hub.knowsStandIns)),
+            peers: Set(hub.peers.keys.filter(hub.failover.knowsStandIns)),
             areDelivered: hub.peers.values.allSatisfy { $0.outgoing.isDelivered() },
             now: hub.loop.now
         )

@@ -51,11 +51,14 @@ extension TakeoverCore {
     }
 
     /// A peer has an older session of a client that has one here: claims it, to unite the two.
+    ///
+    /// - Parameter marksTransfer: the peer's link version has `Claim.isTransfer`.
     package mutating func onUnion(
         clientID: String,
         userName: String?,
         epoch: UInt64,
         isNew: Bool = false,
+        marksTransfer: Bool = false,
         from peer: String,
         now: NIODeadline
     ) -> (number: UInt64, actions: [Action]) {
@@ -67,7 +70,8 @@ extension TakeoverCore {
             epoch: epoch,
             discards: false,
             clientID: clientID,
-            userName: userName
+            userName: userName,
+            isTransfer: marksTransfer
         )
         self.claims[message.number] = Claim(
             message: message,

@@ -391,7 +391,8 @@ package struct TakeoverCore: Sendable {
         case .barrier(let number):
             self.onBarrier(number, from: peer)
             return []
-        case .standIn, .standInOver, .copiedElsewhere, .successors, .backups, .noCopy, .barrierPassed:
+        case .standIn, .standInOver, .copiedElsewhere, .successors, .backups, .noCopy, .barrierPassed, .heldReplicas,
+            .ended:
             // `TakeoverShell` has passed it on.
             return []
         }

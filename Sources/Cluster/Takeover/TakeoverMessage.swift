@@ -12,22 +12,6 @@ package struct ClaimKey: Hashable, Sendable {
     }
 }
 
-/// One process of a node. A node that starts again has a later boot epoch, and nothing of the earlier one counts any
-/// more.
-package struct NodeID: Hashable, Comparable, Sendable {
-    package var name: String
-    package var epoch: UInt64
-
-    package init(name: String, epoch: UInt64) {
-        self.name = name
-        self.epoch = epoch
-    }
-
-    package static func < (left: NodeID, right: NodeID) -> Bool {
-        (left.name, left.epoch) < (right.name, right.epoch)
-    }
-}
-
 /// What nodes tell each other about a client's session. `docs/internals/link-protocol.md` describes every byte.
 ///
 /// Each travels in a control frame, in order with the sender's messages and table changes, and is taken in once.
@@ -40,13 +24,23 @@ package enum TakeoverMessage: Hashable, Sendable {
         package var discards: Bool
         package var clientID: String
         package var userName: String?
+        /// No client has connected: the sender adopts the session, or merges it with its own copy.
+        package var isTransfer: Bool
 
-        package init(number: UInt64, epoch: UInt64, discards: Bool, clientID: String, userName: String?) {
+        package init(
+            number: UInt64,
+            epoch: UInt64,
+            discards: Bool,
+            clientID: String,
+            userName: String?,
+            isTransfer: Bool = false
+        ) {
             self.number = number
             self.epoch = epoch
             self.discards = discards
             self.clientID = clientID
             self.userName = userName
+            self.isTransfer = isTransfer
         }
     }
 
@@ -115,6 +109,11 @@ package enum TakeoverMessage: Hashable, Sendable {
     case barrierPassed(UInt64, wasStraggler: Bool)
     /// Comes before the answer to a claim: the sender has offered the session, and that node has taken it.
     case givenAway(claim: UInt64, owner: NodeID)
+    // From link version 3.
+    /// The primaries whose replicas the sender would promote, or has promoted.
+    case heldReplicas([NodeID])
+    /// Sessions that have ended at the sender, as `Broker.endedSessions` encodes them.
+    case ended(ByteBuffer)
 }
 
 extension TakeoverMessage {
@@ -155,6 +154,8 @@ extension TakeoverMessage {
         case barrier = 21
         case barrierPassed = 22
         case givenAway = 23
+        case heldReplicas = 24
+        case ended = 25
     }
 
     // MARK: Writing
@@ -165,7 +166,8 @@ extension TakeoverMessage {
         case .claim(let claim):
             body.write(Kind.claim.rawValue, claim.number)
             body.writeInteger(claim.epoch)
-            body.writeInteger((claim.discards ? 1 : 0) | (claim.userName == nil ? 0 : 2) as UInt8)
+            let flags: UInt8 = (claim.discards ? 1 : 0) | (claim.userName == nil ? 0 : 2)
+            body.writeInteger(claim.isTransfer ? flags | 4 : flags)
             body.writeText(claim.clientID)
             if let userName = claim.userName { body.writeText(userName) }
         case .answer(let claim, let verdict, let epoch):
@@ -237,6 +239,12 @@ extension TakeoverMessage {
         case .backups(let nodes):
             body.write(Kind.backups.rawValue, 0)
             body.writeNodes(nodes)
+        case .heldReplicas(let nodes):
+            body.write(Kind.heldReplicas.rawValue, 0)
+            body.writeNodes(nodes)
+        case .ended(let sessions):
+            body.write(Kind.ended.rawValue, 0)
+            body.writeImmutableBuffer(sessions)
         case .noCopy(let owner):
             body.write(Kind.noCopy.rawValue, 0)
             body.writeNode(owner)
@@ -311,14 +319,15 @@ extension TakeoverMessage {
         case .claim:
             let epoch = try reader.integer(as: UInt64.self)
             let flags = try reader.integer(as: UInt8.self)
-            guard flags <= 3 else { throw LinkError(.malformed, "reserved flags of a claim are set") }
+            guard flags <= 7 else { throw LinkError(.malformed, "reserved flags of a claim are set") }
             return .claim(
                 Claim(
                     number: claim,
                     epoch: epoch,
                     discards: flags & 1 == 1,
                     clientID: try reader.text(),
-                    userName: flags & 2 == 2 ? try reader.text() : nil
+                    userName: flags & 2 == 2 ? try reader.text() : nil,
+                    isTransfer: flags & 4 == 4
                 )
             )
         case .answer:
@@ -398,6 +407,10 @@ extension TakeoverMessage {
             return .copiedElsewhere(batch: claim)
         case .backups:
             return .backups(try reader.nodes())
+        case .heldReplicas:
+            return .heldReplicas(try reader.nodes())
+        case .ended:
+            return .ended(reader.rest())
         case .noCopy:
             return .noCopy(owner: try reader.node())
         case .barrier:

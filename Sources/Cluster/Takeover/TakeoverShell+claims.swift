@@ -19,6 +19,9 @@ extension TakeoverShell {
         self.startInTurn(PendingClaim(claim: claim, owner: owner))
     }
 
+    /// Whether sessions are being merged or adopted. Queued claims wait only while others are running.
+    var isMerging: Bool { self.core.claims.values.contains(where: \.message.isTransfer) }
+
     func unite(_ claim: SessionClaim, _ peer: String) {
         let pending = PendingClaim(claim: claim, owner: peer, isUnion: true)
         // The peer limits how many it offers at a time, and waits only so long for their claims.
@@ -53,6 +56,7 @@ extension TakeoverShell {
                     userName: claim.userName,
                     epoch: claim.epoch,
                     isNew: claim.isNew,
+                    marksTransfer: self.hub.hasIdentities(peer),
                     from: peer,
                     now: self.loop.now
                 )
@@ -63,7 +67,7 @@ extension TakeoverShell {
                     discards: claim.discards,
                     epoch: claim.epoch,
                     isNew: claim.isNew,
-                    copies: self.hub.succession?.onClient(claim.clientID) ?? [],
+                    copies: self.hub.failover.succession?.onClient(claim.clientID) ?? [],
                     now: self.loop.now
                 )
             }

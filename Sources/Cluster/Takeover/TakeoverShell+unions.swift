@@ -7,6 +7,7 @@ import Support
 extension TakeoverShell {
     /// Tells a peer which sessions are here.
     func tell(_ peer: String) {
+        self.endedSessions.notify(peer)
         let bound = NIOLoopBound(self, eventLoop: self.loop)
         // This fails only if the loops are gone, and the links with them.
         self.broker.heldSessions().whenSuccess { sessions in
@@ -26,7 +27,9 @@ extension TakeoverShell {
         } done: { union in
             switch union {
             case .claim(let claim):
-                bound.value.logger.notice(
+                bound.value.logger.log(
+                    // Every session has a provisional copy after a network partition.
+                    level: session.isProvisional ? .debug : .notice,
                     "client has sessions on two nodes; merging them",
                     metadata: ["client": "\(session.clientID.logged)", "peer": "\(peer.nodeDisplayName)"]
                 )

@@ -43,10 +43,18 @@ final class TakeoverShell: LinkObserver {
     private var onOffersOver: EventLoopPromise<Void>?
     private var isTimerArmed = false
     /// Claims that came before this broker may give sessions out; nil when it may.
-    private var heldClaims: [(claim: TakeoverMessage, peer: String)]?
+    var heldClaims: [(claim: TakeoverMessage, peer: String)]?
     /// Both are nil unless this is a stand-in.
-    private var copiedClients: ClientIndex?
-    private(set) var willBarrier: WillBarrier?
+    var copiedClients: ClientIndex?
+    var willBarrier: WillBarrier?
+    /// For the postponed wills of adopted sessions.
+    private(set) lazy var adoptedWillBarrier: WillBarrier = WillBarrier(hub: self.hub) { [broker] in
+        broker.releasedWillCount
+    }
+    private(set) lazy var endedSessions: EndedSessionsNotifier = EndedSessionsNotifier(
+        hub: self.hub,
+        broker: self.broker
+    )
 
     init(
         name: String,
@@ -86,8 +94,8 @@ final class TakeoverShell: LinkObserver {
         self.slots[peer] = nil
         self.tables[peer] = nil
         self.cuts[peer] = nil
-        self.core.awaitNextStandIn(after: peer, if: self.hub.hasSeveralCopies, now: self.loop.now)
-        self.carryOut(self.core.onPeerGone(peer, hasCopies: self.hub.hasCopies(peer), now: self.loop.now))
+        self.core.awaitNextStandIn(after: peer, if: self.hub.failover.hasSeveralCopies, now: self.loop.now)
+        self.carryOut(self.core.onPeerGone(peer, hasCopies: self.hub.failover.hasCopies(peer), now: self.loop.now))
     }
 
     func memberKnown(_ peer: String, epoch: UInt64) {
@@ -100,79 +108,16 @@ final class TakeoverShell: LinkObserver {
 
     func linkChanged(peer: String, isUp: Bool) {
         guard isUp else { return self.core.onLinkDown(peer, now: self.loop.now) }
-        guard self.hub.isStandIn(peer) else {
-            self.hub.succession?.onLinkUp(peer)
+        guard self.hub.failover.isStandIn(peer) else {
+            self.hub.failover.succession?.onLinkUp(peer)
             return self.carryOut(self.core.onLinkUp(peer, now: self.loop.now))
         }
         // A stand-in waits for `successors`, so that comes behind the list of its sessions that have moved here.
         self.carryOut(self.core.onLinkUp(peer, now: self.loop.now))
-        if let succession = self.hub.succession {
+        if let succession = self.hub.failover.succession {
             succession.onLinkUp(peer)
         } else {
             self.hub.send(control: TakeoverMessage.successors([:]).encode(), to: peer)
-        }
-    }
-
-    func onControl(_ body: ByteBuffer, from peer: String) throws(LinkError) {
-        let message = try TakeoverMessage.decode(body)
-        self.logger.trace(
-            "received session control message",
-            metadata: ["peer": "\(peer.nodeDisplayName)", "message": "\(message)"]
-        )
-        switch message {
-        case .claim(let claim):
-            if self.isInCopy(claim.clientID), self.heldClaims?.append((message, peer)) != nil { return }
-            self.expedite(claim.clientID)
-            self.tellOfCopies(claim, peer)
-        // The copy is out of date.
-        case .copy(_, let owner) where self.hub.hasSuccessor(owner): return
-        case .givenAway(_, let owner) where self.hub.hasSuccessor(owner): return
-        case .standIn(let notice): self.hub.onStandIn(notice, at: peer)
-        case .standInOver(let node, let isDone): self.hub.onStandInOver(node, isDone: isDone)
-        case .copiedElsewhere(let batch):
-            let owner = NodeID(name: peer, epoch: self.hub.peers[peer]?.epoch ?? 0)
-            self.hub.keeper?.noteOtherBackup(of: owner, goesOn: !self.hub.beginsAnew(peer), batch)
-        case .backups(let nodes): self.hub.succession?.onBackups(nodes, of: peer)
-        case .noCopy(let owner): self.hub.succession?.onNoCopy(of: owner, at: peer)
-        case .successors(let successors): self.hub.onSuccessors(successors, from: peer)
-        case .barrierPassed(let number, let wasStraggler):
-            self.willBarrier?.onPassed(number, wasStraggler: wasStraggler, at: peer)
-        default: break
-        }
-        self.carryOut(self.core.onMessage(message, from: peer, now: self.loop.now))
-    }
-
-    func standInKnown(_ name: String, of owner: NodeID) {
-        self.carryOut(self.core.onStandIn(name, of: owner, now: self.loop.now))
-    }
-
-    func standInDismissed(_ name: String) {
-        self.carryOut(self.core.onStandInDismissed(name, now: self.loop.now))
-    }
-
-    func sessionsMoved(from owner: NodeID) {
-        self.carryOut(self.core.onSessionsMoved(from: owner, now: self.loop.now))
-    }
-
-    /// Has other nodes' claims for these clients wait until `releaseClaims`, and then until their wills have arrived.
-    func standIn(for clients: ClientIndex) {
-        self.heldClaims = []
-        self.copiedClients = clients
-        self.willBarrier = WillBarrier(hub: self.hub) { [broker] in broker.willCount }
-    }
-
-    func releaseClaims() {
-        for (claim, peer) in self.heldClaims.take() ?? [] {
-            self.carryOut(self.core.onMessage(claim, from: peer, now: self.loop.now))
-        }
-    }
-
-    /// A client has connected to a peer, and its session may be in a copy here.
-    private func tellOfCopies(_ claim: TakeoverMessage.Claim, _ peer: String) {
-        guard let succession = self.hub.succession else { return }
-        let process = NodeID(name: peer, epoch: self.hub.peers[peer]?.epoch ?? 0)
-        for owner in succession.onClient(claim.clientID) where owner != process {
-            succession.send(.copy(claim: claim.number, owner: owner), to: peer)
         }
     }
 
@@ -204,8 +149,8 @@ final class TakeoverShell: LinkObserver {
 
     private func carryOut(_ action: TakeoverCore.Action) {
         switch action {
-        case .send(.copy, let peer) where !self.hub.knowsStandIns(peer): break
-        case .send(.givenAway, let peer) where !self.hub.knowsStandIns(peer): break
+        case .send(.copy, let peer) where !self.hub.failover.knowsStandIns(peer): break
+        case .send(.givenAway, let peer) where !self.hub.failover.knowsStandIns(peer): break
         case .send(let message, let peer):
             self.logger.trace(
                 "sending session control message",
@@ -223,7 +168,7 @@ final class TakeoverShell: LinkObserver {
         case .capture(let key):
             self.departing[key]?.capture(
                 shift: self.hub.expiryShift(to: key.newOwner),
-                isForOldNode: self.hub.isOld(key.newOwner)
+                version: self.hub.version(of: key.newOwner)
             ) { [weak self] image in
                 guard let self else { return }
                 let sendsEarlyRests = self.hub.hasEarlyRests(key.newOwner)
@@ -233,12 +178,18 @@ final class TakeoverShell: LinkObserver {
             self.departing[key]?.leave(keepsRoutes: keepsRoutes)
             if !keepsRoutes { self.departing[key] = nil }
         case .takeRest(let key, let node):
-            self.departing[key]?.takeRest(shift: self.hub.expiryShift(to: key.newOwner)) { [weak self] image in
+            self.departing[key]?.takeRest(
+                shift: self.hub.expiryShift(to: key.newOwner),
+                version: self.hub.version(of: key.newOwner)
+            ) { [weak self] image in
                 guard let self else { return }
                 self.carryOut(self.core.onRestTaken(key, node: node, image))
             }
         case .takeEarlyRest(let key, let node):
-            self.departing[key]?.takeRest(shift: self.hub.expiryShift(to: key.newOwner)) { [weak self] image in
+            self.departing[key]?.takeRest(
+                shift: self.hub.expiryShift(to: key.newOwner),
+                version: self.hub.version(of: key.newOwner)
+            ) { [weak self] image in
                 guard let self else { return }
                 self.carryOut(self.core.onEarlyRestTaken(key, node: node, image))
             }
@@ -288,7 +239,7 @@ final class TakeoverShell: LinkObserver {
         case .adopt(let session, let peer):
             self.adopt(session, peer)
         case .discard(let session):
-            guard self.hub.standsInFor != nil else { return }
+            guard self.hub.failover.standsInFor != nil else { return }
             self.broker.discardMoved(clientID: session.clientID, userName: session.userName)
         case .offersOver:
             self.onOffersOver.take()?.succeed()
@@ -314,11 +265,13 @@ final class TakeoverShell: LinkObserver {
     }
 
     private func fence(_ key: ClaimKey, _ claim: TakeoverMessage.Claim) {
+        let releasedWills: UInt64 = self.broker.releasedWillCount
         self.broker.fence(
             clientID: claim.clientID,
             userName: claim.userName,
             discards: claim.discards,
-            by: key.newOwner
+            by: key.newOwner,
+            isTransfer: claim.isTransfer
         ) { [weak self] outcome in
             guard let self else { return }
             let fenced: TakeoverCore.Fenced
@@ -334,22 +287,11 @@ final class TakeoverShell: LinkObserver {
                     earlier: session.earlierMove
                 )
             }
-            self.afterWill(of: claim, fenced) { [weak self] in
+            self.afterWill(of: claim, fenced, releasedBefore: releasedWills) { [weak self] in
                 guard let self else { return }
                 self.carryOut(self.core.onFenced(key, fenced, now: self.loop.now))
             }
         }
-    }
-
-    /// Other clients must not wait: the barrier may be waiting for their moves.
-    private func afterWill(of claim: TakeoverMessage.Claim, _ fenced: TakeoverCore.Fenced, _ body: @escaping () -> Void)
-    {
-        guard self.isInCopy(claim.clientID), let barrier = self.willBarrier else { return body() }
-        barrier.whenAnswerable(claim, fenced, body)
-    }
-
-    private func isInCopy(_ clientID: String) -> Bool {
-        self.copiedClients?.contains(ClientIndex.hash(clientID)) == true
     }
 
     private func retry(_ claim: TakeoverMessage.Claim, _ peer: String) {

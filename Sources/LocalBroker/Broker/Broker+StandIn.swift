@@ -36,6 +36,9 @@ extension Broker {
     /// How many wills a stand-in has published: it has only one shard. On the link loop.
     package var willCount: UInt64 { self.linkShard.willCount }
 
+    /// How many messages a promoted replica has stored since its promotion. On the link loop.
+    package var storedMessageCount: UInt64 { self.linkShard.journal.messageCount }
+
     /// Whether a stand-in has wills that are not published yet. On the link loop.
     package var hasWills: Bool {
         !self.linkShard.leftWills.isEmpty || self.linkShard.sessions.values.contains { $0.delayedWill != nil }
@@ -54,7 +57,6 @@ extension Broker {
         configuration.shards = 1
         configuration.name = name
         configuration.storage = .custom(storage)
-        configuration.storageSync = .os
         configuration.writeDelayMilliseconds = 0
         configuration.access = AccessConfiguration()
         configuration.memoryMark = .off

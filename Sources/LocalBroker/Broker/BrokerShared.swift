@@ -22,6 +22,9 @@ final class BrokerShared: Sendable {
     let startedAt = NIODeadline.now()
     let directory = SessionDirectory()
     let stragglers = Stragglers()
+    let reconciliation: ReconciliationState = ReconciliationState()
+    /// The first shard's stream of message identities. Those of the other shards follow.
+    let firstStream: UInt64
     /// QoS 2 messages of peers, in case that their publishers send them again.
     let takenMessages = Mutex(TakenMessages())
     /// By which peers know this process; set with the copies.
@@ -92,6 +95,8 @@ final class BrokerShared: Sendable {
         self.clock = clock
         self.wallClock = wallClock
         self.boot = boot
+        self.firstStream = seed >> 2 + 1
+        self.reconciliation.isEnabled.store(configuration.standsIn != nil, ordering: .relaxed)
         self.access = access
         self.storage = storage
         self.reloader = FileReloader(logger: configuration.logger)

@@ -1,5 +1,6 @@
 import NIOCore
 import Protocol
+import Synchronization
 
 /// Handles the packets of a client.
 extension Connection {
@@ -293,6 +294,9 @@ extension Connection {
     private func onAck(_ ack: AckView) throws(ProtocolError) {
         guard let session = self.session else { return }
         self.shard.noteAcknowledged(session, ack.kind, ack.packetID, ack.reason)
+        if session.state.ledger != nil || self.shard.shared.reconciliation.isRecording.load(ordering: .relaxed) {
+            self.shard.reconciler.onAcknowledgement(ack.kind, ack.packetID, of: session)
+        }
         switch ack.kind {
         case .pubAck:
             if let message = session.state.log.finishFirst(ack.packetID) {

@@ -97,6 +97,7 @@ extension Connection {
     func canSendAtOnce(_ message: MessageView, _ header: PublishHeader, of session: Session) -> Bool {
         (header.qos == .atLeastOnce || header.qos == .exactlyOnce && session.state.storedNumber == 0)
             && message.expiry == 0 && !self.changesTopics && self.isTaking && self.queueFilter == nil
+            && session.state.ledger == nil
             && session.state.retained.isEmpty && session.state.log.canSendAtOnce(window: session.window)
             && header.encodedLength(of: message) <= self.maximumPacketSize
     }
@@ -157,11 +158,35 @@ extension Connection {
         for packetID in session.state.owedReleases.all {
             if session.state.log.find(packetID) != nil {
                 _ = session.state.owedReleases.remove(packetID)
-            } else if !self.releasedUnknown.contains(packetID) {
-                _ = self.releasedUnknown.insert(packetID)
-                self.acknowledge(.pubRel, packetID, .success)
+            } else {
+                self.freePacketID(packetID)
             }
         }
+    }
+
+    /// Sends PUBREL for an identifier that the client may hold, although no message in flight has it.
+    private func freePacketID(_ packetID: UInt16) {
+        guard !self.releasedUnknown.contains(packetID) else { return }
+        _ = self.releasedUnknown.insert(packetID)
+        self.acknowledge(.pubRel, packetID, .success)
+    }
+
+    /// Consults the session's ledger before a queued message is sent. The caller is modifying the session's queue, so
+    /// this must access only other fields of its state.
+    ///
+    /// - Returns: false if the client has this message already, or another entry is delivering it.
+    private func passesLedger(_ message: MessageView, _ entry: OutboundLog.Entry, isDuplicate: Bool) -> Bool {
+        guard let session = self.session, let ledger = session.state.ledger, entry.qos != .atMostOnce else {
+            return true
+        }
+        let id: MessageID = MessageID(of: message, entry, shares: session.state.shares)
+        let isNew: Bool =
+            !message.id.isPresent || !ledger.delivered.contains(id) && session.deliveriesInFlight.insert(id).inserted
+        let mayHaveBeenSent: Bool = isDuplicate || ledger.mayHaveSent(entry.packetID)
+        if entry.qos == .exactlyOnce, isNew ? ledger.releasesFirst && !mayHaveBeenSent : mayHaveBeenSent {
+            self.freePacketID(entry.packetID)
+        }
+        return isNew
     }
 
     /// Sends again what an earlier connection left unfinished. False if the message is too large for this client: then
@@ -191,6 +216,7 @@ extension Connection {
             self.noteDropped(.expired)
             return false
         }
+        guard self.passesLedger(message, entry, isDuplicate: isDuplicate) else { return false }
         let header = PublishHeader(
             version: self.version,
             qos: entry.qos,
@@ -201,6 +227,9 @@ extension Connection {
             subscriptionIdentifier: entry.subscriptionIdentifier
         )
         guard self.sendIfTaken(message, header) else {
+            if let session {
+                session.deliveriesInFlight.remove(MessageID(of: message, entry, shares: session.state.shares))
+            }
             self.shard.statistics.droppedTooLarge += 1
             self.noteDropped(.tooLarge)
             return false

@@ -7,6 +7,7 @@ extension Delivery {
     /// other sessions here have it already, as it was stored for them.
     func publishAgain(_ message: MessageView, from source: Connection) {
         var message = message
+        self.identify(&message)
         self.nodeAtHand = Crossing.ownOrigin
         if message.retain { self.retainAgain(&message, from: source) }
         self.shard.enterTable()

@@ -67,6 +67,10 @@ extension Delivery {
     /// Whether a session has a message already that its publisher sends again.
     func hasHad(_ message: MessageView, _ session: Session) -> Bool {
         guard let earlier = MessageOrigin(message.origin)?.earlier else { return false }
+        if earlier.isRedirected {
+            // The history of an arriving session is not known yet.
+            return session.phase != .arriving && session.state.ledger?.mayHaveLived(at: earlier.node) != true
+        }
         if let former = session.state.former, former.node == earlier.node { return earlier.isCopied }
         return earlier.takenAs > session.state.takenBefore
     }

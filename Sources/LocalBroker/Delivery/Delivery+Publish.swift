@@ -24,6 +24,7 @@ extension Delivery {
     @discardableResult
     func publish(_ message: MessageView, from source: Connection?, publisher: Session?, scope: Scope) -> Outcome {
         var message = message
+        if scope == .everyone { self.identify(&message) }
         var outcome = Outcome()
         self.nodeAtHand = scope == .clients ? self.peerAtHand : Crossing.ownOrigin
         self.awaited = AnswerWait()

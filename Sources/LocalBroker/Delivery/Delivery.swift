@@ -1,5 +1,6 @@
 import NIOCore
 import Protocol
+import Synchronization
 
 /// Brings messages from their publisher to their receivers: to connections, queues of sessions, and the outboxes for
 /// other shards and nodes.
@@ -40,6 +41,8 @@ final class Delivery {
     @exclusivity(unchecked) var template = PublishTemplate()
     /// Its origin if this node has written that.
     @exclusivity(unchecked) var originBytes = ByteBuffer()
+    /// The identity of the last message that was published on this shard.
+    @exclusivity(unchecked) private var lastID: MessageID
 
     // The peer whose messages are being published, on the link loop.
 
@@ -84,6 +87,7 @@ final class Delivery {
         self.shard = shard
         self.shared = shard.shared
         self.reader = shard.reader
+        self.lastID = MessageID(stream: shard.shared.firstStream + UInt64(shard.index), sequence: 0)
         self.outboxes = Array(repeating: Outbox(), count: shard.shared.shardCount)
         self.shareChooser = ShareChooser(strategy: shard.shared.configuration.shareStrategy, start: shard.index)
         self.hook = DeliveryHook(shard.shared.configuration.hooks)
@@ -99,6 +103,14 @@ final class Delivery {
         self.template.reset()
         self.storedMessage = 0
         if let hook { hook.beginMessage() }
+    }
+
+    /// Gives an identity to a message that is published on this node, if it needs one.
+    @inline(__always)
+    func identify(_ message: inout MessageView) {
+        guard message.qos != .atMostOnce, self.shared.reconciliation.isEnabled.load(ordering: .relaxed) else { return }
+        self.lastID.sequence &+= 1
+        message.id = self.lastID
     }
 
     /// The number under which the current message is stored for a session. All sessions of the shard share it, except

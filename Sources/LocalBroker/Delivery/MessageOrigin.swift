@@ -43,8 +43,8 @@ package struct MessageOrigin: Hashable, Sendable {
         self.earlier = earlier
     }
 
-    private static let size = 26
-    private static let sizeWithEarlier = Self.size + 25
+    static let size = 26
+    static let sizeWithEarlier = 51
 
     /// Whether a message with this origin was sent before.
     static func hasEarlier(_ bytes: UnsafeRawBufferPointer) -> Bool {

@@ -8,13 +8,14 @@ package import Protocol
 /// [stamp u64]     hybrid timestamp, big-endian
 /// [expiry u64]    by the broker's clock, big-endian
 /// [groups length, variable byte integer; the share groups that the message is for: `NamedGroups`]
-/// [origin length, variable byte integer; a `MessageOrigin`]
+/// [origin length, variable byte integer; a `MessageOrigin`, a `MessageID`, or both]
 /// topic length u16, topic
 /// [properties length, variable byte integer; MQTT 5 property bytes]
 /// payload         to the end of the record
 /// ```
 ///
-/// A record does not contain its own length. Queues have no origin, and retained messages only their `RetainedPublisher`.
+/// A record does not contain its own length. Of the origin, queues keep only the `MessageID` and retained messages only
+/// their `RetainedPublisher`.
 /// `docs/internals/link-protocol.md` describes the format.
 package enum MessageRecord {
     private static let retainFlag: UInt8 = 0x04
@@ -33,13 +34,17 @@ package enum MessageRecord {
         if message.groups.count > 0 {
             size += Self.integerSize(message.groups.count) + message.groups.count
         }
-        if keepsOrigin, message.origin.count > 0 {
-            size += Self.integerSize(message.origin.count) + message.origin.count
-        }
+        let originSize: Int = Self.originSize(of: message, keepsOrigin)
+        if originSize > 0 { size += Self.integerSize(originSize) + originSize }
         if message.properties.count > 0 {
             size += Self.integerSize(message.properties.count) + message.properties.count
         }
         return size
+    }
+
+    @inline(__always)
+    private static func originSize(of message: MessageView, _ keepsOrigin: Bool) -> Int {
+        (keepsOrigin ? message.origin.count : 0) &+ (message.id.isPresent ? MessageID.size : 0)
     }
 
     /// Appends the record of a message, with `qos` in place of the message's own.
@@ -77,7 +82,8 @@ package enum MessageRecord {
         to target: UnsafeMutableRawBufferPointer,
         _ keepsOrigin: Bool
     ) {
-        let hasOrigin = keepsOrigin && message.origin.count > 0
+        let originSize: Int = Self.originSize(of: message, keepsOrigin)
+        let hasOrigin = originSize > 0
         var flags = qos.rawValue
         if message.retain { flags |= Self.retainFlag }
         if message.properties.count > 0 { flags |= Self.propertiesFlag }
@@ -96,7 +102,15 @@ package enum MessageRecord {
             at += 8
         }
         if message.groups.count > 0 { Self.copyWithLength(message.groups, to: target, at: &at) }
-        if hasOrigin { Self.copyWithLength(message.origin, to: target, at: &at) }
+        if hasOrigin {
+            at += Self.writeInteger(originSize, to: UnsafeMutableRawBufferPointer(rebasing: target[at...]))
+            if keepsOrigin { Self.copy(message.origin, to: target, at: &at) }
+            if message.id.isPresent {
+                target.storeBytes(of: message.id.stream.bigEndian, toByteOffset: at, as: UInt64.self)
+                target.storeBytes(of: message.id.sequence.bigEndian, toByteOffset: at + 8, as: UInt64.self)
+                at += MessageID.size
+            }
+        }
         target.storeBytes(
             of: UInt16(truncatingIfNeeded: message.topic.count).bigEndian,
             toByteOffset: at,
@@ -177,6 +191,7 @@ package enum MessageRecord {
             stamp: stamp
         )
         message.groups = groups
+        if origin.count >= MessageID.size { message.id = MessageID.take(from: &origin) }
         message.origin = origin
         return message
     }
@@ -192,6 +207,15 @@ package enum MessageRecord {
         return dated
     }
 
+    /// Whether a record, preceded by its length, is addressed to one of these share groups.
+    package static func names(anyOf groups: Set<[UInt8]>, _ record: ByteBuffer) -> Bool {
+        record.withUnsafeReadableBytes { bytes in
+            var offset: Int = 0
+            let named: NamedGroups? = Self.next(in: bytes, at: &offset).flatMap { NamedGroups($0.groups) }
+            return named?.filters.contains(where: groups.contains) ?? false
+        }
+    }
+
     static func hasOrigin(_ record: UnsafeRawBufferPointer) -> Bool {
         record.first.map { $0 & Self.originFlag != 0 } ?? false
     }
@@ -202,7 +226,8 @@ package enum MessageRecord {
         _ record: UnsafeRawBufferPointer,
         _ body: (UnsafeRawBufferPointer) -> Result
     ) -> Result {
-        guard Self.hasOrigin(record), let message = Self.read(record) else { return body(record) }
+        guard Self.hasOrigin(record), var message = Self.read(record) else { return body(record) }
+        message.id = .absent
         var plain = ByteBuffer()
         Self.append(message, qos: message.qos, to: &plain)
         return plain.withUnsafeReadableBytes(body)
@@ -219,8 +244,9 @@ package enum MessageRecord {
                 let start = at + size
                 guard length <= bytes.count - start else { break }
                 if bytes[start] & Self.originFlag != 0,
-                    let message = Self.read(UnsafeRawBufferPointer(rebasing: bytes[start..<(start + length)]))
+                    var message = Self.read(UnsafeRawBufferPointer(rebasing: bytes[start..<(start + length)]))
                 {
+                    message.id = .absent
                     rest.writeBytes(bytes[done..<at])
                     Self.appendWithLength(message, qos: message.qos, to: &rest, keepsOrigin: false)
                     done = start + length

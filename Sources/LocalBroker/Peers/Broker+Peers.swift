@@ -57,6 +57,7 @@ extension Broker {
         peer.isAway = isAway
         guard isAway else {
             peer.awaitedUntil = nil
+            peer.isRedundant = false
             return
         }
         if peer.awaitedUntil == nil { peer.releaseAll() }

@@ -22,6 +22,8 @@ package final class PeerOutlet {
     /// The peer is gone and may come back. Only QoS 1 and 2 messages for its persistent sessions are collected, and no
     /// publisher waits until it has them.
     @exclusivity(unchecked) package internal(set) var isAway = false
+    /// The peer is away, and other nodes have adopted its sessions. No acknowledgement depends on it.
+    package var isRedundant: Bool = false
     /// Until then publishers wait though the peer is away, as another node is about to take its place.
     package var awaitedUntil: NIODeadline?
     /// How many QoS 1 and 2 messages were collected, and how many of them, counted from the first, the peer has or will

@@ -105,7 +105,7 @@ extension Shard {
         let outlets =
             peers.map { $0.compactMap { self.delivery.outlets[Int($0)] } } ?? self.delivery.outlets.compactMap { $0 }
         let behind = outlets.filter(\.isBehind)
-        let isSomebodyAway = outlets.contains { !$0.isBehind && $0.finished < $0.appended }
+        let isSomebodyAway = outlets.contains { !$0.isBehind && !$0.isRedundant && $0.finished < $0.appended }
         guard !behind.isEmpty else { return done(!isSomebodyAway) }
         let wait = PeerWait(
             count: behind.count,

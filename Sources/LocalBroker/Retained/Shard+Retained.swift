@@ -71,6 +71,8 @@ extension Shard {
         defer { self.recycle(record) }
         var message = message
         message.origin = RetainedPublisher.split(message.origin).publisher
+        // Each new subscription receives it again.
+        message.id = .absent
         var undated = message
         undated.expiry = 0
         MessageRecord.append(undated, qos: message.qos, to: &record, keepsOrigin: true)

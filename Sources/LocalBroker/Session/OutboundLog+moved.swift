@@ -10,14 +10,6 @@ extension OutboundLog {
         }
     }
 
-    /// The packet identifiers of QoS 2 that the client may be holding. Whether a message was sent is not stored, so the first
-    /// waiting ones count too.
-    fileprivate var unreleased: [UInt16] {
-        self.entries.prefix(self.inFlight + 1024).filter {
-            $0.qos == .exactlyOnce && $0.state != .done && $0.packetID != 0
-        }.map(\.packetID)
-    }
-
     /// Appends a message in the state that it had on the other node: in flight or waiting.
     ///
     /// - Returns: false if that state is impossible here.
@@ -40,22 +32,6 @@ extension OutboundLog {
         self.heldBytes += record.count
         self.entries.append(entry)
         return true
-    }
-
-    /// Appends the messages of another log that its client has not got, all as waiting. QoS 2 messages that it has
-    /// received are left out.
-    ///
-    /// - Parameter share: translates the other log's numbers of shared subscriptions into this one's.
-    mutating func appendUndelivered(of other: OutboundLog, share: (UInt16) -> UInt16) {
-        other.forEachUnfinished { entry, record in
-            guard entry.state != .awaitingComplete else { return }
-            var copy = entry
-            copy.state = .waiting
-            copy.packetID = 0
-            copy.message = 0
-            copy.share = entry.share == 0 ? 0 : share(entry.share)
-            _ = self.add(moved: record, copy)
-        }
     }
 
     /// Puts the waiting messages of another log behind the first `count` that wait here. Those that follow must not be stored
@@ -95,29 +71,5 @@ extension OutboundLog {
             self.entries[self.entries.index(self.entries.startIndex, offsetBy: offset)] = entry
             self.withBytes(of: entry) { body(entry, $0) }
         }
-    }
-}
-
-extension SessionState {
-    /// Adds the subscriptions that the same client had at another node and that are missing here.
-    ///
-    /// - Returns: its messages, which belong behind those that are here.
-    mutating func unite(_ other: SessionState) -> OutboundLog {
-        for (filter, held) in other.subscriptions where self.subscriptions[filter] == nil {
-            self.subscriptions[filter] = held
-            self.filterBytes += filter.bytes.count
-            self.retained += other.retained.filter { $0.filter == filter.bytes }
-        }
-        for packetID in other.log.unreleased + other.owedReleases.all { _ = self.owedReleases.insert(packetID) }
-        var shares = self.shares
-        var messages = OutboundLog()
-        messages.appendUndelivered(of: other.log) { number in
-            other.shares.filter(number).flatMap { shares.assign($0) } ?? 0
-        }
-        for (_, filter) in other.shares.all where self.subscriptions[FilterKey(filter)] != nil {
-            _ = shares.assign(filter)
-        }
-        self.shares = shares
-        return messages
     }
 }

@@ -145,6 +145,9 @@ struct SessionState: Sendable {
     var epoch: UInt64 = 0
     /// What is due for it. Set only if it moves while its client is away.
     var absence: Absence?
+    /// Nil unless another node may have a second copy of the session.
+    var ledger: SessionLedger?
+    var provisional: ProvisionalSession?
 }
 
 /// A client's session. Owned by the event loop of the shard that holds it.
@@ -212,6 +215,8 @@ final class Session {
     var isSlotFree = false
     /// Requests for the session that came while it was arriving.
     var heldHandOvers: [HandOver] = []
+    /// The deliveries that this connection has sent and the client has not acknowledged, while there is a ledger.
+    var deliveriesInFlight: Set<MessageID> = []
     /// The tail is being read.
     var isReadingTail = false
     /// Messages for it that were dropped, if that is still to be told.
@@ -245,6 +250,8 @@ struct HandOver: Sendable {
     var userName: UserName?
     /// Who takes the session over.
     var newcomer: Newcomer
+    /// Another node adopts or merges the session, and no client has connected.
+    var isTransfer: Bool = false
     /// Called on the session's shard with its state; nil if nothing is kept.
     var reply: @Sendable (SessionState?) -> Void
 }

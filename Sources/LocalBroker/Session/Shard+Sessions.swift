@@ -1,5 +1,6 @@
 import NIOCore
 import Protocol
+import Synchronization
 
 /// Finding, moving and ending sessions.
 extension Shard {
@@ -162,6 +163,7 @@ extension Shard {
         if session.state.epoch == 0 {
             session.state.epoch = self.shared.makeEpoch()
         }
+        if isPresent { self.reconciler.onResumed(session) }
         self.storeSession(session, disconnectedAt: 0)
         self.storeEarly(session)
         if let will = connection.will { self.storeWill(will, of: session) }
@@ -241,16 +243,20 @@ extension Shard {
         var request = request
         // An anonymous client's session is not for a user with the same client identifier.
         if session.state.userName != request.userName { request.discards = true }
-        let ends = request.discards || session.state.expirySeconds == 0
+        // The client of a provisional session may still be connected to its own node.
+        let staysPostponed: Bool = request.isTransfer && (session.state.provisional?.willPostponedSeconds ?? 0) > 0
+        let ends = request.discards || session.state.expirySeconds == 0 && !staysPostponed
         if let connection = session.connection {
             session.connection = nil
             connection.onTakenOver(session, continues: !ends, by: request.newcomer)
-        } else if ends || session.heldWillDue <= self.now {
+        } else if ends || session.heldWillDue <= self.now && !staysPostponed {
+            if session.state.provisional != nil, session.delayedWill != nil {
+                self.shared.reconciliation.releasedWills.add(1, ordering: .relaxed)
+            }
             self.publishWill(ofEnding: session)
         }
         if !ends, session.endDue < .distantFuture || session.delayedWill != nil {
-            // A promoted replica postpones wills only while it holds their sessions.
-            session.willDue = min(session.willDue, session.heldWillDue)
+            if !staysPostponed { session.willDue = min(session.willDue, session.heldWillDue) }
             session.state.absence = self.absence(of: session)
         }
         session.delayedWill = nil

@@ -11,10 +11,12 @@ extension Shard {
     /// - Parameter disconnectedAt: by the broker's clock; 0 while the client is connected.
     func storeSession(_ session: Session, disconnectedAt: UInt64) {
         guard self.shared.storage != nil else { return }
-        guard session.state.expirySeconds > 0 || session.state.log.tail.count > 0 else {
+        guard session.state.expirySeconds > 0 || session.state.log.tail.count > 0 || session.state.provisional != nil
+        else {
             return self.forgetStored(session)
         }
         if session.state.storedNumber == 0 { session.state.storedNumber = self.shared.makeSessionNumber() }
+        self.reconciler.storeMark(of: session)
         self.store(
             .put(
                 .session(
@@ -31,8 +33,12 @@ extension Shard {
     }
 
     /// Removes a session from the storage.
-    func forgetStored(_ session: Session) {
+    ///
+    /// - Parameter hasEnded: false if it continues elsewhere.
+    func forgetStored(_ session: Session, hasEnded: Bool = true) {
         guard session.state.storedNumber != 0 else { return }
+        if hasEnded { self.reconciler.onEnded(session, storedAs: session.state.storedNumber) }
+        self.reconciler.deleteMark(of: session)
         self.storeChanges(of: session)
         for message in session.state.log.storedMessages {
             self.store(.delete(.delivery(session: session.state.storedNumber, message: message)))
@@ -69,6 +75,7 @@ extension Shard {
 
     func forgetSubscription(_ filter: [UInt8], of session: Session) {
         guard session.state.storedNumber != 0 else { return }
+        self.reconciler.onUnsubscribed(filter, of: session)
         self.store(.delete(.subscription(session: session.state.storedNumber, filter: filter)))
     }
 
@@ -93,9 +100,7 @@ extension Shard {
             session.delayedWill = will
             session.willNumber = loaded.state.storedNumber
             session.willDue = self.due(at: dueAt)
-            if let held = self.shared.configuration.standsIn?.willsHeldSeconds, held > 0 {
-                session.heldWillDue = session.willDue - .seconds(Int64(held))
-            }
+            session.noteWillPostponement()
         }
         self.scheduleTimer(of: session)
         var operations: [RouteOperation] = []
@@ -126,7 +131,7 @@ struct LoadedSession: Sendable {
     /// The client was connected when that process ended.
     let wasConnected: Bool
     /// How much later than its expiry says it ends.
-    var graceSeconds: UInt32 = 0
+    var graceSeconds: UInt32 { self.state.provisional?.expiryPostponedSeconds ?? 0 }
     /// The will whose delay runs, and when it is due.
     var will: (StoredWill, dueAt: UInt64)?
     /// Memory that its messages take so far.
@@ -150,7 +155,7 @@ struct LoadedSession: Sendable {
         // If the client was connected until the end it may have gone anywhere since, so any other session of it counts
         // as newer.
         let endedAt = stored.disconnectedAt == 0 ? 0 : stored.disconnectedAt.shifted(by: wallLead)
-        self.state.epoch = max(1, HybridTimestamp(milliseconds: endedAt).rawValue)
+        self.state.epoch = max(ProvisionalSession.epoch + 1, HybridTimestamp(milliseconds: endedAt).rawValue)
     }
 
     mutating func add(_ stored: Stored.Subscription) {

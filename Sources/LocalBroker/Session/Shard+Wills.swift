@@ -92,7 +92,10 @@ extension Shard {
     func forgetWill(of session: Session) {
         guard session.willNumber != 0 else { return }
         self.store(.delete(.will(session: session.willNumber)))
-        if session.isClientOfWillStored { self.store(.delete(.session(session.willNumber))) }
+        if session.isClientOfWillStored {
+            self.store(.delete(.session(session.willNumber)))
+            self.reconciler.onEnded(session, storedAs: session.willNumber)
+        }
         session.isClientOfWillStored = false
         session.willNumber = 0
     }

@@ -10,6 +10,8 @@ extension BrokerStorage {
     /// A session while it is read. It is large, and as a value of a dictionary it would be copied again and again.
     private final class Loading {
         var session: LoadedSession
+        /// It was stored as provisional, so the stored time of its will is postponed already.
+        var wasProvisional: Bool = false
 
         init(_ session: LoadedSession) {
             self.session = session
@@ -30,11 +32,17 @@ extension BrokerStorage {
         let nowMilliseconds = self.clock.startMilliseconds
         var wallLead = Int64(clamping: shared.wallClock()) - Int64(clamping: nowMilliseconds)
         if shared.configuration.standsIn != nil { wallLead -= StandInSettings.clockError }
-        let heldSeconds = shared.configuration.standsIn?.willsHeldSeconds ?? 0
+        let standsIn: StandInSettings? = shared.configuration.standsIn
+        var marks: [String: String] = [:]
+        try await self.forEach(.settings) { value in
+            guard case .setting(let mark) = value, mark.name.hasPrefix(ProvisionalSession.settingPrefix) else { return }
+            marks[mark.name] = mark.value
+        }
         var sessions = try await self.readSessions(
             nowMilliseconds: nowMilliseconds,
             wallLead: wallLead,
-            heldSeconds: heldSeconds
+            marks: marks,
+            standsIn: standsIn
         )
         let goneCount = areGone ? sessions.count : 0
         if areGone {
@@ -59,8 +67,7 @@ extension BrokerStorage {
         }
         var (wills, lastWill) = try await self.readWills(
             into: sessions,
-            nowMilliseconds: nowMilliseconds,
-            heldSeconds: heldSeconds
+            nowMilliseconds: nowMilliseconds
         )
         if areGone {
             // So has it their wills.
@@ -73,11 +80,19 @@ extension BrokerStorage {
         shared.directory.reserveCapacity(sessions.count)
         // If a client has two sessions, the later one counts: the end of the earlier one was not stored in time.
         for (number, loading) in sessions.sorted(by: { $0.key > $1.key }) {
-            let session = loading.session
+            var session = loading.session
+            if self.hasHadCopies || standsIn != nil {
+                session.state.ledger = SessionLedger(restoring: session.state.log)
+            }
             let shard = Int(number % UInt64(shards.count))
             let claim = shared.directory.claim(session.clientID, shard: shard, userName: session.state.userName)
             if let claim, claim.previous == nil {
                 parts[shard].append((session, claim.owner))
+                if let mark = session.state.provisional?.setting(ofSession: number, client: session.clientID),
+                    marks.removeValue(forKey: mark.name) != mark.value
+                {
+                    self.submit(.put(.setting(mark)))
+                }
             } else {
                 for message in session.state.log.storedMessages {
                     self.submit(.delete(.delivery(session: number, message: message)))
@@ -85,6 +100,7 @@ extension BrokerStorage {
                 self.submit(session.state.log.endOfSession(number))
             }
         }
+        for name in marks.keys { self.submit(.delete(.setting(name))) }
         let servedGroups = Set(sessions.values.lazy.flatMap(\.session.servedGroups))
         for (shard, part) in zip(shards, parts) {
             let operations = try await shard.eventLoop.submit {
@@ -107,12 +123,10 @@ extension BrokerStorage {
 
     /// Gives delayed wills to their sessions. If a client was connected until the end, the delay begins now.
     ///
-    /// - Parameter heldSeconds: how much later all are due.
     /// - Returns: the wills to publish at once, and the highest number of all.
     private func readWills(
         into sessions: [UInt64: Loading],
-        nowMilliseconds: UInt64,
-        heldSeconds: UInt32
+        nowMilliseconds: UInt64
     ) async throws -> (due: [Stored.Will], last: UInt64) {
         var due: [Stored.Will] = []
         var last: UInt64 = 0
@@ -121,7 +135,11 @@ extension BrokerStorage {
             last = max(last, stored.session)
             let wasConnected = stored.dueAt == 0
             let latest = nowMilliseconds + UInt64(stored.delaySeconds) * 1000
-            stored.dueAt = (wasConnected ? latest : min(stored.dueAt, latest)) + UInt64(heldSeconds) * 1000
+            let loading: Loading? = sessions[stored.session]
+            let heldSeconds: UInt32 = loading?.session.state.provisional?.willPostponedSeconds ?? 0
+            let postponement: UInt64 = UInt64(heldSeconds) * 1000
+            if loading?.wasProvisional == true { stored.dueAt -= min(stored.dueAt, postponement) }
+            stored.dueAt = (wasConnected ? latest : min(stored.dueAt, latest)) + postponement
             guard sessions[stored.session] != nil, stored.dueAt > nowMilliseconds, let will = StoredWill(stored) else {
                 due.append(stored)
                 return
@@ -185,24 +203,39 @@ extension BrokerStorage {
     ///
     /// - Parameter wallLead: how far the wall clock is ahead of the broker's. Sessions of one client are ordered by the
     ///   wall clock.
-    /// - Parameter heldSeconds: how long clients that were connected may still be so, at their own node.
+    /// - Parameter marks: the settings of provisional sessions, by name.
     private func readSessions(
         nowMilliseconds: UInt64,
         wallLead: Int64,
-        heldSeconds: UInt32
+        marks: [String: String],
+        standsIn: StandInSettings?
     ) async throws -> [UInt64: Loading] {
         var sessions: [UInt64: Loading] = [:]
         try await self.forEach(.sessions) { value in
             guard case .session(var stored) = value else { return }
             var session = LoadedSession(stored, nowMilliseconds: nowMilliseconds, wallLead: wallLead)
-            // A session that ended earlier would publish its will.
-            if session.wasConnected { session.graceSeconds = heldSeconds }
+            if !marks.isEmpty, !session.wasConnected,
+                let mark = marks[ProvisionalSession.settingName(ofSession: stored.number)]
+            {
+                session.state.provisional = ProvisionalSession(settingValue: mark, client: session.clientID)
+            }
+            let wasProvisional: Bool = session.state.provisional != nil
+            if !wasProvisional, let standsIn, standsIn.willsHeldSeconds > 0 {
+                session.state.provisional = ProvisionalSession(
+                    original: SessionHome(node: standsIn.former.node, number: stored.number),
+                    willPostponedSeconds: standsIn.willsHeldSeconds,
+                    // A session that ended earlier would publish its will.
+                    expiryPostponedSeconds: session.wasConnected ? standsIn.willsHeldSeconds : 0
+                )
+            }
+            if session.state.provisional != nil { session.state.epoch = ProvisionalSession.epoch }
             guard session.endsAt.map({ $0 > nowMilliseconds }) ?? true else {
                 // The will of a session that is not kept stays stored until it is published.
                 self.submit(stored.expirySeconds == 0 ? .delete(value.key) : .deleteSession(stored.number))
                 return
             }
             sessions[stored.number] = Loading(session)
+            sessions[stored.number]?.wasProvisional = wasProvisional
             guard stored.disconnectedAt == 0 else { return }
             stored.disconnectedAt = nowMilliseconds
             self.submit(.put(.session(stored)))

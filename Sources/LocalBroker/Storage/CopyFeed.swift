@@ -8,6 +8,8 @@ final class CopyFeed: Sendable {
         /// No copy has the last batch that was answered.
         var isBehind = false
         var hasPosition = false
+        /// `BatchPosition.answered` as it was last written.
+        var storedAnswered: UInt64 = 0
         /// Batches that the copies do not have yet, and who waits for them.
         var waiting = CircularBuffer<(batch: UInt64, tickets: [StorageWriter.Ticket])>()
         /// Answers that are being given.
@@ -33,7 +35,13 @@ final class CopyFeed: Sendable {
 
     /// Whether this process has stored the number of a batch. Without one, the next process cannot tell that a copy was
     /// complete, and would revive sessions that have moved.
-    var hasPosition: Bool { self.state.withLock { $0.hasPosition } }
+    ///
+    /// The position is also outdated when batches are acknowledged without their replica. The next process would take that
+    /// replica for complete, and discard them.
+    var hasPosition: Bool {
+        let isAlone: Bool = self.copies.answered == nil
+        return self.state.withLock { $0.hasPosition && !(isAlone && $0.storedAnswered < $0.lastBatch) }
+    }
 
     /// Makes a batch of changes that are to be written, and adds its number to them; nil if there is nothing to copy.
     ///
@@ -44,6 +52,7 @@ final class CopyFeed: Sendable {
         guard isBatch || !self.hasPosition else { return nil }
         let number = self.lastBatch + (isBatch ? 1 : 0)
         let answered = self.copies.answered ?? number
+        self.state.withLock { $0.storedAnswered = answered }
         let position = BatchPosition(bootEpoch: self.bootEpoch, number: number, answered: answered)
         changes.append(.put(.setting(position.setting)))
         return isBatch ? StoredBatch(number: number, changes: copied) : nil

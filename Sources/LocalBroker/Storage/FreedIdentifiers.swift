@@ -71,6 +71,9 @@ package struct FormerNodes: Sendable {
     fileprivate var sessions: [UInt64: FormerNode] = [:]
     fileprivate let other: FormerNode
 
+    /// The boot epoch of the failed node.
+    var node: UInt64 { self.other.node }
+
     fileprivate init(node: UInt64, batch: UInt64) {
         self.other = FormerNode(node: node, batch: batch, messages: [])
     }

@@ -43,6 +43,8 @@ struct ShardJournal {
     fileprivate var lastGroup: UInt64 = 0
     /// The highest number of a stored message on this shard.
     fileprivate var lastMessage: UInt64 = 0
+    /// How many messages this process has stored on this shard.
+    fileprivate(set) var messageCount: UInt64 = 0
     /// Shards that must store this tick's messages for their sessions; one bit for each.
     var awaitedShards: UInt64 = 0
     /// Arriving sessions that have got messages.
@@ -235,6 +237,7 @@ extension Shard {
 
     func nextMessage(behind last: UInt64) -> UInt64 {
         self.journal.lastMessage = max(self.journal.lastMessage, last >> 6) + 1
+        self.journal.messageCount &+= 1
         return self.journal.lastMessage << 6 | UInt64(self.index)
     }
 

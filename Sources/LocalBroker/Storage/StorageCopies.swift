@@ -60,11 +60,17 @@ extension StorageKey {
     /// All nodes have retained messages, and a node's identity, clock and members are its own.
     var isCopied: Bool {
         switch self {
-        case .setting(let name): name.hasPrefix(PeerPosition.settingPrefix)
+        case .setting(let name):
+            name.hasPrefix(PeerPosition.settingPrefix) || name.hasPrefix(ProvisionalSession.settingPrefix)
         case .retained: false
         case .session, .subscription, .message, .delivery, .receipt, .will: true
         }
     }
+}
+
+extension Stored.Setting {
+    /// Whether a replica can have received this setting from its primary. Otherwise it was written locally.
+    package var isReplicated: Bool { StorageKey.setting(self.name).isCopied }
 }
 
 extension StorageChange {
@@ -96,6 +102,7 @@ extension Broker {
     @discardableResult
     package func setStorageCopies(_ copies: any StorageCopies, epoch: UInt64) -> UInt64 {
         guard let storage = self.storage?.host else { return 0 }
+        self.enableReconciliation()
         self.shared.nodeEpoch.store(epoch, ordering: .relaxed)
         let last = storage.writer.setCopies(copies, after: storage.lastBatch, bootEpoch: self.identity.bootEpoch)
         for mailbox in self.shared.mailboxes { mailbox.post(.command { $0.storeClientsOfWills() }) }

@@ -41,7 +41,7 @@ struct StandInLinkTests {
             batch: 1,
             isOwnerDead: isOwnerDead
         )
-        try await a.run { _, hub in hub.onStandIn(notice, at: "a") }
+        try await a.run { _, hub in hub.failover.onStandIn(notice, at: "a") }
         return Nodes(a: a, owner: owner, standIn: standIn)
     }
 
@@ -63,7 +63,7 @@ struct StandInLinkTests {
         #expect(try await nodes.owner.wait { seen, _ in seen.numbers.map(\.number) == [1, 2, 3, 4, 5] })
         #expect(try await nodes.standIn.seen().messages == 2)
         // When its host says that it is over, nothing changes any more.
-        try await nodes.a.run { _, hub in hub.onStandInOver(NodeID(name: "b~1", epoch: 5), isDone: false) }
+        try await nodes.a.run { _, hub in hub.failover.onStandInOver(NodeID(name: "b~1", epoch: 5), isDone: false) }
         try await nodes.a.publish(TestRecord.batch([(6, 1)]).records, count: 1, to: "b")
         #expect(try await nodes.owner.wait { seen, _ in seen.messages == 6 })
         try await nodes.stop()
@@ -72,7 +72,7 @@ struct StandInLinkTests {
     @Test("clients go on with the owner also if the host is the first to hear that it lives", arguments: [true, false])
     func hostHearsFirst(isDone: Bool) async throws {
         let nodes = try await self.begin(isOwnerDead: false)
-        try await nodes.a.run { _, hub in hub.onStandInOver(NodeID(name: "b~1", epoch: 5), isDone: isDone) }
+        try await nodes.a.run { _, hub in hub.failover.onStandInOver(NodeID(name: "b~1", epoch: 5), isDone: isDone) }
         #expect(try await nodes.a.seen().dismissed == (isDone ? [] : ["b~1"]))
         try await nodes.stop()
     }
@@ -95,7 +95,7 @@ struct StandInLinkTests {
         let kept = TableChange(filter: Array("u".utf8), interest: 1 | TableChange.keptBit)
         try await nodes.standIn.run { _, hub in hub.ownTableChanged([kept]) }
         #expect(try await nodes.a.wait { seen, _ in seen.routes["b~1"]?.keys.sorted() == ["u"] })
-        try await nodes.a.run { _, hub in hub.onStandInOver(NodeID(name: "b~1", epoch: 5), isDone: true) }
+        try await nodes.a.run { _, hub in hub.failover.onStandInOver(NodeID(name: "b~1", epoch: 5), isDone: true) }
         #expect(try await nodes.a.seen().routes["b~1"] == nil)
         try await nodes.stop()
     }
@@ -117,7 +117,7 @@ struct StandInLinkTests {
             batch: 2,
             isOwnerDead: false
         )
-        try await nodes.a.run { _, hub in hub.onStandIn(notice, at: "a") }
+        try await nodes.a.run { _, hub in hub.failover.onStandIn(notice, at: "a") }
         #expect(try await better.wait { seen, _ in seen.numbers.map(\.number) == [3, 4] })
         try await nodes.a.publishToAll(TestRecord.batch([(5, 2)]).records, count: 1)
         #expect(try await better.wait { seen, _ in seen.numbers.map(\.number) == [3, 4, 5] })
@@ -143,11 +143,11 @@ struct StandInLinkTests {
         )
         try await nodes.a.run { _, hub in
             hub.memberGone(name: "b~1", epoch: 5)
-            hub.standIns[notice.owner]?.isOver = true
+            hub.failover.core.standIns[notice.owner]?.isOver = true
             hub.memberAlive(name: "b", epoch: 2, address: nodes.owner.address)
         }
         #expect(try await nodes.a.seen().lost.contains("b~1") == false)
-        try await nodes.a.run { _, hub in hub.onStandIn(notice, at: "a") }
+        try await nodes.a.run { _, hub in hub.failover.onStandIn(notice, at: "a") }
         #expect(try await nodes.a.seen().lost.contains("b~1"))
         try await nodes.stop()
     }
@@ -174,10 +174,10 @@ struct StandInLinkTests {
             isOwnerDead: true
         )
         try await nodes.a.run { _, hub in
-            hub.onStandInOver(NodeID(name: "b~1", epoch: 5), isDone: true)
-            hub.onStandIn(notice, at: "a")
+            hub.failover.onStandInOver(NodeID(name: "b~1", epoch: 5), isDone: true)
+            hub.failover.onStandIn(notice, at: "a")
         }
-        #expect(try await nodes.a.waitForHub { $0.standIns[notice.owner]?.notice.node != notice.node })
+        #expect(try await nodes.a.waitForHub { $0.failover.core.standIns[notice.owner]?.notice.node != notice.node })
         #expect(try await nodes.a.waitForHub { $0.peers.isEmpty })
         try await nodes.stop()
     }
@@ -195,13 +195,15 @@ struct StandInLinkTests {
             isOwnerDead: true
         )
         try await node.run { _, hub in
-            hub.onSuccessors(["b": LinkHello.Successor(epoch: 2, batch: 7)], from: "d")
-            hub.onStandIn(notice, at: "c")
+            hub.failover.onSuccessors(["b": LinkHello.Successor(epoch: 2, batch: 7)], from: "d")
+            hub.failover.onStandIn(notice, at: "c")
         }
         try await node.meet("c", at: host.address)
         let dismissal = String(buffer: TakeoverMessage.standInOver(notice.node, isDone: false).encode())
         #expect(try await host.wait { seen, _ in seen.controls == ["\(dismissal) after 0"] })
-        #expect(try await node.waitForHub { $0.outdatedStandIns.isEmpty && $0.peers.keys.sorted() == ["c"] })
+        #expect(
+            try await node.waitForHub { $0.failover.core.outdatedStandIns.isEmpty && $0.peers.keys.sorted() == ["c"] }
+        )
         for node in [node, host] { try await node.stop() }
     }
 
@@ -212,15 +214,15 @@ struct StandInLinkTests {
         let (a, address) = (nodes.a, nodes.a.address)
         let words = back.loop.flatSubmit {
             back.hub { hub in
-                hub.firstWords = FirstWords(bootEpoch: 1)
+                hub.failover.firstWords = FirstWords(bootEpoch: 1)
                 hub.memberAlive(name: "a", epoch: 1, address: address)
-                return hub.whenFirstWords(within: .seconds(30), orAloneFor: nil)
+                return hub.failover.whenFirstWords(within: .seconds(30), orAloneFor: nil)
             }
         }
         try await a.meet("b", epoch: 7, at: back.address)
         #expect(try await words.get()?.batch == 1)
         #expect(try await back.seen().linkChanges.isEmpty)
-        try await back.run { _, hub in hub.beginLinks() }
+        try await back.run { _, hub in hub.failover.beginLinks() }
         #expect(try await back.wait { seen, _ in seen.linkChanges == ["+a"] })
         try await back.stop()
         try await nodes.stop()
@@ -229,7 +231,7 @@ struct StandInLinkTests {
     @Test("it also waits for members that its peers have links to, and that it has not heard of yet")
     func unknownMember() async throws {
         let (a, c) = (try await RunningNode.start("a"), try await RunningNode.start("c"))
-        try await a.run { _, hub in hub.hasCopies = { _ in true } }
+        try await a.run { _, hub in hub.failover.replicaCount = { _ in 1 } }
         try await a.meet("c", at: c.address)
         try await c.meet("a", at: a.address)
         #expect(try await a.wait { seen, _ in seen.linkChanges == ["+c"] })
@@ -237,13 +239,17 @@ struct StandInLinkTests {
         let address = a.address
         let words = back.loop.flatSubmit {
             back.hub { hub in
-                hub.firstWords = FirstWords(bootEpoch: 1)
+                hub.failover.firstWords = FirstWords(bootEpoch: 1)
                 hub.memberAlive(name: "a", epoch: 1, address: address)
-                return hub.whenFirstWords(within: .seconds(30), orAloneFor: nil)
+                return hub.failover.whenFirstWords(within: .seconds(30), orAloneFor: nil)
             }
         }
         try await a.meet("b", epoch: 7, at: back.address)
-        #expect(try await back.waitForHub { $0.firstWords?.heard == ["a"] && $0.firstWords?.promise != nil })
+        #expect(
+            try await back.waitForHub {
+                $0.failover.firstWords?.heard == ["a"] && $0.failover.firstWords?.promise != nil
+            }
+        )
         try await back.meet("c", at: c.address)
         try await c.meet("b", epoch: 7, at: back.address)
         #expect(try await words.get() == nil)

@@ -141,7 +141,7 @@ package struct LinkSender: Sendable {
         }
         let content = RecordBatch(count: cut.count, sequenced: cut.sequenced, records: slice)
         self.taken += UInt64(cut.sequenced)
-        if self.messages + cut.count > self.limits.messagesMax || self.bytes + end - cut.start > self.limits.bytesMax {
+        if !self.hasRoom(for: cut.count, bytes: end - cut.start) {
             self.counters.lost += UInt64(cut.sequenced)
             self.counters.droppedAtMostOnce += UInt64(cut.count - cut.sequenced)
             return
@@ -181,7 +181,16 @@ package struct LinkSender: Sendable {
             && batch.bytes + content.records.readableBytes <= 64 << 10
     }
 
+    /// The batches of QoS 1 and 2 records that the peer has not acknowledged, in order.
+    var heldRecords: [ByteBuffer] {
+        (self.unacknowledged.all + self.unsent.all).filter { $0.content.messages > 0 }.map(\.content.records)
+    }
+
     // MARK: Bounds
+
+    func hasRoom(for messages: Int, bytes: Int) -> Bool {
+        self.messages + messages <= self.limits.messagesMax && self.bytes + bytes <= self.limits.bytesMax
+    }
 
     private var isAboveHighWater: Bool {
         self.bytes > self.limits.bytesMax / 2 || self.messages > self.limits.messagesMax / 2
@@ -345,7 +354,10 @@ package struct LinkSender: Sendable {
     /// too. [MQTT-4.8.2-5]
     ///
     /// - Returns: the records, each preceded by its length.
-    package mutating func takeShares(all: Bool) throws(LinkError) -> ByteBuffer {
+    package mutating func takeShares(
+        all: Bool,
+        where isWanted: (ByteBuffer) -> Bool = { _ in true }
+    ) throws(LinkError) -> ByteBuffer {
         var shares = ByteBuffer()
         let batches = self.unsent.all
         self.unsent.removeAll()
@@ -355,7 +367,7 @@ package struct LinkSender: Sendable {
                 continue
             }
             let onlyQoS1 = batch.wasSent && !all
-            let records = try Self.takeShares(from: &batch, onlyQoS1: onlyQoS1, into: &shares)
+            let records = try Self.takeShares(from: &batch, onlyQoS1: onlyQoS1, into: &shares, isWanted)
             self.bytes += records.readableBytes - batch.bytes
             batch.content.records = records
             self.unsent.append(batch)
@@ -366,7 +378,8 @@ package struct LinkSender: Sendable {
     private static func takeShares(
         from batch: inout Batch,
         onlyQoS1: Bool,
-        into shares: inout ByteBuffer
+        into shares: inout ByteBuffer,
+        _ isWanted: (ByteBuffer) -> Bool
     ) throws(LinkError) -> ByteBuffer {
         let records = batch.content.records
         let span = records.readableBytesSpan
@@ -376,7 +389,9 @@ package struct LinkSender: Sendable {
             let step = try RecordWalk.step(span, at: offset)
             let record = records.getSlice(at: records.readerIndex + offset, length: step.end - offset) ?? ByteBuffer()
             let nobodys = RecordWalk.recordForNobody(qos: step.qos)
-            if step.namesGroups, !onlyQoS1 || step.qos == 1, !record.readableBytesView.elementsEqual(nobodys) {
+            if step.namesGroups, !onlyQoS1 || step.qos == 1, !record.readableBytesView.elementsEqual(nobodys),
+                isWanted(record)
+            {
                 shares.writeImmutableBuffer(record)
                 rest.writeBytes(nobodys)
                 if step.qos > 0 { batch.nobodys += 1 }

@@ -4,7 +4,7 @@ package enum LinkProtocol {
     package static let magic: UInt32 = 0x444E_4C4B
     /// The oldest and newest protocol version this release speaks.
     package static let versionMin: UInt8 = 1
-    package static let versionMax: UInt8 = 2
+    package static let versionMax: UInt8 = 3
     /// From this version on, messages expire by the opener's steady clock, which it sends. Before, they expire by the
     /// wall clock.
     package static let clocksSince: UInt8 = 2
@@ -12,6 +12,8 @@ package enum LinkProtocol {
     package static let questionsSince: UInt8 = 2
     /// From this version on, a node can be another one's backup.
     package static let copiesSince: UInt8 = 2
+    /// From this version on, messages have identities, and copies of a session are merged without duplicates.
+    package static let identitiesSince: UInt8 = 3
     /// What a connection is for: messages, or copies of what its opener stores.
     package static let messageLane: UInt8 = 0
     package static let copyLane: UInt8 = 1

@@ -20,6 +20,10 @@ struct GonePeer {
     var isDead = false
     /// Its stand-in has been given all that `sender` has.
     var isPassedOn = false
+    /// Other nodes have adopted its sessions, and receive everything that is collected for it.
+    var isAdopted: Bool = false
+    /// How many messages of `sender` the statistics have counted as unsafe.
+    var unsafeCounted: UInt64 = 0
     /// Set for a stand-in: the member whose place it has taken.
     var owner: NodeID?
     var until: NIODeadline

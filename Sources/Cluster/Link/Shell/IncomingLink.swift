@@ -311,15 +311,15 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         self.decoder.frameBytesMax = self.hub.configuration.frameBytesMax
         if answer.compression == .zstd { self.decompressor = try ZstdDecompressor() }
         guard let owner = self.owner else { return }
-        self.hub.keeper?.onConnected(self, from: owner, epoch: hello.originEpoch)
+        self.hub.failover.keeper?.onConnected(self, from: owner, epoch: hello.originEpoch)
         self.hub.onConnected()
     }
 
     /// Copies have no sequence numbers. What is stored of them is confirmed by `ReplicaKeeper`.
     private func onCopyFrame(_ frame: LinkFrame, from owner: String) throws(LinkError) {
         switch frame {
-        case .copy(let copy): try self.hub.keeper?.onCopy(copy, from: owner, by: self)
-        case .clocks(let clocks): self.hub.keeper?.onClocks(clocks, own: self.hub.host.clocks, of: owner)
+        case .copy(let copy): try self.hub.failover.keeper?.onCopy(copy, from: owner, by: self)
+        case .clocks(let clocks): self.hub.failover.keeper?.onClocks(clocks, own: self.hub.host.clocks, of: owner)
         case .goodbye(let reason): throw LinkError(.goodbye, reason.explanation)
         case .skipped: break
         default: throw LinkError(.unexpectedFrame, "frame type \(frame.type) on a replication connection")
@@ -339,7 +339,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     private func onHeartbeat(_ beat: LinkHeartbeat, from peer: LinkPeer) throws(LinkError) {
         try peer.receiver.onHeartbeat(sequence: beat.sequence)
         self.carryOut(peer.table.onHeartbeat(sequence: beat.tableSequence, digest: beat.tableDigest), for: peer)
-        if !peer.oldRoutes.isEmpty, peer.table.isWhole, !self.hub.mayBeTakenOver(peer) {
+        if !peer.oldRoutes.isEmpty, peer.table.isWhole, !self.hub.failover.mayBeTakenOver(peer) {
             self.replaceRoutes(peer.table.all, of: peer)
         }
         let digests = self.hub.host.retainedDigests(isDated: self.version < LinkProtocol.clocksSince)
@@ -356,7 +356,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         switch outcome {
         case .nothing: break
         case .changed(let changes):
-            self.hub.host.applyRoutes(changes, of: peer.outlet)
+            self.hub.host.applyRoutes(self.hub.failover.keepingRoutesOfOwner(changes, of: peer), of: peer.outlet)
             self.hub.observer?.tableAdvanced(peer: peer.name, to: peer.table.sequence)
         case .replaced(let all):
             self.replaceRoutes(all, of: peer)
@@ -367,8 +367,9 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
 
     private func replaceRoutes(_ all: [TableChange], of peer: LinkPeer) {
         // The route of a share group would take messages from its other members.
-        peer.oldRoutes = self.hub.mayBeTakenOver(peer) ? peer.oldRoutes.filter { !$0.isShared } : []
-        let routes = all + self.hub.routesOfOwner(of: peer, besides: all)
+        peer.oldRoutes = self.hub.failover.mayBeTakenOver(peer) ? peer.oldRoutes.filter { !$0.isShared } : []
+        let all: [TableChange] = self.hub.failover.keepingRoutesOfOwner(all, of: peer)
+        let routes = all + self.hub.failover.routesOfOwner(of: peer, besides: all)
         self.hub.host.replaceRoutes(routes + peer.oldRoutes(besides: routes), of: peer.outlet)
     }
 
@@ -450,7 +451,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         self.input = ByteBuffer()
         if !self.isIdentified { self.hub.onIdentified(self.source) }
         self.peer?.onIncomingClosed(self)
-        if let owner = self.owner { self.hub.keeper?.onClosed(self, from: owner) }
+        if let owner = self.owner { self.hub.failover.keeper?.onClosed(self, from: owner) }
         self.hub.onIncomingClosed(self)
     }
 }

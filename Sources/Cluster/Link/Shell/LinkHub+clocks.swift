@@ -30,10 +30,12 @@ extension LinkHub {
         self.peers[name].map { self.expiryShift(from: $0) } ?? 0
     }
 
-    /// Whether a peer speaks link version 1.
-    func isOld(_ name: String) -> Bool {
-        (self.peers[name]?.outgoing.version).map { $0 < LinkProtocol.copiesSince } ?? false
+    /// The link version in use with a peer. Until a link is up in either direction, version 2 is assumed.
+    func version(of name: String) -> UInt8 {
+        self.peers[name].flatMap { $0.outgoing.version ?? $0.incoming?.version } ?? LinkProtocol.copiesSince
     }
+
+    func hasIdentities(_ name: String) -> Bool { self.version(of: name) >= LinkProtocol.identitiesSince }
 
     /// Whether a peer is known to send and take the rest of a moving session before that is stored.
     func hasEarlyRests(_ name: String) -> Bool {

@@ -11,28 +11,36 @@ extension LinkHub {
     /// A member with a link port is alive: there is a link to it from now on.
     package func memberAlive(name: String, epoch: UInt64, address: SocketAddress) {
         guard !self.isStopping, name != self.configuration.name else { return }
+        let wasUnreachable: Bool = self.gone[name]?.isSilent == true
         if let known = self.peers[name] {
             if known.epoch > epoch { return }
             known.deferredVerdict.take()?.cancel()
             if known.epoch == epoch, known.outgoing.address == address { return }
             self.forget(known)
             if known.epoch < epoch {
-                self.endStandIns(at: name, hasLeft: true)
+                self.failover.endStandIns(at: name, hasLeft: true)
                 // Otherwise it has the sessions of its last process itself.
-                if self.beginsAnew(name) {
+                if self.failover.beginsAnew(name) {
                     let process = NodeID(name: name, epoch: known.epoch)
-                    self.succession?.onGone(process, isDead: true, address: known.outgoing.address)
+                    self.failover.succession?.onGone(process, isDead: true, address: known.outgoing.address)
                 }
             }
         }
-        self.dismissStandIn(of: NodeID(name: name, epoch: epoch))
+        self.failover.dismissStandIn(of: NodeID(name: name, epoch: epoch))
+        self.failover.backlogs.countUnsafe()
         var gone = self.gone.removeValue(forKey: name)
         // What was kept for a process that is proven dead may have gone to its stand-in.
-        if gone?.epoch != epoch, gone?.owner == nil { self.loseStandIns(at: name) }
+        if gone?.epoch != epoch, gone?.owner == nil { self.failover.loseStandIns(at: name) }
         // Epoch 0: this node has not met it before, so what waits is for this process.
         if let earlier = gone, earlier.epoch != epoch, earlier.epoch > 0, earlier.owner == nil {
-            if self.beginsAnew(name) || self.isStoodInFor(NodeID(name: name, epoch: earlier.epoch)) {
-                self.orphan(earlier, of: name)
+            let process: NodeID = NodeID(name: name, epoch: earlier.epoch)
+            self.failover.onProvenDead(process)
+            // Sessions may have left it without this node's knowledge.
+            if !earlier.isPassedOn, wasUnreachable || self.failover.hasSuccessor(process) {
+                self.failover.backlogs.redirect(earlier.sender, of: process)
+            }
+            if self.failover.beginsAnew(name) || self.failover.isStoodInFor(NodeID(name: name, epoch: earlier.epoch)) {
+                self.failover.orphan(earlier, of: name)
                 gone = nil
             }
         }
@@ -69,8 +77,8 @@ extension LinkHub {
         }
         // Also for an empty table: its sequence number counts.
         if let kept { self.observer?.tableAdvanced(peer: name, to: kept.table.sequence) }
-        self.succession?.onAlive(NodeID(name: name, epoch: epoch))
-        if self.firstWords == nil { outgoing.connect() }
+        self.failover.succession?.onAlive(NodeID(name: name, epoch: epoch))
+        if self.failover.firstWords == nil { outgoing.connect() }
     }
 
     /// Gossip has declared a member dead.
@@ -107,41 +115,20 @@ extension LinkHub {
         let isDead = hasLeft || known.isDead
         self.gone[name]?.isDead = isDead
         if isDead { self.observer?.memberLost(name) }
-        self.endStandIns(at: name, hasLeft: isDead)
-        self.meetStandIn(of: NodeID(name: name, epoch: known.epoch))
+        self.failover.endStandIns(at: name, hasLeft: isDead)
+        self.failover.meetStandIn(of: NodeID(name: name, epoch: known.epoch))
         let process = NodeID(name: name, epoch: known.epoch)
-        self.succession?.onGone(process, isDead: isDead, address: known.outgoing.address)
-    }
-
-    /// Stand-ins end with the process that they are in.
-    private func endStandIns(at host: String, hasLeft: Bool) {
-        for standIn in self.standIns.values.filter({ $0.host == host }).sorted(by: { $0.notice.node < $1.notice.node })
-        {
-            self.standIns[standIn.notice.owner]?.isOver = true
-            self.memberGone(name: standIn.notice.node.name, epoch: standIn.notice.node.epoch, hasLeft: hasLeft)
-            self.turnToRival(of: standIn)
-        }
-    }
-
-    /// The member was taken for gone, and its process turns out to be dead.
-    private func loseStandIns(at host: String) {
-        for standIn in self.standIns.values where standIn.host == host && standIn.isOver {
-            self.loseStandIn(standIn.notice.node.name)
-        }
+        if isDead { self.failover.onProvenDead(process, hasLeft: hasLeft) }
+        self.failover.succession?.onGone(process, isDead: isDead, address: known.outgoing.address)
     }
 
     /// A member was declared dead before this node had proof of it.
     func onProvenDead(_ node: NodeID) {
         guard let gone = self.gone[node.name], gone.epoch == node.epoch, !gone.isDead else { return }
         self.gone[node.name]?.isDead = true
+        self.failover.onProvenDead(node)
         self.observer?.memberLost(node.name)
-        self.loseStandIns(at: node.name)
-    }
-
-    /// Nothing more comes from a stand-in.
-    func loseStandIn(_ name: String) {
-        self.gone[name]?.isDead = true
-        self.observer?.memberLost(name)
+        self.failover.loseStandIns(at: node.name)
     }
 
     /// A member's process is proven dead.
@@ -152,15 +139,15 @@ extension LinkHub {
 
     func forget(_ peer: LinkPeer) {
         var sender = self.end(peer)
+        // Until a stand-in has them, messages are on this node alone.
+        let awaitedUntil: NIODeadline? = self.failover.onUnlinked(peer)
         var routes = peer.keptRoutes
-        routes += self.routesOfOwner(of: peer, besides: routes)
+        routes += self.failover.routesOfOwner(of: peer, besides: routes)
         let shares = self.takeShares(of: &sender, all: false)
         if routes.isEmpty {
             self.detach(peer.outlet)
         } else {
-            // Until a stand-in has them, messages are on this node alone.
-            let owner = peer.outgoing.owner?.name ?? peer.name
-            peer.outlet.awaitedUntil = self.hasSeveralCopies(owner) ? self.loop.now + Self.standInPatience : nil
+            peer.outlet.awaitedUntil = awaitedUntil
             self.host.setAway(peer.outlet, true)
             self.observer?.detached(peer: peer.name)
             self.host.replaceRoutes(routes, of: peer.outlet)
@@ -179,7 +166,8 @@ extension LinkHub {
             owner: peer.outgoing.owner,
             // As long as its backup takes it for one that may be alive.
             until: self.loop.now
-                + (self.hasCopies(peer.name) ? SuccessionCore.Settings().goneMax : self.configuration.goneGrace)
+                + (self.failover.hasCopies(peer.name)
+                    ? SuccessionCore.Settings().goneMax : self.configuration.goneGrace)
         )
         self.onProgress()
     }
@@ -236,11 +224,16 @@ extension LinkHub {
 
     /// Takes over messages that were collected for the kept sessions of a gone member.
     func collect(forGone name: String) {
-        guard let gone = self.gone[name], let outlet = gone.outlet else { return }
+        guard let outlet = self.gone[name]?.outlet else { return }
         do throws(LinkError) {
-            let records = outlet.take().records
+            let (records, count) = outlet.take()
+            // The adopted sessions have these messages, so they are not lost.
+            if outlet.isRedundant, self.gone[name]?.sender?.hasRoom(for: count, bytes: records.readableBytes) == false {
+                self.gone[name]?.outlet = nil
+                return self.detach(outlet)
+            }
             try self.gone[name]?.sender?.enqueue(records)
-            if let owner = gone.owner { self.keep(records, for: owner) }
+            if let owner = self.gone[name]?.owner { self.failover.keep(records, for: owner) }
         } catch {
             self.logger.error(
                 "cannot decode messages queued for a peer; they may be lost; report this as a bug",
@@ -277,11 +270,14 @@ extension LinkHub {
 
     func forgetForGood(_ name: String, _ peer: GonePeer) {
         self.gone[name] = nil
-        self.outdatedStandIns[name] = nil
-        if let owner = peer.owner { self.standIns[owner] = nil }
+        self.failover.core.outdatedStandIns[name] = nil
+        self.failover.core.onEnded(name, mayRestart: true)
+        if let owner = peer.owner { self.failover.core.standIns[owner] = nil }
         if !self.isStopping { self.observer?.memberLost(name) }
         let process = NodeID(name: name, epoch: peer.epoch)
-        guard peer.isPassedOn, self.isStoodInFor(process) || self.hasSuccessor(process) else {
+        guard peer.isPassedOn, !peer.isAdopted,
+            self.failover.isStoodInFor(process) || self.failover.hasSuccessor(process)
+        else {
             return self.drop(peer, of: name)
         }
         // Its stand-in has all of it: nothing is lost, and nobody else must get what is for share groups.
@@ -295,7 +291,7 @@ extension LinkHub {
         // As long as the member might have come back, nobody else could get these.
         let shares = self.takeShares(of: &sender, all: true)
         if shares.readableBytes > 0, !self.isStopping { self.host.redispatch(shares) }
-        OutgoingLink.report(lost: sender.onPeerGone(), for: name, self.logger)
+        if !peer.isAdopted { OutgoingLink.report(lost: sender.onPeerGone(), for: name, self.logger) }
         self.past.sender.add(sender.counters)
     }
 

@@ -41,9 +41,9 @@ extension LinkHub {
             targetEpoch: epoch,
             stream: stream,
             via: via,
-            successor: self.successor(of: name, before: epoch),
+            successor: self.failover.core.successor(of: name, before: epoch),
             // Only then it is sure to be of a release that reads it.
-            linkedCount: self.hasCopies(name) ? self.linkedCount(besides: name) : 0
+            linkedCount: self.failover.hasCopies(name) ? self.linkedCount(besides: name) : 0
         )
         var buffer = channel.allocator.buffer(capacity: 128)
         LinkFrame.hello(hello).encode(into: &buffer)

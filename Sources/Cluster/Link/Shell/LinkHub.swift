@@ -14,10 +14,7 @@ package final class LinkHub {
     package unowned let host: any LinkHost
     /// Nil until sessions can move.
     weak var observer: (any LinkObserver)?
-    /// Keeps copies of what other nodes store; nil if this node takes none.
-    var keeper: ReplicaKeeper?
-    /// Opens these copies when their owners die.
-    var succession: Succession?
+    private(set) lazy var failover: FailoverCoordinator = FailoverCoordinator(self)
     /// This node's own table of subscriptions. Each link reads from it what its peer lacks.
     package private(set) var ownTable = OwnTable()
     let transport: any LinkTransport
@@ -27,39 +24,14 @@ package final class LinkHub {
     var peers: [String: LinkPeer] = [:]
     /// What is kept of gone members, in case they were only out of reach.
     var gone: [String: GonePeer] = [:]
-    /// Stand-ins of dead members, by whom they stand in for.
-    var standIns: [NodeID: KnownStandIn] = [:]
-    /// Stand-ins that are out of date and whose hosts have yet to be told, by host.
-    var outdatedStandIns: [String: Set<NodeID>] = [:]
-    /// How earlier processes of other nodes were succeeded, by name: told to those that are back. Not those whose
-    /// stand-ins are still there.
-    var successors: [String: LinkHello.Successor] = [:]
-    /// Stand-ins in this process whose confirmations do not count yet: they would die with this node.
-    var uncopied: Set<String> = []
-    /// Set if this node is a stand-in itself.
-    var standsInFor: NodeID?
-    /// Copies that this node is about to open. For a stand-in, all that its host knows to be open.
-    var opening: [NodeID: LinkHello.Successor] = [:]
-    /// What is kept for processes that are dead and whose nodes have begun anew: for their stand-ins.
-    var orphaned: [NodeID: GonePeer] = [:]
-    /// Whether a member that has copies has begun with nothing, so that a stand-in may have its sessions.
-    var beginsAnew: (String) -> Bool = { _ in false }
-    /// Whether other nodes have copies of what a member stores.
-    var hasCopies: (String) -> Bool = { _ in false }
-    /// Whether a member has more than one backup, so that its sessions must outlive a second death.
-    var hasSeveralCopies: (String) -> Bool = { _ in false }
     /// Called when a member is gone by a verdict that was deferred.
     var onDeferredVerdict: () -> Void = {}
     /// Called when a link to a member is up, or a member has connected to send its copy.
     var onConnected: () -> Void = {}
     /// Whether peers are told of messages that are here and not yet at the backup.
     var tellsHeld = false
-    /// Nil when links are accepted and opened.
-    var firstWords: FirstWords?
     /// The peer that has links to the most other members, by its latest hello. It matters at the start only.
     var mostLinked = (peer: "", count: 0)
-    /// Set if another node has this one's stored sessions.
-    var takenOver: TakenOver?
     /// Members whose messages wait until `release`.
     private(set) var held: Set<String> = []
     private var server: (any Channel)?
@@ -86,14 +58,14 @@ package final class LinkHub {
     var silentPeers: Set<String> = []
     /// Answers other nodes' questions; nil if this node does not.
     var answerer: (@Sendable (ByteBuffer) async -> ByteBuffer)?
-    /// Whether this node is to have a backup and none has a whole copy.
-    var lacksBackup: () -> Bool = { false }
     /// Called when the linked peers have the latest changes of this node's table.
     var barrier = TableBarrier<() -> Void>()
     var isBarrierTimerArmed = false
     /// Fulfilled when this node has caught up with its first peers.
     var firstSync: EventLoopPromise<Bool>?
     var isFirstSyncOver = false
+    /// The node was told to stop before it accepted clients.
+    var isStartAbandoned: Bool = false
     private(set) var isStopping = false
     /// Links between other members that this node carries.
     var tunnels: [ObjectIdentifier: RelayTunnel] = [:]
@@ -283,16 +255,16 @@ package final class LinkHub {
             frameBytesMax: UInt32(clamping: self.configuration.frameBytesMax)
         )
         self.noteLinkedCount(of: hello)
-        if self.firstWords != nil, hello.target == self.configuration.name {
-            self.firstWords?.onHello(hello)
-            self.finishFirstWordsIfHeard()
+        if self.failover.firstWords != nil, hello.target == self.configuration.name {
+            self.failover.firstWords?.onHello(hello)
+            self.failover.finishFirstWordsIfHeard()
             // The opener tries again soon.
             answer.verdict = .unknownMember
             return (answer, nil)
         }
         let peer = self.peers[hello.origin]
         answer.verdict = self.verdict(hello, peer)
-        if answer.verdict == .accepted, self.mustWait(hello) { answer.verdict = .unknownMember }
+        if answer.verdict == .accepted, self.failover.mustWait(hello) { answer.verdict = .unknownMember }
         guard answer.verdict == .accepted, let peer, let version = self.commonVersion(hello) else {
             return (answer, nil)
         }
@@ -326,7 +298,7 @@ package final class LinkHub {
         }
         guard let peer, hello.originEpoch <= peer.epoch else { return .unknownMember }
         if hello.originEpoch < peer.epoch { return .staleOrigin }
-        let isForCopies = hello.lane == LinkProtocol.copyLane && self.keeper != nil
+        let isForCopies = hello.lane == LinkProtocol.copyLane && self.failover.keeper != nil
         return hello.lane == LinkProtocol.messageLane || isForCopies ? .accepted : .wrongStream
     }
 
@@ -360,10 +332,7 @@ package final class LinkHub {
         for peer in self.peers.values { peer.outgoing.onHeartbeat(now: now) }
         for link in self.incoming.values { link.onTick(now: now) }
         for (name, peer) in self.gone where peer.until <= now { self.forgetForGood(name, peer) }
-        for (owner, peer) in self.orphaned where peer.until <= now {
-            self.orphaned[owner] = nil
-            self.drop(peer, of: owner.name)
-        }
+        self.failover.onHeartbeat(now: now)
     }
 
 }

@@ -14,6 +14,8 @@ package final class LinkPeer {
     var incoming: IncomingLink?
     /// Routes from before the member's restart. The broker keeps them until the new table is here and the member takes messages.
     var oldRoutes: [TableChange] = []
+    /// For a promoted replica, the routes of its primary.
+    var ownerInterests: [[UInt8]: UInt8] = [:]
     /// Its process is proven dead.
     var isDead = false
     /// Gossip has declared it dead. That counts when this task runs, or the link breaks.

@@ -38,7 +38,7 @@ extension OutgoingLink {
         do throws(LinkError) {
             let records = self.outlet.take().records
             try self.sender.enqueue(records)
-            if let owner = self.owner { self.hub.keep(records, for: owner) }
+            if let owner = self.owner { self.hub.failover.keep(records, for: owner) }
         } catch {
             self.hub.logger.error(
                 "cannot decode messages queued for a peer; they may be lost; report this as a bug",
@@ -64,7 +64,7 @@ extension OutgoingLink {
 
     /// Tells the broker which messages the peer has, and whether to hold publishers back.
     func reportProgress() {
-        if self.sender.finished > self.takenBefore, !self.hub.uncopied.contains(self.name) {
+        if self.sender.finished > self.takenBefore, !self.hub.failover.uncopied.contains(self.name) {
             self.outlet.onFinished(self.sender.finished - self.takenBefore)
         }
         guard self.sender.isCongested != self.wasCongested else { return }

@@ -277,6 +277,7 @@ package final class OutgoingLink: LinkOpener {
         )
         self.feed = feed
         self.version = answer.version
+        self.hub.failover.onLinkUp(self.name, version: answer.version)
         self.tableAcknowledged = answer.tableSequence
         var metadata: Logger.Metadata = [
             "peer": "\(self.name.nodeDisplayName)", "compression": "\(answer.compression)",
@@ -294,7 +295,7 @@ package final class OutgoingLink: LinkOpener {
         guard self.phase == .up else { return }
         self.isAnnounced = true
         self.hub.observer?.linkChanged(peer: self.name, isUp: true)
-        self.hub.dismissStandIns(at: self.name)
+        self.hub.failover.dismissStandIns(at: self.name)
         // One that gossip has not told of yet may be of a release without copies.
         if self.hub.knowsAllMembers { self.hub.onConnected() }
     }

@@ -96,6 +96,10 @@ struct OwnerCopies: Sendable {
     mutating func deleteAll() async {
         await self.deleteNewest()
         await self.deleteOlder()
+        self.removeEmptyFolder()
+    }
+
+    func removeEmptyFolder() {
         guard let directory = self.directory, Self.names(in: directory).isEmpty else { return }
         try? FileManager.default.removeItem(atPath: directory)
     }
@@ -109,9 +113,8 @@ struct OwnerCopies: Sendable {
 
     /// Opens all copies in a directory.
     static func find(in root: String, _ logger: Logger) async -> [OwnerCopies] {
-        var found: [OwnerCopies] = []
+        var copies: [StoredCopy] = []
         for folder in Self.names(in: root) {
-            var copies: [StoredCopy] = []
             for name in Self.names(in: "\(root)/\(folder)") {
                 let directory = "\(root)/\(folder)/\(name)"
                 do {
@@ -127,8 +130,24 @@ struct OwnerCopies: Sendable {
                     )
                 }
             }
-            guard let owner = copies.first?.head.owner else { continue }
-            var all = OwnerCopies(of: owner, in: root)
+        }
+        return await Self.group(copies, in: root, logger)
+    }
+
+    /// Sorts replicas by primary. One that was promoted is not superseded by a later one.
+    static func group(_ copies: [StoredCopy], in root: String?, _ logger: Logger) async -> [OwnerCopies] {
+        var byOwner: [String: [StoredCopy]] = [:]
+        for copy in copies {
+            var kept: StoredCopy? = copy
+            if copy.head.wasPromoted, copies.count(where: { $0.head.owner == copy.head.owner }) > 1 {
+                await copy.close()
+                kept = await copy.detached(in: root, logger)
+            }
+            if let kept { byOwner[kept.head.owner, default: []].append(kept) }
+        }
+        var found: [OwnerCopies] = []
+        for (owner, copies) in byOwner.sorted(by: { $0.key < $1.key }) {
+            var all: OwnerCopies = OwnerCopies(of: owner, in: root)
             await all.take(copies)
             found.append(all)
         }

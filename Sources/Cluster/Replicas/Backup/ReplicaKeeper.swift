@@ -39,7 +39,7 @@ final class ReplicaKeeper {
 
     private let loop: any EventLoop
     /// Where each owner has a directory; nil for memory.
-    private let directory: String?
+    let directory: String?
     private let logger: Logger
     private let executor: (any TaskExecutor)?
     var room: ReplicaRoom
@@ -65,7 +65,14 @@ final class ReplicaKeeper {
         self.directory = directory
         self.room = room
         self.logger = logger
-        for copies in found { self.owners[copies.owner] = Kept(copies, epoch: 0, executor: executor, logger: logger) }
+        self.add(found)
+    }
+
+    /// Takes over replicas of primaries that have none here.
+    func add(_ found: [OwnerCopies]) {
+        for copies in found {
+            self.owners[copies.owner] = Kept(copies, epoch: 0, executor: self.executor, logger: self.logger)
+        }
     }
 
     var stores: [ReplicaStore] { self.owners.values.map(\.store) }
@@ -251,6 +258,24 @@ final class ReplicaKeeper {
     /// A copy that was taken out is deleted.
     func onDeleted(_ owner: String) {
         self.opened[owner] = nil
+        if self.owners[owner] == nil { OwnerCopies(of: owner, in: self.directory).removeEmptyFolder() }
+    }
+
+    func wasPromoted(_ owner: String) -> Bool { self.owners[owner]?.store.wholeHead?.wasPromoted ?? false }
+
+    /// Deletes outdated and incomplete replicas that their primaries will not replace.
+    func removeUnusable(where isGone: (String) -> Bool) {
+        for (owner, kept) in self.owners
+        where kept.link == nil && (kept.isOutdated || kept.store.wholeOwner == nil) && isGone(owner) {
+            guard self.takingOut.insert(owner).inserted else { continue }
+            let keeper: NIOLoopBound<ReplicaKeeper> = NIOLoopBound(self, eventLoop: self.loop)
+            kept.store.delete {
+                keeper.eventLoop.execute {
+                    keeper.value.takingOut.remove(owner)
+                    keeper.value.owners.removeValue(forKey: owner)?.store.finish()
+                }
+            }
+        }
     }
 
     /// Confirms what a stalled disk holds up.

@@ -24,14 +24,14 @@ final class ReplicaStore: Sendable {
     private let task = Mutex<Task<Void, Never>?>(nil)
     private let lastStatus: Mutex<ReplicaStatus.Copy?>
     /// The last whole copy, and who has sessions in it.
-    private let lastWhole: Mutex<(head: CopyHead, clients: ClientIndex)?>
+    private let lastWhole: Mutex<(head: CopyHead, clients: ClientIndex, storage: any Storage)?>
     private let logger: Logger
 
     /// - Parameter executor: runs its task; nil for the system's.
     init(_ copies: OwnerCopies, executor: (any TaskExecutor)? = nil, logger: Logger) {
         self.owner = copies.owner
         self.lastStatus = Mutex(copies.best?.status())
-        self.lastWhole = Mutex(copies.whole.map { ($0.head, $0.clients) })
+        self.lastWhole = Mutex(copies.whole.map { ($0.head, $0.clients, $0.storage) })
         self.logger = logger
         self.task.withLock { $0 = Task(executorPreference: executor) { await self.run(copies) } }
     }
@@ -44,6 +44,9 @@ final class ReplicaStore: Sendable {
 
     /// What the whole copy says of itself.
     var wholeHead: CopyHead? { self.lastWhole.withLock { $0?.head } }
+
+    /// For the simulator, which carries it over to the next process.
+    var wholeStorage: (any Storage)? { self.lastWhole.withLock { $0?.storage } }
 
     /// Who has sessions in the whole copy.
     var wholeClients: ClientIndex? { self.lastWhole.withLock { $0?.clients } }
@@ -88,6 +91,9 @@ final class ReplicaStore: Sendable {
         }
     }
 
+    /// Ends the task once its jobs are done.
+    func finish() { self.jobs.continuation.finish() }
+
     /// Returns when all that was asked for is done and the copies are closed. They stay.
     func stop() async {
         self.jobs.continuation.finish()
@@ -120,7 +126,7 @@ final class ReplicaStore: Sendable {
     }
 
     private func noteWhole(of copies: OwnerCopies) {
-        self.lastWhole.withLock { $0 = copies.whole.map { ($0.head, $0.clients) } }
+        self.lastWhole.withLock { $0 = copies.whole.map { ($0.head, $0.clients, $0.storage) } }
     }
 
     private func apply(

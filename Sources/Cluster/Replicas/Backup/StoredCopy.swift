@@ -20,6 +20,8 @@ struct CopyHead: Hashable, Sendable {
     /// Another process has left the copy, and nothing has come since. It is not stored. Such a copy may lack the last batches
     /// though they were acknowledged: only the owner's own disk is waited for.
     var isOld = false
+    /// The replica has been promoted before, so it may have messages that its primary never had. Not stored.
+    var wasPromoted: Bool = false
 
     init(owner: String, epoch: UInt64, position: CopyPosition, isWhole: Bool, shift: Int64 = 0) {
         self.owner = owner
@@ -101,13 +103,17 @@ struct StoredCopy: Sendable {
 
     /// Opens one that another process has left; nil if it was not begun.
     init?(in directory: String) async throws {
-        let storage = try await SQLiteStorage.open(directory: directory)
+        try await self.init(storage: SQLiteStorage.open(directory: directory), directory: directory)
+    }
+
+    init?(storage: any Storage, directory: String?) async throws {
         var head: CopyHead?
+        var wasPromoted: Bool = false
         var key: StorageKey?
         repeat {
             let page = try await storage.read(.settings, after: key, limit: Self.pageCount)
-            for case .setting(let setting) in page where setting.name == CopyHead.settingName {
-                head = CopyHead(setting)
+            for case .setting(let setting) in page where !setting.isReplicated {
+                if setting.name == CopyHead.settingName { head = CopyHead(setting) } else { wasPromoted = true }
             }
             key = page.last?.key
         } while key != nil
@@ -117,9 +123,10 @@ struct StoredCopy: Sendable {
         }
         self.head = head
         self.head.isOld = true
+        self.head.wasPromoted = wasPromoted
         self.storage = storage
         self.directory = directory
-        self.isDamaged = storage.damage != nil
+        self.isDamaged = (storage as? SQLiteStorage)?.damage != nil
         repeat {
             let page = try await storage.read(.sessions, after: key, limit: Self.pageCount)
             for value in page { self.note(.put(value)) }

@@ -120,6 +120,11 @@ final class BackupShell {
     /// Whether a member goes on with the sessions of its last boot epoch.
     func goesOn(_ name: String) -> Bool { self.tags[name]?[ReplicaConfiguration.lastBootEpochTag] != nil }
 
+    /// The last batch that a member found in its storage at startup; nil if it does not say.
+    func startBatch(of name: String) -> UInt64? {
+        self.beginsAnew(name) ? 0 : self.tags[name]?[ReplicaConfiguration.lastBatchTag].flatMap { UInt64($0) }
+    }
+
     /// Whether a member that has copies has begun with nothing.
     func beginsAnew(_ name: String) -> Bool { self.hasCopies(name) && !self.goesOn(name) }
 
@@ -145,7 +150,9 @@ final class BackupShell {
     /// timer: until then this node would not have clients wait for the sessions of a member that dies.
     func beginIfDue() {
         guard !self.hasBegun, !self.isStopping else { return }
-        if BackupChoice.allowsCopies(self.presentMembers) || self.hub.keeper?.stores.isEmpty == false { self.begin() }
+        if BackupChoice.allowsCopies(self.presentMembers) || self.hub.failover.keeper?.stores.isEmpty == false {
+            self.begin()
+        }
     }
 
     private var presentMembers: [BackupChoice.Member] {
@@ -202,7 +209,8 @@ final class BackupShell {
                 self.links.removeValue(forKey: name)?.stop()
                 guard let index = self.inStep.firstIndex(where: { $0.name == name }) else { break }
                 self.inStep.remove(at: index)
-                if self.wanted > 1, !self.isStopping { self.hub.succession?.tellOfBackups() }
+                self.hub.failover.onDisturbance()
+                if self.wanted > 1, !self.isStopping { self.hub.failover.succession?.tellOfBackups() }
             case .send(let copy, let name): self.links[name]?.send(copy)
             case .read(let read, let generation):
                 self.gate.want(read, generation: generation)
@@ -211,7 +219,7 @@ final class BackupShell {
             case .inStep(let name):
                 self.lastChange = ["peer": "\(name)"]
                 self.inStep.append(NodeID(name: name, epoch: self.hub.peers[name]?.epoch ?? 0))
-                self.hub.succession?.tellOfBackups()
+                self.hub.failover.succession?.tellOfBackups()
             case .givenUp(let name, let ending):
                 self.lastChange = ["peer": "\(name)", "reason": "\(ending.words)"]
                 // A copy that differs is a fault, of a disk or of this program.
@@ -258,6 +266,8 @@ final class BackupShell {
             self.hub.logger.notice("replica is in sync", metadata: self.lastChange)
         } else {
             self.aloneSince = now
+            // Storage must record that the former replica lacks acknowledged batches.
+            self.wakeStorage()
             let consequence =
                 switch self.withoutReplica {
                 case .degrade: "acknowledged messages are stored only on this node until a replica is in sync"

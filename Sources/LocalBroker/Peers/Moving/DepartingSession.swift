@@ -35,10 +35,10 @@ package final class DepartingSession {
     ///
     /// - Parameters:
     ///   - shift: how far the new owner's clock for message expiry is ahead of this node's.
-    ///   - isForOldNode: the new owner speaks link version 1.
+    ///   - version: the link version that the new owner speaks.
     package func capture(
         shift: Int64 = 0,
-        isForOldNode: Bool = false,
+        version: UInt8 = .max,
         _ done: @escaping (ByteBuffer) -> Void
     ) {
         self.shard.delivery.afterFanOuts {
@@ -53,7 +53,7 @@ package final class DepartingSession {
                             self.session.state,
                             nowMilliseconds: now,
                             shift: shift,
-                            isForOldNode: isForOldNode
+                            version: version
                         )
                     )
                 }
@@ -71,15 +71,15 @@ package final class DepartingSession {
 
     /// Hands out what stragglers have sent since the session was encoded. A copy stays until the session has left.
     ///
-    /// - Parameter shift: as for `capture`.
-    package func takeRest(shift: Int64 = 0, _ done: @escaping (ByteBuffer) -> Void) {
+    /// The parameters are those of `capture`.
+    package func takeRest(shift: Int64 = 0, version: UInt8 = .max, _ done: @escaping (ByteBuffer) -> Void) {
         self.afterAdded {
             // The session may have been taken back meanwhile.
             guard self.session.crossing === self.crossing else { return }
             let rest = self.crossing.rest
             if !self.crossing.isLeft { self.crossing.earlyRest.appendWaiting(of: rest) }
             self.crossing.rest = OutboundLog()
-            done(SessionImage.encode(messages: rest, shift: shift))
+            done(SessionImage.encode(messages: rest, shift: shift, version: version))
         }
     }
 

@@ -130,7 +130,8 @@ extension Broker {
     package func adopt(_ session: OfferedSession, done: @escaping @Sendable (SessionClaim?) -> Void) {
         let link = self.shared.mailboxes[Shard.linkShard]
         // Spread them over the shards: it does not matter which one has a session before its client comes.
-        self.shared.mailboxes[Int(session.epoch % UInt64(self.shards.count))].post(
+        let hash: UInt64 = ClientID(text: session.clientID).withBytes { StableHash.hash($0) }
+        self.shared.mailboxes[Int(hash % UInt64(self.shards.count))].post(
             .command { shard in
                 let claim = shard.adopt(session)
                 link.post(.command { _ in done(claim) })
@@ -164,10 +165,18 @@ extension Broker {
         userName: String?,
         discards: Bool,
         by node: String,
+        isTransfer: Bool = false,
         done: @escaping (FenceOutcome) -> Void
     ) {
         let userName = userName.map { UserName($0) }
-        self.linkShard.fence(ClientID(text: clientID), userName, discards: discards, by: .node(node), done)
+        self.linkShard.fence(
+            ClientID(text: clientID),
+            userName,
+            discards: discards,
+            by: .node(node),
+            isTransfer: isTransfer,
+            done
+        )
     }
 
     /// Ends a stand-in's copy of a session that had moved to another node before the owner died.

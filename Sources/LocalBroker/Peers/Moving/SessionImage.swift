@@ -5,7 +5,7 @@ import Protocol
 ///
 /// ```
 /// subscriptions   count u32, { options u8, identifier u32, filter }
-/// state           version u8 = 2, expiry u32, last packet identifier u16,
+/// state           version u8 = 3, expiry u32, last packet identifier u16,
 ///                 count u32, { packet identifier u16 }                     QoS 2 of the client, not released
 ///                 count u32, { options u8, identifier u32, filter, key }   retained messages that are owed
 ///                 count u16, { number u16, filter }                        shared subscriptions by number
@@ -17,12 +17,13 @@ import Protocol
 ///                 former u8, if 1: boot epoch u64, batch u64,                if its node has died: `FormerNode`
 ///                          count u32, { packet identifier u16, batch u64, copied u8 }
 ///                 count u32, { packet identifier u16 }                     PUBREL is owed, without a message
+///                 ledger u8, if 1: `SessionLedger`; provisional u8, if 1: `ProvisionalSession`
 /// filter, key     length u16, bytes
 /// ```
 ///
-/// Version 1, for nodes of link version 1, ends before `former`.
+/// The version is that of the link. Version 1 ends before `former`, and version 2 before `ledger`.
 enum SessionImage {
-    private static let version: UInt8 = 2
+    private static let version: UInt8 = 3
 
     /// More than a session can take with these limits. There is room to spare, as the other node's limits may be
     /// higher.
@@ -45,15 +46,15 @@ enum SessionImage {
 
     /// - Parameters:
     ///   - shift: how far the new owner's clock for message expiry is ahead of this node's.
-    ///   - isForOldNode: the new owner speaks link version 1.
+    ///   - version: the link version that the new owner speaks.
     static func encode(
         _ state: SessionState,
         nowMilliseconds: UInt64,
         shift: Int64 = 0,
-        isForOldNode: Bool = false
+        version: UInt8 = .max
     ) -> ByteBuffer {
         var buffer = ByteBufferAllocator().buffer(capacity: 1024 + state.log.byteCount)
-        buffer.writeInteger(isForOldNode ? 1 : self.version)
+        buffer.writeInteger(min(version, self.version))
         buffer.writeInteger(state.expirySeconds)
         buffer.writeInteger(state.log.lastPacketID)
         // Packet identifiers from before this node's restart are left out: if such a message is sent again, the new
@@ -72,11 +73,16 @@ enum SessionImage {
             buffer.writeInteger(number)
             buffer.writeShort(filter)
         }
-        self.encode(state.log, shift, into: &buffer)
+        self.encode(state.log, shift, version, into: &buffer)
         self.encode(state.absence, nowMilliseconds, into: &buffer)
-        guard !isForOldNode else { return buffer }
+        guard version >= 2 else { return buffer }
         self.encode(state.former, into: &buffer)
         buffer.writePacketIDs(state.owedReleases.all)
+        guard version >= 3 else { return buffer }
+        buffer.writeInteger(state.ledger == nil ? 0 : 1 as UInt8)
+        state.ledger?.encode(into: &buffer)
+        buffer.writeInteger(state.provisional == nil ? 0 : 1 as UInt8)
+        state.provisional?.encode(into: &buffer)
         return buffer
     }
 
@@ -112,13 +118,13 @@ enum SessionImage {
     }
 
     /// Messages alone, for a session that has left already.
-    static func encode(messages log: OutboundLog, shift: Int64 = 0) -> ByteBuffer {
+    static func encode(messages log: OutboundLog, shift: Int64 = 0, version: UInt8 = .max) -> ByteBuffer {
         var buffer = ByteBufferAllocator().buffer(capacity: 64 + log.byteCount)
-        self.encode(log, shift, into: &buffer)
+        self.encode(log, shift, version, into: &buffer)
         return buffer
     }
 
-    private static func encode(_ log: OutboundLog, _ shift: Int64, into buffer: inout ByteBuffer) {
+    private static func encode(_ log: OutboundLog, _ shift: Int64, _ version: UInt8, into buffer: inout ByteBuffer) {
         let place = buffer.writerIndex
         var count: UInt32 = 0
         buffer.writeInteger(count)
@@ -131,7 +137,12 @@ enum SessionImage {
             buffer.writeInteger(entry.subscriptionIdentifier)
             buffer.writeInteger(UInt32(record.count))
             let start = buffer.writerIndex
-            buffer.writeBytes(record)
+            if version >= 2 {
+                buffer.writeBytes(record)
+            } else {
+                let length: Int = MessageRecord.withoutOrigin(record) { buffer.writeBytes($0) }
+                buffer.setInteger(UInt32(length), at: start - 4)
+            }
             if shift != 0 { buffer.shiftExpiry(ofRecordAt: start, by: shift) }
         }
         buffer.setInteger(count, at: place)
@@ -178,7 +189,8 @@ enum SessionImage {
         guard self.decodeRetained(&bytes, into: &state), let shares = self.decodeShares(&bytes, into: &state),
             self.decodeLog(&bytes, shares, shift, into: &state),
             self.decodeAbsence(&bytes, nowMilliseconds, into: &state),
-            version == 1 || self.decodeFormer(&bytes, into: &state) && bytes.readPacketIDs(into: &state.owedReleases)
+            version == 1 || self.decodeFormer(&bytes, into: &state) && bytes.readPacketIDs(into: &state.owedReleases),
+            version < 3 || self.decodeReconciliation(&bytes, into: &state)
         else { return nil }
         state.log.lastPacketID = lastPacketID
         return bytes.readableBytes == 0 ? state : nil
@@ -190,6 +202,14 @@ enum SessionImage {
         var state = SessionState()
         guard self.decodeLog(&bytes, [:], shift, into: &state), bytes.readableBytes == 0 else { return nil }
         return state.log
+    }
+
+    private static func decodeReconciliation(_ bytes: inout ByteBuffer, into state: inout SessionState) -> Bool {
+        guard let hasLedger = bytes.readFlag() else { return false }
+        if hasLedger { state.ledger = SessionLedger.decode(&bytes) }
+        guard hasLedger == (state.ledger != nil), let isProvisional = bytes.readFlag() else { return false }
+        if isProvisional { state.provisional = ProvisionalSession.decode(&bytes) }
+        return isProvisional == (state.provisional != nil)
     }
 
     private static func decodeFormer(_ bytes: inout ByteBuffer, into state: inout SessionState) -> Bool {

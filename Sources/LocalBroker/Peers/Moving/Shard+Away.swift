@@ -50,15 +50,17 @@ extension Shard {
 
     /// Keeps a session without a client, after a move or an attempt at one, for the time it has left.
     func keepAway(_ session: Session) {
+        if session.state.provisional != nil { session.state.epoch = ProvisionalSession.epoch }
         guard let absence = session.state.absence.take() else { return self.onDisconnected(session, will: nil) }
-        guard session.state.expirySeconds > 0 else {
+        let postponedSeconds: UInt32 = session.state.provisional?.expiryPostponedSeconds ?? 0
+        guard session.state.expirySeconds > 0 || postponedSeconds > 0 else {
             // The session ends now, and the will's delay with it. [MQTT-3.1.2-8]
             session.delayedWill = absence.will
             return self.onDisconnected(session, will: nil)
         }
         session.connection = nil
         session.disconnects += 1
-        let expiry = UInt64(session.state.expirySeconds) * 1_000
+        let expiry = (UInt64(session.state.expirySeconds) + UInt64(postponedSeconds)) * 1_000
         let left = absence.endsAt.map { min(max($0, self.nowMilliseconds) - self.nowMilliseconds, expiry) } ?? expiry
         session.since = self.wallTime(ago: expiry - left)
         self.storeSession(session, disconnectedAt: self.nowMilliseconds - min(expiry - left, self.nowMilliseconds))
@@ -66,6 +68,7 @@ extension Shard {
         if let will = absence.will {
             session.delayedWill = will
             session.willDue = self.due(at: absence.willDueAt)
+            session.noteWillPostponement()
             self.storeWill(will, of: session, dueAt: absence.willDueAt)
         }
         self.shrinkQueue(of: session)
@@ -95,10 +98,10 @@ extension Shard {
             target: session.subscriberID,
             filters: [],
             isNew: true
-        ) { shard, reply in shard.onAdopted(bound.value, userName, reply) }
+        ) { shard, reply in shard.onAdopted(bound.value, userName, epoch: offered.epoch, reply) }
     }
 
-    private func onAdopted(_ session: Session, _ userName: UserName?, _ reply: ClaimReply) {
+    private func onAdopted(_ session: Session, _ userName: UserName?, epoch: UInt64, _ reply: ClaimReply) {
         for (index, state) in reply.states.enumerated() {
             if index == 0 { self.adopt(state, into: session) } else { self.unite(state, into: session) }
         }
@@ -109,6 +112,7 @@ extension Shard {
             return self.retire(session, []) { self.forget($0) }
         }
         session.state.userName = userName
+        session.state.epoch = epoch
         session.isUnstored = true
         session.wasSubscribed = true
         self.noteEarly(session)
@@ -116,8 +120,10 @@ extension Shard {
         self.shared.directory.settle(session.clientID, owner: session.owner)
         self.keepAway(session)
         self.storeEarly(session)
+        self.shrinkQueue(of: session)
         self.onArrivalStored(session)
         self.whenStored(session, reply.onTaken)
+        self.reconciler.review(session)
         self.goOn(withHeldHandOversOf: session)
     }
 

@@ -25,9 +25,11 @@ extension Shard {
             discards: false,
             epoch: session.state.epoch,
             target: session.subscriberID,
-            filters: Set(session.state.subscriptions.keys),
+            filters: session.state.settledFilters,
             isNew: false
-        ) { shard, reply in shard.onUnited(bound.value, reply) }
+        ) { shard, reply in
+            shard.reconciler.readTail(of: bound.value, for: reply) { shard.onUnited(bound.value, reply, tail: $0) }
+        }
         return .claim(claim)
     }
 }
@@ -43,6 +45,7 @@ extension Shard {
         _ userName: UserName?,
         discards: Bool,
         by newcomer: Newcomer,
+        isTransfer: Bool = false,
         _ done: @escaping (FenceOutcome) -> Void
     ) {
         self.beginTick()
@@ -63,7 +66,8 @@ extension Shard {
             target: session.subscriberID,
             discards: discards,
             userName: userName,
-            newcomer: newcomer
+            newcomer: newcomer,
+            isTransfer: isTransfer
         ) { state in
             mailbox.post(
                 .command { shard in
@@ -88,6 +92,7 @@ extension Shard {
         self.storeEarly(session)
         self.onArrivalStored(session)
         session.phase = .departing
+        self.reconciler.onDeparting(session)
         let crossing = Crossing(.departing)
         session.crossing = crossing
         done(.held(DepartingSession(session, crossing, shard: self)))
@@ -133,7 +138,7 @@ extension Shard {
         crossing.isLeft = true
         crossing.earlyRest = OutboundLog()
         self.forgetStoredBeside(session, crossing)
-        self.forgetStored(session)
+        self.forgetStored(session, hasEnded: false)
         self.shared.directory.release(session.clientID, owner: session.owner)
         if keepsRoutes { self.hide(session) }
         let from = session.subscriberID
@@ -291,6 +296,8 @@ extension Shard {
         }
         self.retire(session, operations) { session in
             var reply = reply
+            // Their routes were just removed, so the merge must not add these subscriptions.
+            for filter in claim.filters { session.state.subscriptions[filter] = nil }
             reply.states.append(session.state)
             self.forget(session)
             let group = self.leaveArrived(session, to: Int(claim.target.shard))
@@ -351,11 +358,13 @@ extension Shard {
                 discards: request.isCleanStart,
                 epoch: session.state.epoch,
                 target: session.subscriberID,
-                filters: Set(session.state.subscriptions.keys),
+                filters: session.state.settledFilters,
                 isNew: !isPresent
             ) { shard, reply in
                 let (session, connection, request) = bound.value
-                shard.onClaimed(session, connection, request, isPresent: isPresent, reply)
+                shard.reconciler.readTail(of: session, for: reply) { tail in
+                    shard.onClaimed(session, connection, request, isPresent: isPresent, reply, tail: tail)
+                }
             }
         )
     }
@@ -365,7 +374,8 @@ extension Shard {
         _ connection: Connection,
         _ request: SessionRequest,
         isPresent: Bool,
-        _ reply: ClaimReply
+        _ reply: ClaimReply,
+        tail: NumberRuns
     ) {
         var request = request
         let isFound = isPresent || !reply.states.isEmpty
@@ -373,7 +383,9 @@ extension Shard {
             if index == 0, !isPresent {
                 self.adopt(state, into: session)
             } else {
-                self.unite(state, into: session)
+                var state: SessionState = state
+                self.reconciler.prefer(&state, over: session)
+                self.unite(state, into: session, tail: tail)
             }
             session.isUnstored = true
         }
@@ -400,7 +412,7 @@ extension Shard {
     }
 
     /// The claim for another node's older session is over, with or without one.
-    fileprivate func onUnited(_ session: Session, _ reply: ClaimReply) {
+    fileprivate func onUnited(_ session: Session, _ reply: ClaimReply, tail: NumberRuns) {
         guard session.phase == .present, self.delivery.slots[Int(session.slot)] === session else {
             // The session here has ended meanwhile, and the other node's ends with it.
             let from = session.subscriberID
@@ -414,7 +426,7 @@ extension Shard {
         }
         session.isUniting = false
         for state in reply.states {
-            self.unite(state, into: session)
+            self.unite(state, into: session, tail: tail)
             session.isUnstored = true
         }
         if !reply.states.isEmpty {
@@ -423,6 +435,7 @@ extension Shard {
             session.state.isAwayInGroups = true
             self.setAwayInGroups(session, session.connection == nil)
             self.storeEarly(session)
+            if session.connection == nil { self.shrinkQueue(of: session) }
             // The other session may be from a time when the client had more rights.
             if session.connection == nil { session.readable = .unknown }
             session.connection?.reauthorizeTopics()
@@ -433,8 +446,8 @@ extension Shard {
     }
 
     /// Adds to a session what the same client had at another node.
-    func unite(_ state: SessionState, into session: Session) {
-        let messages = session.state.unite(state)
+    func unite(_ state: SessionState, into session: Session, tail: NumberRuns = NumberRuns()) {
+        let messages = session.state.unite(state, tail: tail)
         session.connection?.sendOwedReleases()
         if session.state.log.tail.count > 0 {
             // They come after what is in the storage only.

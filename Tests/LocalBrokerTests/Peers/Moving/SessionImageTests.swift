@@ -159,7 +159,7 @@ struct SessionImageTests {
         state.former = FormerNode(node: 77, batch: 6, messages: messages)
         let subscribed = try self.subscribed(state)
         for isForOldNode in [false, true] {
-            let image = SessionImage.encode(state, nowMilliseconds: 5, isForOldNode: isForOldNode)
+            let image = SessionImage.encode(state, nowMilliseconds: 5, version: isForOldNode ? 1 : 2)
             #expect(image.getInteger(at: image.readerIndex, as: UInt8.self) == (isForOldNode ? 1 : 2))
             let decoded = try #require(SessionImage.decode(image, subscribed: subscribed, nowMilliseconds: 5))
             let wanted = FormerNode(node: 77, batch: 6, messages: Array(messages.prefix(2)))

@@ -1,0 +1,15 @@
+/// One process of a node. A node that starts again has a later boot epoch, and nothing of the earlier one counts any
+/// more.
+package struct NodeID: Hashable, Comparable, Sendable {
+    package var name: String
+    package var epoch: UInt64
+
+    package init(name: String, epoch: UInt64) {
+        self.name = name
+        self.epoch = epoch
+    }
+
+    package static func < (left: NodeID, right: NodeID) -> Bool {
+        (left.name, left.epoch) < (right.name, right.epoch)
+    }
+}

@@ -1,0 +1,48 @@
+import LocalBroker
+import Logging
+import Support
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+extension StoredCopy {
+    /// Turns a replica that was promoted into the replica of a node that does not exist, so that it can be promoted again
+    /// alongside its primary. It may hold the only copy of messages that it accepted. The storage must be closed.
+    ///
+    /// - Parameter root: the folder of all replicas; nil if they are in memory.
+    /// - Returns: nil if that fails, which is logged.
+    func detached(in root: String?, _ logger: Logger) async -> StoredCopy? {
+        var head: CopyHead = self.head
+        head.owner = StandIn.name(of: head.process, at: "\(head.position.generation) \(head.position.batch)")
+        do {
+            var storage: any Storage = self.storage
+            var directory: String?
+            if let old = self.directory, let folder = OwnerCopies(of: head.owner, in: root).directory {
+                let new: String = "\(folder)/\(head.epoch)-\(head.position.generation)"
+                try FileManager.default.createDirectory(
+                    atPath: folder,
+                    withIntermediateDirectories: true,
+                    attributes: [.posixPermissions: 0o750 as UInt]
+                )
+                if old != new { try FileManager.default.moveItem(atPath: old, toPath: new) }
+                storage = try await SQLiteStorage.open(directory: new)
+                directory = new
+            }
+            // The node that has the sessions now is responsible for their wills.
+            while case let wills = try await storage.read(.wills, after: nil, limit: 1_000), !wills.isEmpty {
+                try await storage.write(wills.map { .delete($0.key) }, isDurable: false)
+            }
+            try await storage.write([.put(.setting(head.setting))], isDurable: true)
+            return try await StoredCopy(storage: storage, directory: directory)
+        } catch {
+            logger.error(
+                "cannot reopen a promoted replica; messages that only it holds are unavailable; check the disk and restart",
+                metadata: ["owner": "\(self.head.owner)", "reason": "\(plainDescription(of: error))"]
+            )
+            return nil
+        }
+    }
+}

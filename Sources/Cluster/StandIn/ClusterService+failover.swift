@@ -1,0 +1,42 @@
+import LocalBroker
+package import NIOCore
+
+/// Starting, stopping and removing nodes while a host is down.
+extension ClusterService {
+    private static let pollInterval: TimeAmount = .milliseconds(10)
+
+    /// Waits until messages published here reach the sessions of nodes that have just failed. Call it before clients are
+    /// accepted.
+    package func awaitFailoverRoutes(within timeout: TimeAmount) async {
+        guard !self.replicaTags.isEmpty else { return }
+        await self.wait(atMost: timeout) { $0.isStartAbandoned || $0.failover.routesToAllSessions }
+        await self.broker.peerRoutesApplied()
+    }
+
+    /// Adopts the sessions of unreachable nodes whose replicas are here, so that a drain hands them on.
+    package func finishFailovers(within timeout: TimeAmount) async {
+        guard !self.replicaTags.isEmpty else { return }
+        let start: NIODeadline = self.loop.now
+        await self.run {
+            self.state.value.hub.failover.succession?.prepareToLeave()
+            self.state.value.hub.failover.probePeers()
+        }
+        await self.wait(atMost: timeout) { $0.failover.canLeave(probedAt: start) }
+    }
+
+    /// Treats an unreachable member as dead for good.
+    package func forget(member name: String) async {
+        await self.run { self.state.value.hub.failover.forget(name) }
+    }
+
+    /// Returns early if the task is cancelled.
+    func wait(atMost timeout: TimeAmount, until condition: @escaping @Sendable (LinkHub) -> Bool) async {
+        let deadline: NIODeadline = self.loop.now + timeout
+        var delay: TimeAmount = .zero
+        while !Task.isCancelled, self.loop.now < deadline,
+            await self.run(in: delay, { condition(self.state.value.hub) }) == false
+        {
+            delay = Self.pollInterval
+        }
+    }
+}

@@ -1,0 +1,141 @@
+import LocalBroker
+import NIOCore
+
+/// Looks after the messages that this node holds for unreachable members, once their sessions are elsewhere.
+///
+/// A backlog that a promoted replica has received becomes *redundant*. It keeps growing, so that a member that was only
+/// partitioned gets its messages in order. A backlog that missed the failover is *redirected* to the sessions' new nodes.
+///
+/// Owned by the link loop.
+final class FailoverBacklogs {
+    private struct Redirection {
+        var records: ByteBuffer
+        var owner: NodeID
+        /// Until then it waits for the subscription tables of all peers.
+        var deadline: NIODeadline
+    }
+
+    private static let tablePatience: TimeAmount = .seconds(5)
+    private static let batchInterval: TimeAmount = .milliseconds(5)
+
+    private unowned let failover: FailoverCoordinator
+    private var hub: LinkHub { self.failover.hub }
+    private var redirections: Fifo<Redirection> = Fifo()
+    private var unsafeCounted: UInt64 = 0
+
+    init(_ failover: FailoverCoordinator) {
+        self.failover = failover
+    }
+
+    /// Whether no backlog is about to be handed to another node.
+    var isIdle: Bool {
+        self.redirections.isEmpty && self.hub.gone.values.allSatisfy { $0.outlet?.awaitedUntil == nil }
+    }
+
+    func onHeartbeat() {
+        self.countUnsafe()
+        self.limitRedundantBacklogs()
+        guard self.hub.isInStep, self.failover.core.adoptsEarly else { return }
+        for (name, gone) in self.hub.gone where gone.owner == nil && !gone.isPassedOn && gone.outlet != nil {
+            let owner: NodeID = NodeID(name: name, epoch: gone.epoch)
+            guard self.failover.hasSuccessor(owner), !self.failover.core.expectsPromotion(of: owner) else { continue }
+            self.hub.collect(forGone: name)
+            self.redirect(self.hub.gone[name]?.sender, of: owner)
+            let shares: ByteBuffer = self.makeRedundant(name)
+            if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
+        }
+    }
+
+    // MARK: Redundant backlogs
+
+    /// Other nodes have adopted the member's sessions.
+    ///
+    /// - Returns: the backlog's messages for the share groups of those sessions. Only one member may receive each.
+    @discardableResult
+    func makeRedundant(_ name: String) -> ByteBuffer {
+        guard var gone = self.hub.gone[name] else { return ByteBuffer() }
+        let groups: Set<[UInt8]> = Set(gone.routes.lazy.filter(\.isShared).map(\.filter))
+        // The sender validated these records when it queued them.
+        let shares: ByteBuffer? = try? gone.sender?.takeShares(all: true) { MessageRecord.names(anyOf: groups, $0) }
+        gone.routes.removeAll(where: \.isShared)
+        gone.isPassedOn = true
+        gone.isAdopted = true
+        self.hub.gone[name] = gone
+        if let outlet = gone.outlet {
+            outlet.awaitedUntil = nil
+            outlet.isRedundant = true
+            outlet.onPending = { [weak hub] in hub?.collect(forGone: name) }
+            self.hub.host.setAway(outlet, true)
+            self.hub.host.replaceRoutes(gone.routes, of: outlet)
+        }
+        return shares ?? ByteBuffer()
+    }
+
+    /// All redundant backlogs together get the memory of one link, however many hosts have been replaced.
+    private func limitRedundantBacklogs() {
+        var bytes: Int = 0
+        for (name, gone) in self.hub.gone.filter(\.value.isAdopted).sorted(by: { $0.value.until > $1.value.until }) {
+            bytes += gone.sender?.bytes ?? 0
+            if bytes > self.hub.configuration.sender.bytesMax { self.hub.forgetForGood(name, gone) }
+        }
+    }
+
+    // MARK: Redirection
+
+    /// Delivers a copy of a backlog to the sessions that used to be at `owner`.
+    func redirect(_ sender: LinkSender?, of owner: NodeID) {
+        guard let sender, self.failover.core.adoptsEarly else { return }
+        let isRunning: Bool = !self.redirections.isEmpty
+        let deadline: NIODeadline = self.hub.loop.now + Self.tablePatience
+        for records in sender.heldRecords {
+            self.redirections.append(Redirection(records: records, owner: owner, deadline: deadline))
+        }
+        if !isRunning { self.scheduleNextBatch() }
+    }
+
+    private func scheduleNextBatch() {
+        guard !self.redirections.isEmpty, !self.hub.isStopping else { return }
+        self.hub.loop.assumeIsolated().scheduleTask(in: Self.batchInterval) { [weak self] in
+            self?.redirectNextBatch()
+            self?.scheduleNextBatch()
+        }
+    }
+
+    private func redirectNextBatch() {
+        guard let next = self.redirections.first, !self.hub.isStopping,
+            self.hub.isInStep || self.hub.loop.now >= next.deadline,
+            !self.hub.peers.values.contains(where: \.outgoing.sender.isCongested)
+        else { return }
+        _ = self.redirections.popFirst()
+        self.failover.broker?.redirect(next.records, meantFor: next.owner.name, bootEpoch: next.owner.epoch)
+    }
+
+    // MARK: Statistics
+
+    /// Acknowledged messages for unreachable members' persistent sessions that are only in this node's memory.
+    var unsafeMessages: Int { self.hub.gone.values.reduce(0) { $0 + Int(clamping: $1.unsafeMessages) } }
+
+    /// How many there have been since this node started.
+    var unsafeTotal: UInt64 {
+        self.countUnsafe()
+        return self.unsafeCounted
+    }
+
+    /// Call it before a backlog is handed on.
+    func countUnsafe() {
+        for (name, gone) in self.hub.gone where gone.unsafeMessages > gone.unsafeCounted {
+            self.unsafeCounted += gone.unsafeMessages - gone.unsafeCounted
+            self.hub.gone[name]?.unsafeCounted = gone.unsafeMessages
+        }
+    }
+}
+
+@available(*, unavailable)
+extension FailoverBacklogs: Sendable {}
+
+extension GonePeer {
+    fileprivate var unsafeMessages: UInt64 {
+        guard !self.isPassedOn, let outlet, outlet.awaitedUntil == nil, let sender else { return 0 }
+        return sender.taken - sender.finished
+    }
+}

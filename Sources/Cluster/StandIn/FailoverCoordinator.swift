@@ -1,0 +1,154 @@
+import LocalBroker
+import NIOCore
+
+/// Follows the cluster's failovers on behalf of one node's links: connects them to promoted replicas, and tells the broker
+/// when sessions may have second copies. `FailoverCore` decides, and `Succession` promotes this node's own replicas.
+///
+/// Owned by the link loop.
+final class FailoverCoordinator {
+    /// How long publishers wait for a promotion that a reachable member is expected to make.
+    private static let promotionPatience: TimeAmount = .seconds(5)
+
+    unowned let hub: LinkHub
+    var core: FailoverCore = FailoverCore()
+    weak var broker: Broker?
+    /// Holds the replicas of other nodes; nil if this node takes none.
+    var keeper: ReplicaKeeper?
+    var succession: Succession?
+    private(set) lazy var backlogs: FailoverBacklogs = FailoverBacklogs(self)
+    /// Set if this node is a promoted replica itself.
+    var standsInFor: NodeID?
+    /// Promoted replicas in this process whose confirmations do not count yet, as they would die with this node.
+    var uncopied: Set<String> = []
+    /// The backlogs of dead processes whose nodes have restarted without their sessions.
+    var orphaned: [NodeID: GonePeer] = [:]
+    /// Set while a restarted node waits to learn whether its sessions were taken over.
+    var firstWords: FirstWords?
+    /// Set if they were.
+    var takenOver: TakenOver?
+    /// Whether a replicating member has started without stored sessions.
+    var beginsAnew: (String) -> Bool = { _ in false }
+    /// How many replicas a member wants.
+    var replicaCount: (String) -> Int = { _ in 0 }
+    /// This node's own replication; nil until it has begun.
+    var replication: () -> ReplicaStatus? = { nil }
+    var isMerging: () -> Bool = { false }
+    private var nextSweep: NIODeadline
+
+    init(_ hub: LinkHub) {
+        self.hub = hub
+        self.nextSweep = hub.loop.now + FailoverCore.recoveryTime
+    }
+
+    var standIns: [NodeID: KnownStandIn] { self.core.standIns }
+
+    func hasCopies(_ name: String) -> Bool { self.replicaCount(name) > 0 }
+
+    func hasSeveralCopies(_ name: String) -> Bool { self.replicaCount(name) > 1 }
+
+    func hasSuccessor(_ owner: NodeID) -> Bool { self.core.isRecovered(owner) }
+
+    /// Whether this node should have a replica and none is in sync.
+    func lacksBackup() -> Bool { self.replication()?.backups.contains(where: \.isInStep) == false }
+
+    var missingReplicas: Int { self.replication().map { max(0, $0.wanted - $0.backups.count(where: \.isInStep)) } ?? 0 }
+
+    var unsafeBacklogMessages: Int { self.backlogs.unsafeMessages }
+
+    // MARK: Events
+
+    func onLinkUp(_ name: String, version: UInt8) {
+        guard !self.isStandIn(name) else { return }
+        self.core.onLinked(name, version: version)
+    }
+
+    /// A peer has been declared dead, has left, or has restarted.
+    ///
+    /// - Returns: until when publishers wait for a promoted replica to take its place; nil if they do not wait.
+    func onUnlinked(_ peer: LinkPeer) -> NIODeadline? {
+        let now: NIODeadline = self.hub.loop.now
+        if peer.outgoing.owner == nil, !self.isStandIn(peer.name) { self.core.onAbsent(peer.name, now: now) }
+        self.onDisturbance()
+        for (name, gone) in self.hub.gone where gone.owner == nil && !self.hasSeveralCopies(name) {
+            // The peer may have held this member's replica.
+            guard gone.outlet?.awaitedUntil != nil,
+                !self.core.expectsPromotion(of: NodeID(name: name, epoch: gone.epoch))
+            else { continue }
+            gone.outlet?.awaitedUntil = now
+        }
+        if self.core.expectsPromotion(of: NodeID(name: peer.name, epoch: peer.epoch)) {
+            return now + Self.promotionPatience
+        }
+        return self.hasSeveralCopies(peer.outgoing.owner?.name ?? peer.name) ? now + LinkHub.standInPatience : nil
+    }
+
+    func onProvenDead(_ node: NodeID, hasLeft: Bool = false) {
+        guard !self.isStandIn(node.name) else { return }
+        self.core.onEnded(node.name, mayRestart: !hasLeft)
+        self.broker?.onProvenDead(bootEpoch: node.epoch)
+    }
+
+    /// Makes sessions keep ledgers. Call it before anything is acknowledged that a second copy might lack.
+    func onDisturbance() {
+        self.core.onDisturbance(now: self.hub.loop.now)
+        self.broker?.setClusterCondition(isHealthy: false, hasUnreachableMembers: self.hasSilentMembers)
+    }
+
+    func onHeartbeat(now: NIODeadline) {
+        for (owner, peer) in self.orphaned where peer.until <= now {
+            self.orphaned[owner] = nil
+            self.hub.drop(peer, of: owner.name)
+        }
+        self.backlogs.onHeartbeat()
+        if self.lacksBackup() { self.core.onDisturbance(now: now) }
+        self.core.onTime(now, isSettled: self.hub.peers.values.allSatisfy(\.isInStep) && !self.isMerging())
+        let isHealthy: Bool = self.core.isHealthy(at: now)
+        self.broker?.setClusterCondition(isHealthy: isHealthy, hasUnreachableMembers: self.hasSilentMembers)
+        guard now >= self.nextSweep else { return }
+        self.nextSweep = now + FailoverCore.recoveryTime
+        self.broker?.sweepLedgers(isHealthy: isHealthy)
+    }
+
+    // MARK: Operator actions
+
+    /// The operator states that a host will not return.
+    func forget(_ name: String) {
+        guard self.hub.peers[name] == nil, !self.isStandIn(name) else { return }
+        self.core.onEnded(name, mayRestart: false)
+        self.succession?.onForgotten(name)
+        if let successor = self.core.successors[name] { self.broker?.onProvenDead(bootEpoch: successor.epoch) }
+        guard let gone = self.hub.gone[name] else { return }
+        self.hub.onProvenDead(NodeID(name: name, epoch: gone.epoch))
+        // A replica that is being promoted right now still needs the backlog.
+        let isNeeded: Bool = !gone.isPassedOn && self.hasCopies(name)
+        self.hub.gone[name]?.until = self.hub.loop.now + (isNeeded ? Self.promotionPatience : .zero)
+    }
+
+    /// Whether messages published here reach the sessions of nodes that have just failed.
+    var routesToAllSessions: Bool {
+        let hub: LinkHub = self.hub
+        let hasHeardAll: Bool = self.untoldPeers.allSatisfy { peer in
+            hub.peers[peer.name]?.outgoing.phase != .up || !self.hasCopies(peer.name)
+        }
+        return hasHeardAll
+            && self.core.knowsReplicatedSessions {
+                $0 == hub.configuration.name || hub.peers[$0]?.table.isWhole == true
+            }
+    }
+
+    /// Makes all peers respond, for `canLeave`.
+    func probePeers() {
+        for peer in self.hub.peers.values { peer.outgoing.onHeartbeat(now: self.hub.loop.now) }
+    }
+
+    /// Whether this node holds no replica or backlog that a failover needs, now or as soon as a peer is declared dead.
+    func canLeave(probedAt time: NIODeadline) -> Bool {
+        let haveResponded: Bool = self.hub.peers.values.allSatisfy { peer in
+            !self.hasCopies(peer.name) || peer.outgoing.phase == .up && peer.outgoing.lastHeard > time
+        }
+        return haveResponded && self.backlogs.isIdle && self.succession?.hasSessionsToAdopt != true
+    }
+}
+
+@available(*, unavailable)
+extension FailoverCoordinator: Sendable {}

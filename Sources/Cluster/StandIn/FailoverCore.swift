@@ -1,0 +1,158 @@
+import NIOCore
+
+/// What one node knows about the failovers in its cluster, and the decisions that follow from it.
+///
+/// A value without I/O or clock. `FailoverCoordinator` drives it.
+struct FailoverCore: Sendable {
+    /// What to do about a newly announced promoted replica.
+    enum Admission: Sendable {
+        case accept
+        /// It is better than this other one of the same primary.
+        case replace(KnownStandIn)
+        /// Another one is better, and this one counts only if that one fails.
+        case standBy
+        /// The primary's sessions were already recovered from a replica that was at least as recent.
+        case outdated
+    }
+
+    /// How many completed failovers are remembered.
+    private static let successorsMax: Int = 1_000
+    /// How long a failed member is expected to return with copies of sessions.
+    private static let absenceMax: TimeAmount = .hours(24)
+    /// How long the cluster must be undisturbed to count as healthy. Sessions are merged within this time.
+    static let recoveryTime: TimeAmount = .minutes(1)
+
+    /// Promoted replicas, by primary.
+    var standIns: [NodeID: KnownStandIn] = [:]
+    /// Outdated promoted replicas whose hosts have not been told yet, by host.
+    var outdatedStandIns: [String: Set<NodeID>] = [:]
+    /// The last completed failover of each node, by name.
+    var successors: [String: LinkHello.Successor] = [:]
+    /// The node that completed it, if this node witnessed that.
+    private(set) var adopters: [String: String] = [:]
+    /// Replicas that this node is about to promote. In a promoted replica, all that its host knows to be promoted.
+    var opening: [NodeID: LinkHello.Successor] = [:]
+    /// The primaries whose replicas each reachable member would promote, by member.
+    var heldReplicas: [String: [NodeID]] = [:]
+    /// Members that speak a link version without message identities.
+    private var legacyMembers: Set<String> = []
+    private var absentSince: [String: NIODeadline] = [:]
+    private var disturbedUntil: NIODeadline = .distantPast
+
+    // MARK: Promoted replicas
+
+    mutating func admit(_ notice: StandInNotice, at host: String, hasSeveralReplicas: Bool) -> Admission {
+        guard !self.isRecovered(notice.owner, through: notice.batch) else {
+            self.outdatedStandIns[host, default: []].insert(notice.node)
+            return .outdated
+        }
+        // An isolated node may have completed a failover from an older replica.
+        self.successors[notice.owner.name] = nil
+        guard let other = self.standIns[notice.owner], other.notice.node != notice.node else { return .accept }
+        // Several replicas in sync all have every acknowledged message, so proof of death decides between them.
+        func rank(_ notice: StandInNotice, _ host: String) -> (Int, UInt64, String) {
+            (notice.isOwnerDead && hasSeveralReplicas ? 1 : 0, notice.batch, host)
+        }
+        guard !other.isOver, other.host != host, rank(other.notice, other.host) > rank(notice, host) else {
+            return .replace(other)
+        }
+        self.standIns[notice.owner]?.rival = (notice, host)
+        return .standBy
+    }
+
+    /// Records a completed failover.
+    ///
+    /// - Returns: whether none was known for this process.
+    @discardableResult
+    mutating func note(_ successor: LinkHello.Successor, of name: String, at host: String? = nil) -> Bool {
+        let known: LinkHello.Successor? = self.successors[name]
+        guard known.map({ ($0.epoch, $0.batch) <= (successor.epoch, successor.batch) }) ?? true else { return false }
+        if known != successor || host != nil { self.adopters[name] = host }
+        self.successors[name] = successor
+        if self.successors.count > Self.successorsMax,
+            let oldest = self.successors.min(by: { $0.value.epoch < $1.value.epoch })
+        {
+            self.successors[oldest.key] = nil
+            self.adopters[oldest.key] = nil
+        }
+        return known?.epoch != successor.epoch
+    }
+
+    /// Whether a completed failover has recovered everything that a primary had stored up to this batch.
+    func isRecovered(_ owner: NodeID, through batch: UInt64 = 0) -> Bool {
+        self.successors[owner.name].map { ($0.epoch, $0.batch) >= (owner.epoch, batch) } ?? false
+    }
+
+    /// The replicas that are promoted at any node, or about to be at this one.
+    var openCopies: [NodeID: LinkHello.Successor] {
+        self.standIns.filter { !$0.value.isOver }.mapValues(\.notice.successor).merging(self.opening) {
+            $0.batch < $1.batch ? $1 : $0
+        }
+    }
+
+    /// What to tell a node that has restarted.
+    func successor(of name: String, before epoch: UInt64) -> LinkHello.Successor? {
+        (self.openCopies.filter { $0.key.name == name }.map(\.value) + (self.successors[name].map { [$0] } ?? []))
+            .filter { $0.epoch < epoch }.max { ($0.epoch, $0.batch) < ($1.epoch, $1.batch) }
+    }
+
+    /// Whether a reachable member will promote the primary's replica as soon as it declares the primary dead.
+    func expectsPromotion(of owner: NodeID) -> Bool {
+        self.adoptsEarly && self.heldReplicas.values.contains { $0.contains(owner) }
+    }
+
+    /// Whether this node knows the subscriptions of every session that a reachable member has in a replica.
+    ///
+    /// - Parameter hasTable: whether it has the subscription table of a node or promoted replica.
+    func knowsReplicatedSessions(hasTable: (String) -> Bool) -> Bool {
+        !self.adoptsEarly
+            || self.heldReplicas.values.joined().allSatisfy { owner in
+                if let known = self.standIns[owner], !known.isOver, hasTable(known.notice.node.name) { return true }
+                return hasTable(owner.name) || self.isRecovered(owner)
+            }
+    }
+
+    // MARK: Members
+
+    /// Whether an unreachable node's sessions are adopted at once. Older releases could not merge them back without
+    /// duplicates.
+    var adoptsEarly: Bool { self.legacyMembers.isEmpty }
+
+    mutating func onLinked(_ name: String, version: UInt8) {
+        self.absentSince[name] = nil
+        if version < LinkProtocol.identitiesSince {
+            self.legacyMembers.insert(name)
+        } else {
+            self.legacyMembers.remove(name)
+        }
+    }
+
+    mutating func onAbsent(_ name: String, now: NIODeadline) {
+        self.heldReplicas[name] = nil
+        self.absentSince[name] = now
+    }
+
+    /// The member's process will not return.
+    ///
+    /// - Parameter mayRestart: it may restart with copies of sessions.
+    mutating func onEnded(_ name: String, mayRestart: Bool) {
+        self.legacyMembers.remove(name)
+        if !mayRestart { self.absentSince[name] = nil }
+    }
+
+    // MARK: Health
+
+    /// Something has happened that can leave a session with two copies.
+    mutating func onDisturbance(now: NIODeadline) {
+        self.disturbedUntil = now + Self.recoveryTime
+    }
+
+    /// - Parameter isSettled: all links and replicas are in sync, and no session is waiting to be merged.
+    mutating func onTime(_ now: NIODeadline, isSettled: Bool) {
+        self.absentSince = self.absentSince.filter { now - $0.value < Self.absenceMax }
+        let isFailingOver: Bool = !self.absentSince.isEmpty || !self.openCopies.isEmpty
+        if isFailingOver || !isSettled && !self.isHealthy(at: now) { self.onDisturbance(now: now) }
+    }
+
+    func isHealthy(at now: NIODeadline) -> Bool { now >= self.disturbedUntil }
+}

@@ -1,0 +1,94 @@
+import LocalBroker
+import Logging
+import NIOCore
+import Support
+
+/// Passes control messages to failover, and makes claims wait for promoted replicas and their wills.
+extension TakeoverShell {
+    func onControl(_ body: ByteBuffer, from peer: String) throws(LinkError) {
+        let message = try TakeoverMessage.decode(body)
+        self.logger.trace(
+            "received session control message",
+            metadata: ["peer": "\(peer.nodeDisplayName)", "message": "\(message)"]
+        )
+        switch message {
+        case .claim(let claim):
+            if self.isInCopy(claim.clientID), self.heldClaims?.append((message, peer)) != nil { return }
+            self.expedite(claim.clientID)
+            if !claim.isTransfer { self.tellOfCopies(claim, peer) }
+        // The copy is out of date.
+        case .copy(_, let owner) where self.hub.failover.hasSuccessor(owner): return
+        case .givenAway(_, let owner) where self.hub.failover.hasSuccessor(owner): return
+        case .standIn(let notice): self.hub.failover.onStandIn(notice, at: peer)
+        case .standInOver(let node, let isDone): self.hub.failover.onStandInOver(node, isDone: isDone)
+        case .copiedElsewhere(let batch):
+            let owner = NodeID(name: peer, epoch: self.hub.peers[peer]?.epoch ?? 0)
+            self.hub.failover.keeper?.noteOtherBackup(of: owner, goesOn: !self.hub.failover.beginsAnew(peer), batch)
+        case .backups(let nodes): self.hub.failover.succession?.onBackups(nodes, of: peer)
+        case .noCopy(let owner): self.hub.failover.succession?.onNoCopy(of: owner, at: peer)
+        case .successors(let successors): self.hub.failover.onSuccessors(successors, from: peer)
+        case .barrierPassed(let number, let wasStraggler):
+            (self.willBarrier ?? self.adoptedWillBarrier).onPassed(number, wasStraggler: wasStraggler, at: peer)
+        case .heldReplicas(let owners): self.hub.failover.core.heldReplicas[peer] = owners
+        case .owned(let sessions) where sessions.contains(where: \.isProvisional): self.endedSessions.notify(peer)
+        case .ended(let sessions):
+            guard self.broker.onEndedSessions(sessions) else {
+                throw LinkError(.malformed, "invalid list of ended sessions")
+            }
+        default: break
+        }
+        self.carryOut(self.core.onMessage(message, from: peer, now: self.loop.now))
+    }
+
+    func standInKnown(_ name: String, of owner: NodeID) {
+        self.carryOut(self.core.onStandIn(name, of: owner, now: self.loop.now))
+    }
+
+    func standInDismissed(_ name: String) {
+        self.carryOut(self.core.onStandInDismissed(name, now: self.loop.now))
+    }
+
+    func sessionsMoved(from owner: NodeID) {
+        self.carryOut(self.core.onSessionsMoved(from: owner, now: self.loop.now))
+    }
+
+    /// Has other nodes' claims for these clients wait until `releaseClaims`, and then until their wills have arrived.
+    func standIn(for clients: ClientIndex) {
+        self.heldClaims = []
+        self.copiedClients = clients
+        self.willBarrier = WillBarrier(hub: self.hub) { [broker] in broker.willCount }
+    }
+
+    func releaseClaims() {
+        for (claim, peer) in self.heldClaims.take() ?? [] {
+            self.carryOut(self.core.onMessage(claim, from: peer, now: self.loop.now))
+        }
+    }
+
+    /// A client has connected to a peer, and its session may be in a copy here.
+    private func tellOfCopies(_ claim: TakeoverMessage.Claim, _ peer: String) {
+        guard let succession = self.hub.failover.succession else { return }
+        let process = NodeID(name: peer, epoch: self.hub.peers[peer]?.epoch ?? 0)
+        for owner in succession.onClient(claim.clientID) where owner != process {
+            succession.send(.copy(claim: claim.number, owner: owner), to: peer)
+        }
+    }
+
+    /// Other clients must not wait: the barrier may be waiting for their moves.
+    func afterWill(
+        of claim: TakeoverMessage.Claim,
+        _ fenced: TakeoverCore.Fenced,
+        releasedBefore: UInt64,
+        _ body: @escaping () -> Void
+    ) {
+        if self.willBarrier == nil, !claim.isTransfer, self.broker.releasedWillCount > releasedBefore {
+            return self.adoptedWillBarrier.whenPassed(body)
+        }
+        guard self.isInCopy(claim.clientID), let barrier = self.willBarrier else { return body() }
+        barrier.whenAnswerable(claim, fenced, body)
+    }
+
+    private func isInCopy(_ clientID: String) -> Bool {
+        self.copiedClients?.contains(ClientIndex.hash(clientID)) == true
+    }
+}

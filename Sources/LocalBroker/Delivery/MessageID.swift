@@ -1,0 +1,44 @@
+/// Identifies a QoS 1 or 2 message throughout the cluster, however it is forwarded, stored or migrated.
+///
+/// Each shard numbers the messages of its own publishers in a stream that it chooses at random at startup.
+struct MessageID: Hashable, Sendable {
+    static var size: Int { 16 }
+    /// For messages without an identity.
+    static var absent: MessageID { MessageID(stream: 0, sequence: 0) }
+
+    /// The top bit is clear on the wire, so that an identity cannot be mistaken for a `RetainedPublisher`.
+    var stream: UInt64
+    var sequence: UInt64
+
+    var isPresent: Bool { self.stream != 0 }
+
+    /// Removes the identity from the end of a record's origin field, whose length shows whether it has one.
+    @inline(__always)
+    static func take(from origin: inout UnsafeRawBufferPointer) -> MessageID {
+        let rest: Int = RetainedPublisher.split(origin).rest.count - Self.size
+        guard rest == 0 || rest == MessageOrigin.size || rest == MessageOrigin.sizeWithEarlier else { return .absent }
+        // The check above guarantees that the last 16 bytes exist.
+        let start: Int = origin.count - Self.size
+        defer { origin = UnsafeRawBufferPointer(rebasing: origin[..<start]) }
+        return MessageID(
+            stream: UInt64(bigEndian: origin.loadUnaligned(fromByteOffset: start, as: UInt64.self)) & (.max >> 1),
+            sequence: UInt64(bigEndian: origin.loadUnaligned(fromByteOffset: start + 8, as: UInt64.self))
+        )
+    }
+}
+
+extension MessageID {
+    /// Identifies one delivery to a session, which may receive a message both directly and through share groups.
+    ///
+    /// A message without an identity is described by its content and packet identifier. Different messages can share
+    /// these, so the result is reliable only for comparing a session with its replica.
+    init(of message: MessageView, _ entry: OutboundLog.Entry, shares: ShareNumbers) {
+        self = message.id
+        if !self.isPresent {
+            let content: UInt64 = StableHash.hash(message.topic) &* 31 &+ StableHash.hash(message.payload)
+            self = MessageID(stream: .max, sequence: content &+ UInt64(entry.packetID))
+        }
+        guard entry.share != 0, let filter = shares.filter(entry.share) else { return }
+        self.stream ^= filter.withUnsafeBytes { StableHash.hash($0) }
+    }
+}

@@ -1,0 +1,76 @@
+package import NIOCore
+import Synchronization
+
+/// What the cluster tells all shards about possible copies of their sessions.
+final class ReconciliationState: Sendable {
+    /// Some node replicates sessions, so messages need identities.
+    let isEnabled: Atomic<Bool> = Atomic(false)
+    /// Any persistent session may have a second copy, so all of them keep ledgers.
+    let isRecording: Atomic<Bool> = Atomic(false)
+    let hasUnreachableMembers: Atomic<Bool> = Atomic(false)
+    /// How many postponed wills were published because their clients reconnected.
+    let releasedWills: Atomic<UInt64> = Atomic(0)
+    let originals: Mutex<OriginalSessions> = Mutex(OriginalSessions())
+}
+
+/// Safe on any thread, unless a member says otherwise.
+extension Broker {
+    /// Gives messages identities from now on.
+    package func enableReconciliation() {
+        self.shared.reconciliation.isEnabled.store(true, ordering: .relaxed)
+    }
+
+    package func setClusterCondition(isHealthy: Bool, hasUnreachableMembers: Bool) {
+        let state: ReconciliationState = self.shared.reconciliation
+        state.isRecording.store(!isHealthy && state.isEnabled.load(ordering: .relaxed), ordering: .relaxed)
+        state.hasUnreachableMembers.store(hasUnreachableMembers, ordering: .relaxed)
+    }
+
+    /// Frees what was recorded for merges that can no longer happen.
+    ///
+    /// - Parameter isHealthy: the cluster has been healthy since the last call.
+    package func sweepLedgers(isHealthy: Bool) {
+        guard self.shared.reconciliation.isEnabled.load(ordering: .relaxed) else { return }
+        if isHealthy { self.shared.reconciliation.originals.withLock { $0.age() } }
+        for mailbox in self.shared.mailboxes { mailbox.post(.command { $0.reconciler.sweep(isHealthy: isHealthy) }) }
+    }
+
+    /// The sessions that have recently ended here, encoded for `onEndedSessions`; nil if there are none.
+    package var endedSessions: ByteBuffer? {
+        let ended: NumberRuns = self.shared.reconciliation.originals.withLock { $0 }.ended
+        guard !ended.isEmpty else { return nil }
+        var buffer: ByteBuffer = ByteBuffer()
+        ended.encode(into: &buffer)
+        return buffer
+    }
+
+    /// Ends the provisional copies of sessions that have ended at a peer.
+    ///
+    /// - Returns: false if the list is malformed.
+    package func onEndedSessions(_ list: ByteBuffer) -> Bool {
+        var list: ByteBuffer = list
+        guard let ended = NumberRuns.decode(&list), list.readableBytes == 0 else { return false }
+        self.reviewProvisionalSessions { $0.onEndedElsewhere(ended) }
+        return true
+    }
+
+    /// Stops postponing the wills and expiry of the sessions that were recovered from this process.
+    package func onProvenDead(bootEpoch: UInt64) {
+        self.reviewProvisionalSessions { $0.onDead(node: bootEpoch) }
+    }
+
+    private func reviewProvisionalSessions(after change: (inout OriginalSessions) -> Bool) {
+        guard self.shared.reconciliation.originals.withLock({ change(&$0) }) else { return }
+        for mailbox in self.shared.mailboxes { mailbox.post(.command { $0.reconciler.reviewProvisionalSessions() }) }
+    }
+
+    package var releasedWillCount: UInt64 { self.shared.reconciliation.releasedWills.load(ordering: .relaxed) }
+
+    /// Delivers the backlog for a node to the sessions that used to be there, wherever they are now. On the link loop.
+    ///
+    /// - Parameter records: each preceded by its length. Those for share groups are ignored.
+    package func redirect(_ records: ByteBuffer, meantFor name: String, bootEpoch: UInt64) {
+        self.linkShard.beginTick()
+        self.linkShard.delivery.redirect(records, meantFor: name, bootEpoch: bootEpoch)
+    }
+}

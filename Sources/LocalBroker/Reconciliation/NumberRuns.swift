@@ -1,0 +1,99 @@
+import NIOCore
+
+/// An exact set of numbers in independent streams, stored as runs of consecutive numbers.
+struct NumberRuns: Equatable, Sendable {
+    /// 512 KiB of runs.
+    static let runsMax: Int = 32_768
+
+    private var streams: [UInt64: [ClosedRange<UInt64>]] = [:]
+    private(set) var runCount: Int = 0
+
+    var isEmpty: Bool { self.streams.isEmpty }
+
+    func contains(_ number: UInt64, in stream: UInt64) -> Bool {
+        guard let runs = self.streams[stream] else { return false }
+        let index: Int = Self.firstRun(in: runs, reaching: number)
+        return index < runs.count && runs[index].contains(number)
+    }
+
+    mutating func insert(_ number: UInt64, in stream: UInt64) {
+        self.runCount += Self.insert(number...number, into: &self.streams[stream, default: []])
+    }
+
+    mutating func formUnion(_ other: NumberRuns) {
+        for (stream, runs) in other.streams {
+            let own: [ClosedRange<UInt64>] = self.streams[stream] ?? []
+            var merged: [ClosedRange<UInt64>] = []
+            for run in (own + runs).sorted(by: { $0.lowerBound < $1.lowerBound }) { Self.insert(run, into: &merged) }
+            self.runCount += merged.count - own.count
+            self.streams[stream] = merged
+        }
+    }
+
+    /// Forgets the middle half of each stream if there are too many runs. The oldest numbers are those in a stale replica
+    /// and the newest are those in a backlog, so both ends are more useful.
+    mutating func trim(toAbout limit: Int) {
+        guard self.runCount > limit + 4 * self.streams.count else { return }
+        for (stream, runs) in self.streams where runs.count >= 4 {
+            let kept: Int = runs.count / 4
+            self.streams[stream] = Array(runs.prefix(kept)) + runs.suffix(kept)
+            self.runCount -= runs.count - 2 * kept
+        }
+    }
+
+    /// - Returns: the change in the number of runs.
+    @discardableResult
+    private static func insert(_ new: ClosedRange<UInt64>, into runs: inout [ClosedRange<UInt64>]) -> Int {
+        let start: Int = Self.firstRun(in: runs, reaching: max(new.lowerBound, 1) - 1)
+        var end: Int = start
+        var joined: ClosedRange<UInt64> = new
+        while end < runs.count, max(runs[end].lowerBound, 1) - 1 <= new.upperBound {
+            joined = min(joined.lowerBound, runs[end].lowerBound)...max(joined.upperBound, runs[end].upperBound)
+            end += 1
+        }
+        runs.replaceSubrange(start..<end, with: CollectionOfOne(joined))
+        return 1 - (end - start)
+    }
+
+    private static func firstRun(in runs: [ClosedRange<UInt64>], reaching number: UInt64) -> Int {
+        var low: Int = 0
+        var high: Int = runs.count
+        while low < high {
+            let middle: Int = (low + high) / 2
+            if runs[middle].upperBound < number { low = middle + 1 } else { high = middle }
+        }
+        return low
+    }
+
+    // MARK: Encoding
+
+    func encode(into buffer: inout ByteBuffer) {
+        buffer.writeInteger(UInt32(self.streams.count))
+        for (stream, runs) in self.streams.sorted(by: { $0.key < $1.key }) {
+            buffer.writeMultipleIntegers(stream, UInt32(runs.count))
+            for run in runs { buffer.writeMultipleIntegers(run.lowerBound, run.upperBound) }
+        }
+    }
+
+    /// Returns nil if the bytes are malformed.
+    static func decode(_ buffer: inout ByteBuffer) -> NumberRuns? {
+        guard let streamCount = buffer.readInteger(as: UInt32.self) else { return nil }
+        var result: NumberRuns = NumberRuns()
+        for _ in 0..<streamCount {
+            guard let (stream, count) = buffer.readMultipleIntegers(as: (UInt64, UInt32).self) else { return nil }
+            for _ in 0..<count {
+                guard let (first, last) = buffer.readMultipleIntegers(as: (UInt64, UInt64).self), first <= last,
+                    result.streams[stream]?.last.map({ $0.upperBound < first }) ?? true
+                else { return nil }
+                result.runCount += Self.insert(first...last, into: &result.streams[stream, default: []])
+            }
+        }
+        return result
+    }
+}
+
+extension NumberRuns {
+    func contains(_ id: MessageID) -> Bool { self.contains(id.sequence, in: id.stream) }
+
+    mutating func insert(_ id: MessageID) { self.insert(id.sequence, in: id.stream) }
+}

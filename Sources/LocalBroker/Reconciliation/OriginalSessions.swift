@@ -1,0 +1,56 @@
+/// What this node knows about sessions of which provisional copies may exist.
+struct OriginalSessions: Sendable {
+    enum Fate: Sendable {
+        case unknown
+        /// The session has ended at its own node, which has dealt with its will.
+        case ended
+        /// The process that held it is proven dead.
+        case nodeDead
+    }
+
+    private static let deadNodesMax: Int = 64
+
+    /// Session numbers by boot epoch, in two generations.
+    private var endedHere: (recent: NumberRuns, older: NumberRuns) = (NumberRuns(), NumberRuns())
+    private var endedElsewhere: NumberRuns = NumberRuns()
+    private var deadNodes: [UInt64] = []
+
+    /// The sessions that have ended at this node.
+    var ended: NumberRuns {
+        var all: NumberRuns = self.endedHere.older
+        all.formUnion(self.endedHere.recent)
+        return all
+    }
+
+    func fate(of home: SessionHome) -> Fate {
+        let sets: [NumberRuns] = [self.endedHere.recent, self.endedHere.older, self.endedElsewhere]
+        if sets.contains(where: { $0.contains(home.number, in: home.node) }) { return .ended }
+        return self.deadNodes.contains(home.node) ? .nodeDead : .unknown
+    }
+
+    mutating func onEnded(_ home: SessionHome) {
+        self.endedHere.recent.insert(home.number, in: home.node)
+        self.endedHere.recent.trim(toAbout: NumberRuns.runsMax)
+    }
+
+    /// - Returns: whether any of them is news.
+    mutating func onEndedElsewhere(_ sessions: NumberRuns) -> Bool {
+        let before: NumberRuns = self.endedElsewhere
+        self.endedElsewhere.trim(toAbout: 4 * NumberRuns.runsMax)
+        self.endedElsewhere.formUnion(sessions)
+        return self.endedElsewhere != before
+    }
+
+    /// - Returns: whether this is news.
+    mutating func onDead(node: UInt64) -> Bool {
+        guard !self.deadNodes.contains(node) else { return false }
+        self.deadNodes = self.deadNodes.suffix(Self.deadNodesMax - 1) + [node]
+        return true
+    }
+
+    /// The cluster has been healthy since the last call, so no copy of a session that ended before that is left.
+    mutating func age() {
+        self.endedHere = (NumberRuns(), self.endedHere.recent)
+        self.endedElsewhere = NumberRuns()
+    }
+}

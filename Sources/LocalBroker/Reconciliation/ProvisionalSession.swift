@@ -1,0 +1,75 @@
+import NIOCore
+
+/// Marks a session that was recovered from the replica of an unreachable node, and that no client has resumed since.
+///
+/// The original may still be in use behind a network partition. A provisional session therefore yields to any other copy,
+/// and postpones its will.
+final class ProvisionalSession: Sendable {
+    static let settingPrefix: String = "provisional/"
+    /// Lower than the epoch of any other session.
+    static let epoch: UInt64 = 1
+
+    let original: SessionHome
+    let willPostponedSeconds: UInt32
+    let expiryPostponedSeconds: UInt32
+
+    init(original: SessionHome, willPostponedSeconds: UInt32 = 0, expiryPostponedSeconds: UInt32 = 0) {
+        self.original = original
+        self.willPostponedSeconds = willPostponedSeconds
+        self.expiryPostponedSeconds = expiryPostponedSeconds
+    }
+
+    // MARK: Storage
+
+    static func settingName(ofSession number: UInt64) -> String { "\(Self.settingPrefix)\(number)" }
+
+    /// The value names the client, because an earlier release ignores the setting and may reuse the session number.
+    func setting(ofSession number: UInt64, client: ClientID) -> Stored.Setting {
+        let fields: [UInt64] = [
+            self.original.node, self.original.number, UInt64(self.willPostponedSeconds),
+            UInt64(self.expiryPostponedSeconds), client.withBytes { StableHash.hash($0) },
+        ]
+        let value: String = fields.map { String($0) }.joined(separator: " ")
+        return Stored.Setting(name: Self.settingName(ofSession: number), value: value)
+    }
+
+    /// Fails if the value is malformed or belongs to another client.
+    convenience init?(settingValue: String, client: ClientID) {
+        let fields: [UInt64] = settingValue.split(separator: " ").compactMap { UInt64($0) }
+        guard fields.count == 5, fields[4] == client.withBytes({ StableHash.hash($0) }) else { return nil }
+        self.init(
+            original: SessionHome(node: fields[0], number: fields[1]),
+            willPostponedSeconds: UInt32(clamping: fields[2]),
+            expiryPostponedSeconds: UInt32(clamping: fields[3])
+        )
+    }
+
+    // MARK: Migration
+
+    func encode(into buffer: inout ByteBuffer) {
+        buffer.writeMultipleIntegers(self.original.node, self.original.number)
+        buffer.writeMultipleIntegers(self.willPostponedSeconds, self.expiryPostponedSeconds)
+    }
+
+    static func decode(_ buffer: inout ByteBuffer) -> ProvisionalSession? {
+        buffer.readMultipleIntegers(as: (UInt64, UInt64, UInt32, UInt32).self).map { node, number, will, expiry in
+            ProvisionalSession(
+                original: SessionHome(node: node, number: number),
+                willPostponedSeconds: will,
+                expiryPostponedSeconds: expiry
+            )
+        }
+    }
+}
+
+extension Session {
+    /// Sets when the will would be due if it were not postponed.
+    func noteWillPostponement() {
+        guard let seconds = self.state.provisional?.willPostponedSeconds, seconds > 0 else { return }
+        self.heldWillDue = self.willDue - .seconds(Int64(seconds))
+    }
+}
+
+extension HeldSession {
+    package var isProvisional: Bool { self.epoch == ProvisionalSession.epoch }
+}

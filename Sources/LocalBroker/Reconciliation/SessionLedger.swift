@@ -1,0 +1,111 @@
+import NIOCore
+
+/// Where a session is or was stored: the boot epoch of the node, and the session's number there.
+struct SessionHome: Hashable, Sendable {
+    var node: UInt64
+    var number: UInt64
+}
+
+/// What happened to a session while another node may have a second copy of it. Merging the copies relies on this.
+///
+/// An acknowledgement stays true at every node, so ledgers merge by union, and forgetting one can only cause duplicates.
+struct SessionLedger: Sendable {
+    private static let homesMax: Int = 32
+    private static let unsubscribedMax: Int = 256
+
+    /// The deliveries that the client has acknowledged.
+    var delivered: NumberRuns = NumberRuns()
+    /// The places that the session has migrated from.
+    private(set) var homes: [SessionHome] = []
+    private(set) var unsubscribed: Set<FilterKey> = []
+    /// The ledger can be dropped when the queue has no stored message up to this number; nil while it is still needed.
+    var retiresAfter: UInt64?
+    /// The session was loaded from storage or a replica, so its earlier homes are unknown.
+    private(set) var isRestored: Bool = false
+    /// The client may hold packet identifiers from another copy, so each new QoS 2 message is preceded by a PUBREL.
+    var releasesFirst: Bool = false
+    /// The packet identifiers of the messages that were loaded.
+    private var firstRestored: UInt16 = 0
+    private var restoredCount: UInt16 = 0
+
+    init() {}
+
+    init(restoring log: OutboundLog) {
+        self.isRestored = true
+        let count: Int = log.entries.count + log.tail.count
+        guard count > 0 else { return }
+        self.firstRestored = log.entries.first?.packetID ?? log.lastPacketID &- UInt16(clamping: count)
+        self.restoredCount = UInt16(clamping: max(count, Int(log.lastPacketID &- self.firstRestored) + 1))
+    }
+
+    /// Whether an earlier process may have sent the queued message that has this identifier. Storage does not say.
+    func mayHaveSent(_ packetID: UInt16) -> Bool { packetID &- self.firstRestored < self.restoredCount }
+
+    func mayHaveLived(at node: UInt64) -> Bool { self.isRestored || self.homes.contains { $0.node == node } }
+
+    mutating func addHome(_ home: SessionHome) {
+        guard !self.homes.contains(home) else { return }
+        if self.homes.count >= Self.homesMax { self.homes.remove(at: Self.homesMax / 2) }
+        self.homes.append(home)
+    }
+
+    mutating func addUnsubscribed(_ filter: FilterKey) {
+        if self.unsubscribed.count < Self.unsubscribedMax { self.unsubscribed.insert(filter) }
+    }
+
+    /// Adds the ledger of an older copy. Its unsubscriptions do not count against the newer one.
+    mutating func merge(_ other: SessionLedger) {
+        self.delivered.formUnion(other.delivered)
+        for home in other.homes { self.addHome(home) }
+        self.isRestored = self.isRestored || other.isRestored
+    }
+
+    // MARK: Encoding
+
+    func encode(into buffer: inout ByteBuffer) {
+        let flags: UInt8 = (self.isRestored ? 1 : 0) | (self.releasesFirst ? 2 : 0)
+        buffer.writeMultipleIntegers(flags, self.firstRestored, self.restoredCount)
+        buffer.writeMultipleIntegers(UInt16(self.homes.count), UInt16(self.unsubscribed.count))
+        for home in self.homes { buffer.writeMultipleIntegers(home.node, home.number) }
+        for filter in self.unsubscribed {
+            buffer.writeInteger(UInt16(filter.bytes.count))
+            buffer.writeBytes(filter.bytes)
+        }
+        self.delivered.encode(into: &buffer)
+    }
+
+    /// Returns nil if the bytes are malformed.
+    static func decode(_ buffer: inout ByteBuffer) -> SessionLedger? {
+        guard let (flags, first, count) = buffer.readMultipleIntegers(as: (UInt8, UInt16, UInt16).self), flags <= 3,
+            let (homeCount, filterCount) = buffer.readMultipleIntegers(as: (UInt16, UInt16).self)
+        else { return nil }
+        var ledger: SessionLedger = SessionLedger()
+        ledger.isRestored = flags & 1 != 0
+        ledger.releasesFirst = flags & 2 != 0
+        ledger.firstRestored = first
+        ledger.restoredCount = count
+        for _ in 0..<homeCount {
+            guard let (node, number) = buffer.readMultipleIntegers(as: (UInt64, UInt64).self) else { return nil }
+            ledger.addHome(SessionHome(node: node, number: number))
+        }
+        for _ in 0..<filterCount {
+            guard let length = buffer.readInteger(as: UInt16.self), length > 0,
+                let filter = buffer.readBytes(length: Int(length))
+            else { return nil }
+            ledger.addUnsubscribed(FilterKey(filter))
+        }
+        guard let delivered = NumberRuns.decode(&buffer) else { return nil }
+        ledger.delivered = delivered
+        return ledger
+    }
+}
+
+extension SessionState {
+    /// Changes the ledger, starting one if necessary, and postpones its retirement.
+    mutating func updateLedger(_ body: (inout SessionLedger) -> Void) {
+        var ledger: SessionLedger = self.ledger.take() ?? SessionLedger()
+        ledger.retiresAfter = nil
+        body(&ledger)
+        self.ledger = ledger
+    }
+}

@@ -1,0 +1,194 @@
+import NIOCore
+import Protocol
+import Synchronization
+
+/// Maintains the ledgers and provisional sessions of one shard, so that copies of a session can be merged after a failure
+/// or network partition.
+///
+/// Owned by the shard's event loop.
+final class SessionReconciler {
+    /// 32 MiB for all ledgers of a node.
+    private static let nodeRunsMax: Int = 2 << 20
+
+    private unowned let shard: Shard
+    private let shared: ReconciliationState
+    /// The size of this shard's ledgers. Sessions that leave are subtracted at the next sweep.
+    private var runCount: Int = 0
+
+    init(_ shard: Shard) {
+        self.shard = shard
+        self.shared = shard.shared.reconciliation
+    }
+
+    private var isEnabled: Bool { self.shared.isEnabled.load(ordering: .relaxed) }
+
+    private func home(_ number: UInt64) -> SessionHome {
+        SessionHome(node: self.shard.shared.nodeEpoch.load(ordering: .relaxed), number: number)
+    }
+
+    // MARK: Ledgers
+
+    /// Records an acknowledgement before the queue processes it. PUBCOMP counts too, as recording may begin after PUBREC.
+    func onAcknowledgement(_ kind: AckKind, _ packetID: UInt16, of session: Session) {
+        guard self.isEnabled else {
+            session.state.ledger = nil
+            return
+        }
+        guard session.state.ledger != nil || session.state.expirySeconds > 0,
+            let index = session.state.log.find(packetID)
+        else { return }
+        let entry: OutboundLog.Entry = session.state.log.entries[index]
+        switch (kind, entry.state) {
+        case (.pubAck, .awaitingAck), (.pubRec, .awaitingReceived), (.pubComp, .awaitingComplete): break
+        default: return
+        }
+        var id: MessageID?
+        session.state.log.withBytes(of: entry) { record in
+            id = MessageRecord.read(record).map { MessageID(of: $0, entry, shares: session.state.shares) }
+        }
+        guard let id else { return }
+        session.deliveriesInFlight.remove(id)
+        var ledger: SessionLedger = session.state.ledger.take() ?? SessionLedger()
+        self.runCount -= ledger.delivered.runCount
+        ledger.delivered.insert(id)
+        ledger.delivered.trim(toAbout: self.runsPerSession)
+        self.runCount += ledger.delivered.runCount
+        session.state.ledger = ledger
+    }
+
+    /// Once the shard's budget is spent, each session gets an equal share of it.
+    private var runsPerSession: Int {
+        let budget: Int = Self.nodeRunsMax / self.shard.shared.shardCount
+        guard self.runCount > budget else { return NumberRuns.runsMax }
+        return min(NumberRuns.runsMax, budget / max(1, self.shard.sessions.count))
+    }
+
+    func onUnsubscribed(_ filter: [UInt8], of session: Session) {
+        if self.isEnabled { session.state.updateLedger { $0.addUnsubscribed(FilterKey(filter)) } }
+    }
+
+    /// The session is about to migrate. This node's replica may outlive the migration.
+    func onDeparting(_ session: Session) {
+        guard self.isEnabled else { return }
+        let home: SessionHome = self.home(session.state.storedNumber)
+        session.state.updateLedger { $0.addHome(home) }
+    }
+
+    /// A client has connected to its existing session.
+    func onResumed(_ session: Session) {
+        guard self.isEnabled || session.state.provisional != nil else { return }
+        if session.state.provisional != nil || self.shared.hasUnreachableMembers.load(ordering: .relaxed) {
+            session.state.updateLedger { $0.releasesFirst = true }
+        }
+        self.deleteMark(of: session)
+        session.state.provisional = nil
+    }
+
+    /// Drops the ledgers that are no longer needed. That takes two sweeps in a row in a healthy cluster, and every message
+    /// that was queued at the first must be finished.
+    func sweep(isHealthy: Bool) {
+        self.runCount = 0
+        for session in self.shard.sessions.values where session.state.ledger != nil {
+            if !isHealthy || session.phase != .present {
+                session.state.ledger?.retiresAfter = nil
+            } else if let last = session.state.ledger?.retiresAfter {
+                guard session.state.log.hasMessages(through: last) else {
+                    session.state.ledger = nil
+                    session.deliveriesInFlight = []
+                    continue
+                }
+            } else {
+                let last: UInt64 = session.state.log.lastMessage
+                session.state.ledger?.retiresAfter = last
+            }
+            self.runCount += session.state.ledger?.delivered.runCount ?? 0
+        }
+    }
+
+    // MARK: Merging
+
+    /// Calls `body` with the session's deliveries that are only in storage, if other copies are to be merged into it.
+    func readTail(of session: Session, for reply: ClaimReply, _ body: @escaping (NumberRuns) -> Void) {
+        guard self.isEnabled, session.state.log.tail.count > 0, reply.states.contains(where: { !$0.log.isEmpty }) else {
+            return body(NumberRuns())
+        }
+        // The journal submits no reads while it waits for an arriving session.
+        self.shard.onArrivalStored(session)
+        TailScan(session, shard: self.shard, done: body).readPage(after: session.state.log.tail.after)
+    }
+
+    /// A client has connected to a provisional session, and the original has arrived from another node. The original
+    /// knows which exchanges with the client are unfinished.
+    func prefer(_ original: inout SessionState, over session: Session) {
+        guard session.state.provisional != nil, original.provisional == nil else { return }
+        for packetID in session.state.received.all { self.shard.forgetReceipt(packetID, of: session) }
+        session.state.received = original.received
+        session.state.unconfirmed = original.unconfirmed
+        session.state.former = original.former
+        guard session.state.log.tail.count == 0 else { return }
+        self.shard.forgetStored(session, hasEnded: false)
+        session.state.exchangeQueue(with: &original)
+    }
+
+    // MARK: Provisional sessions
+
+    func storeMark(of session: Session) {
+        guard let provisional = session.state.provisional, session.state.storedNumber != 0 else { return }
+        let setting: Stored.Setting = provisional.setting(
+            ofSession: session.state.storedNumber,
+            client: session.clientID
+        )
+        self.shard.store(.put(.setting(setting)))
+    }
+
+    func deleteMark(of session: Session) {
+        guard session.state.provisional != nil, session.state.storedNumber != 0 else { return }
+        self.shard.store(.delete(.setting(ProvisionalSession.settingName(ofSession: session.state.storedNumber))))
+    }
+
+    /// A stored session has ended, so provisional copies of it must end too.
+    func onEnded(_ session: Session, storedAs number: UInt64) {
+        let home: SessionHome = self.home(number)
+        guard home.node != 0, session.state.provisional == nil else { return }
+        let earlier: [SessionHome] = session.state.ledger?.homes ?? []
+        self.shared.originals.withLock { originals in
+            originals.onEnded(home)
+            for home in earlier { originals.onEnded(home) }
+        }
+    }
+
+    func reviewProvisionalSessions() {
+        self.shard.beginTick()
+        for session in self.shard.sessions.values { self.review(session) }
+    }
+
+    /// Applies what is known about the original of a provisional session.
+    func review(_ session: Session) {
+        guard let provisional = session.state.provisional, session.phase == .present else { return }
+        switch self.shared.originals.withLock({ $0.fate(of: provisional.original) }) {
+        case .unknown: return
+        case .ended:
+            guard !session.isUniting else { return }
+            session.delayedWill = nil
+            self.shard.end(session, nil)
+        case .nodeDead:
+            guard provisional.willPostponedSeconds > 0 else { return }
+            session.state.provisional = ProvisionalSession(original: provisional.original)
+            self.storeMark(of: session)
+            session.willDue = min(session.willDue, session.heldWillDue)
+            if session.endDue < .distantFuture {
+                session.endDue = session.endDue - .seconds(Int64(provisional.expiryPostponedSeconds))
+            }
+            self.shard.onTimer(of: session)
+        }
+    }
+}
+
+@available(*, unavailable)
+extension SessionReconciler: Sendable {}
+
+extension OutboundLog {
+    fileprivate func hasMessages(through number: UInt64) -> Bool {
+        self.entries.first.map { $0.message <= number } ?? (self.tail.count > 0 && self.tail.after < number)
+    }
+}
