@@ -383,7 +383,7 @@ def write_pair(folder: Path, target: Path) -> None:
 
 def save(folder: Path, target: Path) -> None:
     # The index of the log is made anew by whoever opens the database first.
-    shutil.copytree(folder / "data", target, ignore=shutil.ignore_patterns("*-shm"))
+    shutil.copytree(folder / "data", target, ignore=shutil.ignore_patterns("*-shm", "*.reserve"))
     print(f"{target}: {sum(path.stat().st_size for path in target.rglob('*'))} bytes")
 
 

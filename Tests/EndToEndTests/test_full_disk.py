@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from dunlin import ENVIRONMENT, PATIENCE, Client, Node, require
+from dunlin import ENVIRONMENT, PATIENCE, Client, Node, require, until
 from test_members import command
 from wire import PUBACK, PUBLISH, SUBACK, Raw, publish, subscribe, u16, u32
 
@@ -113,11 +113,10 @@ def test_a_node_starts_on_a_full_disk_with_all_that_is_stored(small_disk, cluste
         while keep(node, topic := f"kept/{len(taken)}") != QUOTA_EXCEEDED:
             taken.add(topic)
             assert len(taken) < 1000
-        node.wait_for_log(FAILS, begin)
+        node.wait_for_log("storage is full" if full is SmallDisk.fill else FAILS, begin)
         assert is_failing(node)
     small_disk.free()
-    if end == "stopped" or full is SmallDisk.fill:
-        node.wait_for_log(WORKS, begin)
+    until(lambda: not is_failing(node), "storage recovers")
     assert keep(node, "kept/after") == 0
     assert not is_failing(node)
     node.kill()

@@ -116,11 +116,11 @@ def test_a_full_disk_is_told_to_clients_and_recovered_from(cluster, small_disk):
             assert (reply[0], reply[2:4]) == (PUBACK, u16(identifier))
             return reply[4] if len(reply) > 4 else 0
 
+        node.wait_for_log("storage is full")
         assert answer(1, True) == 0x97
-        node.wait_for_log("storage write failed.*full")
         assert answer(2, False) in (0, 0x10)
         filler.unlink()
-        node.wait_for_log("storage writes recovered")
+        node.wait_for_log("storage has free space again")
         assert answer(3, True) in (0, 0x10)
     node.kill()
     node.start()

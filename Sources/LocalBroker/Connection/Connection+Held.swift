@@ -14,6 +14,12 @@ struct HeldAnswers {
         var peers: PeerPromise?
         /// It also stands for so many more PUBACKs, with the next packet identifiers.
         var following: UInt16 = 0
+        var awaitsEarlierMessages: Bool = false
+
+        var outcome: StoragePromise.Outcome? {
+            if self.awaitsEarlierMessages, self.promise?.isPartial == true { return .failed }
+            return self.promise?.outcome
+        }
     }
 
     /// As many messages may wait as there are packet identifiers.
@@ -75,7 +81,8 @@ extension Connection {
                 reason: reason,
                 explanation: explanation,
                 promise: awaits.storage ? self.shard.awaitStorage(for: self) : nil,
-                peers: awaits.peers ? self.shard.awaitPeers(for: self) : nil
+                peers: awaits.peers ? self.shard.awaitPeers(for: self) : nil,
+                awaitsEarlierMessages: awaits.earlierMessages
             )
         )
         held.count += 1
@@ -104,7 +111,7 @@ extension Connection {
                 self.held = held
                 return
             }
-            switch answer.promise?.outcome {
+            switch answer.outcome {
             case .open?:
                 self.held = held
                 return

@@ -172,6 +172,7 @@ extension Connection {
         case .atMostOnce:
             self.delivery.publish(message, from: self, publisher: session, scope: .everyone)
         case .atLeastOnce:
+            guard !self.delivery.lacksDiskSpace(for: message) else { return self.refuseForDiskSpace(packet) }
             let outcome = self.delivery.publish(message, from: self, publisher: session, scope: .everyone)
             if outcome.isTaken {
                 self.acknowledge(.pubAck, packet.packetID, after: outcome.awaits)
@@ -189,10 +190,12 @@ extension Connection {
             if session.state.unconfirmed.remove(packet.packetID) { self.delivery.publishAgain(message, from: self) }
             // Earlier the message may not have been acknowledged, as nothing could be stored or peers had not confirmed
             // it.
-            let awaits = AnswerWait(storage: self.shard.shared.storage != nil, peers: self.shard.awaitAllPeers())
+            var awaits = AnswerWait(storage: self.shard.shared.storage != nil, peers: self.shard.awaitAllPeers())
+            awaits.earlierMessages = true
             self.acknowledge(.pubRec, packet.packetID, after: awaits)
             return
         }
+        guard !self.delivery.lacksDiskSpace(for: message) else { return self.refuseForDiskSpace(packet) }
         let outcome = self.delivery.publish(
             self.delivery.withOrigin(message, packet, of: session),
             from: self,

@@ -100,6 +100,10 @@ extension Delivery {
                     preconditionFailure("the application's messages are records that this process wrote")
                 }
                 result.cost += message.payload.count + Self.recordCost
+                if message.qos != .atMostOnce, self.lacksDiskSpace(for: message) {
+                    result.refusal = .unstored
+                    break
+                }
                 let outcome = self.publish(message, from: nil, publisher: publisher, scope: .everyone)
                 if message.qos != .atMostOnce {
                     result.awaits.storage = result.awaits.storage || outcome.awaits.storage

@@ -149,11 +149,16 @@ struct BrokerStorage: Sendable {
         self.storage = storage
         self.damage = damage
         self.queueMemoryBytes = configuration.queueMemoryBytes
+        var space: SpaceGuard?
+        if case .directory = configuration.storage, let database = storage as? SQLiteStorage {
+            space = SpaceGuard(storage: database, logger: configuration.logger)
+        }
         self.writer = StorageWriter(
             storage: storage,
             sync: configuration.storageSync,
             shards: configuration.shardCount,
             delayMilliseconds: configuration.writeDelayMilliseconds,
+            space: space,
             logger: configuration.logger
         )
         var identity = BrokerIdentity(configuration, nowMilliseconds: now.wallMilliseconds)
@@ -364,8 +369,7 @@ struct BrokerStorage: Sendable {
     func run(_ mailboxes: [ShardMailbox]) async {
         await self.writer.run { tickets, isStored in
             for (shard, tickets) in Dictionary(grouping: tickets, by: \.shard) {
-                let numbers = tickets.map(\.number)
-                mailboxes[shard].post(.command { $0.onStored(numbers, isStored) })
+                mailboxes[shard].post(.command { $0.onStored(tickets, isStored) })
             }
         }
         do {

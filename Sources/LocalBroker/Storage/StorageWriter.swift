@@ -12,6 +12,15 @@ final class StorageWriter: Sendable {
     struct Ticket: Sendable {
         var shard: Int
         var number: UInt64
+        /// Set if the write omits messages for lack of disk space. This ticket or a later one of the same shard is
+        /// reported again, without this mark, when they are written.
+        var postponed: Postponed?
+    }
+
+    enum Postponed: Sendable {
+        /// The submission itself is written in full.
+        case earlierMessages
+        case ownMessages
     }
 
     /// The changes of one write, who waits for them, and what to read afterwards.
@@ -43,6 +52,8 @@ final class StorageWriter: Sendable {
     private static let tailCount = 1000
 
     private let storage: any Storage
+    /// Nil unless the storage is a data directory.
+    let space: SpaceGuard?
     private let sync: StorageSync
     private let logger: Logger
     /// The time between two attempts.
@@ -64,9 +75,11 @@ final class StorageWriter: Sendable {
         shards: Int,
         delayMilliseconds: Int = 0,
         retryTime: Duration = .seconds(1),
+        space: SpaceGuard? = nil,
         logger: Logger
     ) {
         self.storage = storage
+        self.space = space
         self.sync = sync
         self.delayed = Mutex((WriteDelay(milliseconds: delayMilliseconds), []))
         self.retryTime = retryTime
@@ -75,14 +88,15 @@ final class StorageWriter: Sendable {
     }
 
     var statistics: StorageStatistics { self.state.withLock { $0.statistics } }
-    /// Something could not be stored, and nothing has been stored since.
-    var isFailing: Bool { self.state.withLock { $0.isFailing } }
+    /// Something could not be stored, and nothing has been stored since; or the disk has no space for new messages.
+    var isFailing: Bool { self.state.withLock { $0.isFailing } || self.space?.isFull == true }
 
     /// Writes what a start must store first.
     ///
     /// - Returns: false if there is no room. Then it is written later, together with other changes.
     /// - Throws: any other failure of the storage.
     func begin(_ entries: [JournalEntry]) async throws -> Bool {
+        await self.space?.measureIfDue(hasPendingChanges: false)
         let changes = self.pending.withLock { pending in
             for entry in entries { pending.add(entry) }
             return pending.take()
@@ -118,7 +132,12 @@ final class StorageWriter: Sendable {
 
     /// Takes changes, in order. Their tickets wait for these and all earlier changes.
     func submit(_ submission: StorageSubmission, from shard: Int) {
-        self.state.withLock { $0.arrived += $0.submissions.add(submission, from: shard) }
+        var submission = submission
+        if let space = self.space {
+            submission.bytes = SpaceEstimate.total(of: submission.entries)
+            space.onSubmitted(bytes: submission.bytes)
+        }
+        self.state.withLock { [submission] in $0.arrived += $0.submissions.add(submission, from: shard) }
         self.wake()
     }
 
@@ -138,8 +157,18 @@ final class StorageWriter: Sendable {
     /// - Parameter onDone: called after each attempt, with the tickets and whether their changes are stored. Copies
     ///   must have these too.
     func run(_ onDone: @escaping @Sendable ([Ticket], _ isStored: Bool) -> Void) async {
+        let monitor: Task<Void, Never>? = self.space == nil ? nil : Task { await self.wakePeriodically() }
         await self.writeAll(onDone)
+        monitor?.cancel()
+        if self.space?.hasBacklog == true {
+            self.logger.warning("stopping with messages that did not fit on the disk; their senders must resend them")
+        }
         await self.feed?.finish()
+    }
+
+    /// Free space also changes while the broker is idle.
+    private func wakePeriodically() async {
+        while (try? await Task.sleep(for: self.retryTime)) != nil { self.wake() }
     }
 
     private func writeAll(_ onDone: @escaping @Sendable ([Ticket], _ isStored: Bool) -> Void) async {
@@ -151,7 +180,9 @@ final class StorageWriter: Sendable {
             guard await bell.next(isolation: #isolation) != nil else { return }
         }
         repeat {
-            while let batch = self.takeBatch(orEmpty: isDirty && self.isDue(lastDurable) || self.mayRead(readings)) {
+            while let batch = await self.nextBatch(
+                orEmpty: isDirty && self.isDue(lastDurable) || self.mayRead(readings)
+            ) {
                 // A batch that only reads gives the disk nothing to do.
                 let isWrite = isDirty || !batch.changes.isEmpty
                 let isDurable = isWrite && self.isDue(lastDurable)
@@ -185,8 +216,16 @@ final class StorageWriter: Sendable {
         }
     }
 
+    private func nextBatch(orEmpty: Bool) async -> Batch? {
+        if let space = self.space {
+            let hasPendingChanges: Bool = self.pending.withLock { !$0.isEmpty }
+            await space.measureIfDue(hasPendingChanges: hasPendingChanges)
+        }
+        return self.takeBatch(orEmpty: orEmpty)
+    }
+
     private func takeBatch(orEmpty: Bool) -> Batch? {
-        let (arrived, feed, mustWrite) = self.state.withLock { state in
+        let (submitted, feed, mustWrite) = self.state.withLock { state in
             defer { state.arrived = [] }
             if !state.arrived.isEmpty { state.hasBegun = true }
             // A process that ends before it has loaded the sessions has nothing to do with their copies.
@@ -194,6 +233,7 @@ final class StorageWriter: Sendable {
             let isFirst = feed?.hasPosition == false
             return (state.arrived, feed, (anything: orEmpty || isFirst, now: state.isClosing || state.isFailing))
         }
+        let arrived: [StorageSubmission] = self.space?.admit(submitted) ?? submitted
         return self.pending.withLock { pending in
             for submission in arrived {
                 for entry in submission.entries { pending.add(entry) }
@@ -242,6 +282,7 @@ final class StorageWriter: Sendable {
                 try await self.storage.write(changes, isDurable: isDurable)
             }
             self.pending.withLock { $0.onWritten() }
+            self.space?.onWritten()
             let recovered = self.state.withLock { state in
                 state.statistics.onBatch(changes: changes.count, duration: .now - begin)
                 defer { state.isFailing = false }
@@ -373,6 +414,8 @@ final class StorageWriter: Sendable {
                 readings.underWay = nil
                 if page.isEmpty, !isStored {
                     readings.waiting.append(read)
+                } else if page.isEmpty, let space = self.space {
+                    space.complete(read)
                 } else {
                     read.reply(page)
                 }

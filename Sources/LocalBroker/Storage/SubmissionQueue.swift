@@ -13,6 +13,8 @@ struct StorageSubmission: Sendable {
     var reads: [TailRead] = []
     /// The groups that it belongs to.
     var groups: [StorageGroup] = []
+    /// The estimated disk space for its new messages. Set by the writer.
+    var bytes: Int = 0
 }
 
 /// Holds submissions back until all parts of their groups are there, and keeps each shard's order. A value without IO.

@@ -2,20 +2,9 @@ import LocalBroker
 import NIOPosix
 import Synchronization
 
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Musl)
-import Musl
-#elseif canImport(Darwin)
-import Darwin
-#endif
-
 /// Watches whether there is room for copies. A copy must never cost its keeper its own storage, so copies go while there
 /// is still some room left.
 final class ReplicaRoom: Sendable {
-    /// This part of a file system stays free of copies, but no more than so many bytes.
-    private static let diskPart: UInt64 = 20
-    private static let diskBytesMax: UInt64 = 512 << 20
     private static let interval = Duration.seconds(1)
 
     private let found: Mutex<CopyRefusal?>
@@ -61,12 +50,9 @@ final class ReplicaRoom: Sendable {
     var shortage: CopyRefusal? { self.found.withLock { $0 } }
 
     private static func isDiskShort(_ directory: String) -> Bool {
-        var system = statvfs()
         // The directory comes with the first copy. If nothing can be said of the disk, writing will tell.
         let parent = directory.lastIndex(of: "/").map { String(directory[...$0]) } ?? "."
-        guard statvfs(directory, &system) == 0 || statvfs(parent, &system) == 0 else { return false }
-        let block = UInt64(system.f_frsize)
-        let least = min(UInt64(system.f_blocks) * block / self.diskPart, self.diskBytesMax)
-        return UInt64(system.f_bavail) * block < least
+        let volume: DiskSpace? = DiskSpace.volume(at: directory) ?? DiskSpace.volume(at: parent)
+        return volume?.isTooLowForReplicas ?? false
     }
 }

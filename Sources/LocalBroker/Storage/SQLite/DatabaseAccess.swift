@@ -21,7 +21,10 @@ struct DatabaseAccess: Sendable {
             try SQLiteSchema.migrate(database, path: path)
             // Some builds of SQLite have another default.
             try database.execute(sql: "PRAGMA synchronous = FULL")
-            let log = isDraft ? nil : try DatabaseLog(of: database)
+            // Some builds overwrite freed pages, so that deleting a large message needs as much space as storing it.
+            try database.execute(sql: "PRAGMA secure_delete = FAST")
+            let volume = DiskSpace.volume(at: path) ?? DiskSpace(total: .max, free: 0)
+            let log = isDraft ? nil : try DatabaseLog(of: database, sizeLimit: volume.walLimit)
             // If this fails, it is tried again after the next write.
             try? log?.checkpoint(database)
             return DatabaseAccess(queue: queue, log: log, lacksLog: lacksLog)

@@ -29,11 +29,17 @@ final class DatabaseLog: Sendable {
     private static let pagesMax = 1000
 
     private let state = Mutex(State())
+    /// The number of pages after which a checkpoint is due.
+    private let checkpointPages: Int
 
     /// Does the checkpoints from now on, in place of SQLite.
     ///
-    /// - Parameter database: must be in WAL mode.
-    init(of database: Database) throws {
+    /// - Parameters:
+    ///   - database: must be in WAL mode.
+    ///   - sizeLimit: the size in bytes to which the log is truncated after a checkpoint.
+    init(of database: Database, sizeLimit: Int) throws {
+        self.checkpointPages = min(Self.pagesMax, sizeLimit / 2 / 4096)
+        try database.execute(sql: "PRAGMA journal_size_limit = \(sizeLimit)")
         // The connection may outlive everything that knows this object. So it keeps the object, which is small, for
         // ever.
         let context = Unmanaged.passRetained(self).toOpaque()
@@ -54,7 +60,7 @@ final class DatabaseLog: Sendable {
         self.state.withLock { state in
             // The log has begun again since.
             if state.pages < state.checkpointed { state.checkpointed = 0 }
-            return !state.isFlagged || state.pages - state.checkpointed >= Self.pagesMax
+            return !state.isFlagged || state.pages - state.checkpointed >= self.checkpointPages
         }
     }
 
@@ -71,6 +77,18 @@ final class DatabaseLog: Sendable {
         try database.execute(sql: "PRAGMA wal_checkpoint(PASSIVE)")
         try self.setFlag(false, database)
         self.state.withLock { $0.isFlagged = true }
+    }
+
+    /// Empties the log and truncates it to its size limit, even if it has no room to grow. If a reader still needs the
+    /// log or the checkpoint fails, the log is left unchanged.
+    func restart(_ database: Database) {
+        var pages: Int32 = 0
+        var moved: Int32 = 0
+        guard let connection = try? database.connection,
+            sqlite3_wal_checkpoint_v2(connection, "main", SQLITE_CHECKPOINT_PASSIVE, &pages, &moved) == SQLITE_OK,
+            moved == pages
+        else { return }
+        try? self.checkpoint(database)
     }
 
     /// Must be called before the database is closed. Closing moves the whole log into it, so it must have no flag, and

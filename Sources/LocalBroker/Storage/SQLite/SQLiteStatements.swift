@@ -89,6 +89,7 @@ enum SQLiteStatements {
                 ]
             )
         case .retained(let value):
+            if value.record.isEmpty, try self.replaceRow(withTombstone: value, in: database) { return }
             try database.run(
                 """
                 INSERT INTO retained VALUES (?, ?, ?) ON CONFLICT (topic) DO UPDATE
@@ -97,6 +98,25 @@ enum SQLiteStatements {
                 [value.topic.stored, value.record.stored, value.stamp.storedInOrder]
             )
         }
+    }
+
+    /// SQLite frees pages when rows are deleted, but not when they shrink. Reusing the rowid puts the tombstone where the
+    /// message was, so that it needs no additional space.
+    ///
+    /// - Returns: false if the topic has no older row.
+    private static func replaceRow(withTombstone value: Stored.Retained, in database: Database) throws -> Bool {
+        let arguments: [DatabaseValue] = [value.topic.stored, value.stamp.storedInOrder]
+        var found: Int64?
+        try database.forEachRow("SELECT rowid FROM retained WHERE topic = ? AND stamp <= ?", arguments) { row in
+            found = row.integer(0)
+        }
+        guard let rowID = found else { return false }
+        try database.run("DELETE FROM retained WHERE rowid = ?", [rowID.stored])
+        try database.run(
+            "INSERT INTO retained (topic, stamp, rowid, record) VALUES (?, ?, ?, x'')",
+            arguments + [rowID.stored]
+        )
+        return true
     }
 
     private static func delete(_ key: StorageKey, from database: Database) throws {

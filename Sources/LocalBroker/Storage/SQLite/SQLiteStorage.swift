@@ -37,6 +37,9 @@ public final class SQLiteStorage: Storage {
     private let directory: String
     private let lock: DirectoryLock
     private let state: Mutex<State>
+    private let reserve: DiskReserve
+    /// Set for a broker's own database. Replicas have no reserve.
+    private let usesReserve: Atomic<Bool> = Atomic(false)
 
     private struct State {
         var access: DatabaseAccess
@@ -48,6 +51,7 @@ public final class SQLiteStorage: Storage {
         self.directory = directory
         self.state = Mutex(State(access: access))
         self.lock = lock
+        self.reserve = DiskReserve(directory: directory)
         self.damage = damage
     }
 
@@ -70,6 +74,7 @@ public final class SQLiteStorage: Storage {
         let lock = try DirectoryLock(directory)
         try DirectoryLock.requireOwnership(of: Self.files, in: directory)
         let path = directory + "/" + Self.fileName
+        DiskReserve(directory: directory).releaseIfFull()
         do {
             if DamagedDatabase.hasSuccessor(path) {
                 return try await Self.install(
@@ -207,10 +212,13 @@ public final class SQLiteStorage: Storage {
             let access = try self.accessToWrite()
             try await access.queue.run { database in
                 try self.setFull(isDurable, database)
-                try database.inTransaction {
-                    try SQLiteStatements.apply(changes, to: database)
-                    // A transaction that writes nothing synchronises nothing.
-                    if changes.isEmpty { try database.execute(sql: "PRAGMA user_version = \(SQLiteSchema.version)") }
+                do {
+                    try Self.commit(changes, to: database)
+                } catch let error as DatabaseError {
+                    guard self.usesReserve.load(ordering: .relaxed), let log = access.log,
+                        error.kind == .full || WriteObstacle.find(in: self.directory) == .full
+                    else { throw error }
+                    try self.reserve.retry(changes, in: database, log: log) { try Self.commit($0, to: database) }
                 }
                 // The changes are safe in the log, so a failed checkpoint is no failure.
                 if let log = access.log, log.isDue { try? log.checkpoint(database) }
@@ -225,6 +233,24 @@ public final class SQLiteStorage: Storage {
         }
     }
 
+    private static func commit(_ changes: [StorageChange], to database: Database) throws {
+        try database.inTransaction {
+            try SQLiteStatements.apply(changes, to: database)
+            // A transaction that writes nothing synchronises nothing.
+            if changes.isEmpty { try database.execute(sql: "PRAGMA user_version = \(SQLiteSchema.version)") }
+        }
+    }
+
+    /// Refills the disk reserve and measures the remaining space; nil if it is unknown. After the first call, a write
+    /// to a full disk may commit its deletions separately.
+    func maintainReserve() async -> DiskSpace? {
+        self.usesReserve.store(true, ordering: .relaxed)
+        let access = self.access
+        return try? await access.queue.run { database -> DiskSpace? in
+            self.reserve.maintain(database, log: access.log)
+        }
+    }
+
     private func setFull(_ isFull: Bool, _ database: Database) throws {
         guard self.state.withLock({ $0.isFull }) != isFull else { return }
         try database.execute(sql: "PRAGMA synchronous = \(isFull ? "FULL" : "NORMAL")")
@@ -235,6 +261,7 @@ public final class SQLiteStorage: Storage {
     private func accessToWrite() throws -> DatabaseAccess {
         let access = self.access
         guard access.log == nil else { return access }
+        self.reserve.releaseIfFull()
         if let obstacle = WriteObstacle.find(in: self.directory) { throw StorageError.full(reason: obstacle.text) }
         try self.lock.settle()
         // Nothing was written with it, so nothing can be lost.

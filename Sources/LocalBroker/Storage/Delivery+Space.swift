@@ -1,0 +1,41 @@
+import Protocol
+
+extension Delivery {
+    /// Whether a QoS 1 or 2 message must be refused because it would be stored and the disk has no space for it.
+    @inline(__always)
+    func lacksDiskSpace(for message: MessageView) -> Bool {
+        guard let space = self.shared.storage?.space else { return false }
+        let bytes: Int = SpaceEstimate.row(message.topic.count + message.properties.count + message.payload.count)
+        guard !space.fits(bytes: bytes), self.needsDiskSpace(message) else { return false }
+        space.onRefused(bytes: bytes)
+        return true
+    }
+
+    @inline(never)
+    private func needsDiskSpace(_ message: MessageView) -> Bool {
+        // Deleting a retained message frees space.
+        if message.retain { return !message.payload.isEmpty }
+        self.shard.enterTable()
+        self.reader.match(topic: message.topic, into: &self.matches)
+        let isStored: (Route) -> Bool = { $0.options.isStored && $0.options.qos > 0 }
+        for index in 0..<self.matches.runCount {
+            for route in self.matches[index] {
+                if route.subscriber.isGroup {
+                    let members = self.reader.members(ofGroup: route.subscriber.slot)
+                    let candidates = members.present.isEmpty ? members.away : members.present
+                    if candidates.contains(where: isStored) { return true }
+                } else if isStored(route) {
+                    return true
+                }
+            }
+        }
+        return false
+    }
+}
+
+extension Connection {
+    /// MQTT 3 has no negative acknowledgement, so its clients get no response and retransmit when they reconnect.
+    func refuseForDiskSpace(_ packet: PublishedPacket) {
+        if self.version == .v5 { self.refuse(packet, .quotaExceeded, Self.storageFails) }
+    }
+}

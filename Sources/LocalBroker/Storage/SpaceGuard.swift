@@ -1,0 +1,105 @@
+import Logging
+import Synchronization
+
+/// Keeps new messages out of the disk reserve. This is the shell around `SpaceBudget` and `StorageBacklog`.
+///
+/// Shards call `fits`, `onRefused` and `onSubmitted`. The other methods are for the storage writer's task.
+final class SpaceGuard: Sendable {
+    private struct Waiting {
+        var backlog: StorageBacklog = StorageBacklog()
+        /// Reads of messages that are still in the backlog.
+        var reads: [TailRead] = []
+    }
+
+    private let storage: SQLiteStorage
+    private let logger: Logger
+    private let budget: Mutex<SpaceBudget> = Mutex(SpaceBudget())
+    private let waiting: Mutex<Waiting> = Mutex(Waiting())
+    /// A copy of the budget's credit that shards read without locking.
+    private let credit: Atomic<Int> = Atomic(Int.max)
+
+    init(storage: SQLiteStorage, logger: Logger) {
+        self.storage = storage
+        self.logger = logger
+    }
+
+    var isFull: Bool { self.budget.withLock { $0.isFull } }
+    var hasBacklog: Bool { self.waiting.withLock { !$0.backlog.isEmpty } }
+
+    @inline(__always)
+    func fits(bytes: Int) -> Bool { bytes <= self.credit.load(ordering: .relaxed) }
+
+    func onRefused(bytes: Int) {
+        self.update { $0.onRefused(bytes: bytes, now: .now) }
+    }
+
+    func onSubmitted(bytes: Int) {
+        if bytes > 0 { self.update { $0.onSubmitted(bytes: bytes) } }
+    }
+
+    func onWritten() {
+        self.update { $0.onWritten() }
+    }
+
+    /// - Parameter hasPendingChanges: whether the writer has accepted changes that it has not yet written.
+    func measureIfDue(hasPendingChanges: Bool) async {
+        guard self.budget.withLock({ $0.needsMeasurement(now: .now) }) else { return }
+        guard let space = await self.storage.maintainReserve() else { return }
+        self.update { budget in
+            if !hasPendingChanges { budget.onWritten() }
+            budget.onMeasured(space, now: .now)
+        }
+    }
+
+    /// Returns the changes to write next, from the backlog and from new submissions.
+    func admit(_ submissions: [StorageSubmission]) -> [StorageSubmission] {
+        let budget: SpaceBudget = self.budget.withLock { $0 }
+        let submitted: Int = submissions.reduce(0) { $0 + $1.bytes }
+        return self.waiting.withLock { waiting -> [StorageSubmission] in
+            if submissions.isEmpty, waiting.backlog.isEmpty { return [] }
+            var available: Int = budget.available
+            let maySplit: Bool = budget.hasReusableSpace || !waiting.reads.isEmpty
+            let released = waiting.backlog.release(available: &available, maySplit: maySplit)
+            var admitted = waiting.backlog.admit(submissions, available: &available)
+            if var first = released {
+                first.reads = exchange(&waiting.reads, with: [])
+                admitted.insert(first, at: 0)
+            }
+            let accepted: Int = budget.available - available
+            let hasBacklog: Bool = !waiting.backlog.isEmpty
+            self.update { $0.onTaken(submitted: submitted, accepted: accepted, hasBacklog: hasBacklog) }
+            return admitted
+        }
+    }
+
+    /// Completes a read that found nothing in the database, or keeps it until its messages have been stored.
+    func complete(_ read: TailRead) {
+        let page = self.waiting.withLock { waiting -> [StoredMessage]? in
+            if !read.includesPostponed, waiting.backlog.hasMessages(of: read.session, after: read.after) {
+                waiting.reads.append(read)
+                return nil
+            }
+            return waiting.backlog.messages(of: read.session, after: read.after)
+        }
+        if let page { read.reply(page) }
+    }
+
+    private func update(_ change: (inout SpaceBudget) -> Void) {
+        let (wasFull, isFull) = self.budget.withLock { budget -> (Bool, Bool) in
+            let before = budget.isFull
+            var changed: SpaceBudget = budget
+            change(&changed)
+            budget = changed
+            self.credit.store(changed.credit, ordering: .relaxed)
+            return (before, changed.isFull)
+        }
+        guard isFull != wasFull else { return }
+        if isFull {
+            self.logger.error(
+                "storage is full; refusing new persistent messages until queues are drained or disk space is freed"
+            )
+        } else {
+            self.logger.notice("storage has free space again; accepting persistent messages")
+        }
+    }
+}
