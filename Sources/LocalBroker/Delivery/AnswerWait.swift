@@ -4,6 +4,8 @@ struct AnswerWait {
     var storage = false
     /// The peers must have what this tick sends them.
     var peers = false
+    /// The message is a retransmission, and the original may still be waiting for disk space.
+    var earlierMessages: Bool = false
 }
 
 extension Delivery {

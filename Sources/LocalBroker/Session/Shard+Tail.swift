@@ -113,7 +113,8 @@ extension Shard {
                 session: session.state.storedNumber,
                 after: session.state.log.tail.after,
                 countMax: 1000,
-                bytesMax: 1 << 20
+                bytesMax: 1 << 20,
+                includesPostponed: true
             ) { page in
                 mailbox.post(
                     .command { shard in

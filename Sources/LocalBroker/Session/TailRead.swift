@@ -6,6 +6,8 @@ struct TailRead: Sendable {
     var countMax: Int
     /// Memory that they may take together. The first one comes in any case.
     var bytesMax: Int
+    /// Whether to return messages that are waiting for disk space, instead of waiting until they are stored.
+    var includesPostponed: Bool = false
     /// Called by the writer's task with the messages that were found.
     var reply: @Sendable ([StoredMessage]) -> Void
 }

@@ -12,6 +12,8 @@ final class StoragePromise {
     }
 
     fileprivate(set) var outcome = Outcome.open
+    /// Messages of this tick or an earlier one are waiting for disk space. The outcome covers this tick only.
+    fileprivate(set) var isPartial: Bool = false
     /// Connections with answers that wait for it.
     fileprivate var connections: [Connection] = []
     /// Called after each attempt to store.
@@ -39,6 +41,8 @@ struct ShardJournal {
     fileprivate var isTimerArmed = false
     /// The promises of earlier submissions, by number.
     fileprivate var open: [UInt64: [StoragePromise]] = [:]
+    /// Partial promises that `whenStored` still waits for, in order.
+    fileprivate var partial: CircularBuffer<(number: UInt64, promise: StoragePromise)> = .init(initialCapacity: 1)
     fileprivate var lastNumber: UInt64 = 0
     fileprivate var lastGroup: UInt64 = 0
     /// The highest number of a stored message on this shard.
@@ -210,11 +214,21 @@ extension Shard {
     }
 
     /// The writer has written what these tickets wait for, or failed.
-    func onStored(_ numbers: [UInt64], _ isStored: Bool) {
+    func onStored(_ tickets: [StorageWriter.Ticket], _ isStored: Bool) {
         if !isStored { self.journal.isUnconfirmed = true }
-        for number in numbers {
-            for promise in self.journal.open.removeValue(forKey: number) ?? [] {
-                self.fulfill(promise, isStored: isStored)
+        for ticket in tickets {
+            if ticket.postponed != nil { self.journal.isUnconfirmed = true }
+            while ticket.postponed == nil, let first = self.journal.partial.first, first.number <= ticket.number {
+                self.journal.partial.removeFirst()
+                first.promise.isPartial = false
+                self.fulfill(first.promise, isStored: isStored)
+            }
+            for promise in self.journal.open.removeValue(forKey: ticket.number) ?? [] {
+                promise.isPartial = isStored && ticket.postponed != nil
+                self.fulfill(promise, isStored: isStored && ticket.postponed != .ownMessages)
+                if promise.isPartial, !promise.afterwards.isEmpty {
+                    self.journal.partial.append((number: ticket.number, promise: promise))
+                }
             }
         }
     }
@@ -266,8 +280,12 @@ extension Shard {
 
     /// Calls `body` when everything that this tick submits is stored, however many attempts that takes.
     func whenStored(_ body: @escaping () -> Void) {
-        let promise = self.awaitStorage()
+        self.whenComplete(self.awaitStorage(), body)
+    }
+
+    private func whenComplete(_ promise: StoragePromise, _ body: @escaping () -> Void) {
         promise.afterwards.append {
+            guard !promise.isPartial else { return self.whenComplete(promise, body) }
             guard promise.outcome == .stored else { return self.whenStored(body) }
             body()
         }
