@@ -1,0 +1,106 @@
+"""A node that was declared dead is still running. Its adopted sessions are merged with the originals on its return."""
+
+import signal
+
+import pytest
+
+from dunlin import until
+from outage import Consumer, Hosts, create_sessions, expect_queued, send, wait_for_merge, wait_for_sessions
+from test_members import wait_for_state
+from test_node_status import wait_for_routes
+from test_replicas import in_step
+from tiers import full_only
+from wire import PUBREL, u16
+
+pytestmark = pytest.mark.parametrize("network", [2], indirect=True)
+
+
+@pytest.mark.parametrize("restart", [full_only(None), full_only("sigterm"), "kill"])
+def test_a_client_connected_behind_a_partition_gets_every_qos_2_message_once(cluster, network, tmp_path, restart):
+    hosts = Hosts(cluster, network, tmp_path)
+    primary, other = nodes = hosts.start(2)
+    with Consumer(primary, "meter", is_new=True) as consumer:
+        wait_for_routes(*nodes)
+        # The client acknowledges these only during the partition, so they remain in the replica.
+        send(other, "remote", range(20))
+        hosts.isolate(primary)
+        hosts.wait_until_dead(primary)
+        send(primary, "local", range(20))
+        consumer.expect([primary], remote=range(20), local=range(20))
+        send(other, "remote", range(20, 40))
+        if restart:
+            hosts.restart(other, restart)
+        send(other, "remote", range(40, 60))
+        hosts.heal()
+        send(other, "remote", range(60, 80))
+        wait_for_merge(nodes, offline=0)
+        consumer.expect(nodes, remote=range(20, 80))
+
+
+@pytest.mark.full
+def test_repeated_partitions_do_not_duplicate_a_queue_that_exceeds_its_memory(cluster, network, tmp_path):
+    hosts = Hosts(cluster, network, tmp_path, ["--queue-memory", "65536"])
+    primary, other = nodes = hosts.start(2)
+    create_sessions(primary, ["meter"], nodes)
+    send(primary, "local", range(500), size=1000)
+    send(other, "remote", range(500), qos=1, size=1000)
+    for first in (500, 600, 700):
+        hosts.isolate(primary)
+        for node in nodes:
+            wait_for_sessions([node], offline=1)
+        send(primary, "local", range(first, first + 100), size=1000)
+        send(other, "remote", range(first, first + 100), qos=1, size=1000)
+        hosts.heal()
+        wait_for_merge(nodes, offline=1)
+    expect_queued(primary, "meter", nodes, local=range(800), remote=range(800))
+
+
+@pytest.mark.full
+def test_messages_completed_while_a_node_was_frozen_are_not_repeated_when_it_resumes(cluster, network, tmp_path):
+    hosts = Hosts(cluster, network, tmp_path)
+    primary, other = nodes = hosts.start(2)
+    with Consumer(primary, "meter", is_new=True) as stale:
+        wait_for_routes(*nodes)
+        send(primary, "parts", range(1), client_id="press")
+        stale.expect([primary], parts=range(1))
+        primary.pause()
+        wait_for_state(other, primary.name, "dead")
+        # The publisher fails over before the subscriber does.
+        send(other, "parts", range(1, 21), client_id="press")
+        with Consumer(other, "meter") as consumer:
+            send(other, "parts", range(21, 31), client_id="press")
+            consumer.expect([other], parts=range(1, 31))
+            stale.close()
+            primary.process.send_signal(signal.SIGCONT)
+            wait_for_merge(nodes, offline=1)
+            consumer.expect(nodes)
+
+
+@pytest.mark.full
+def test_a_stale_replica_releases_a_packet_identifier_before_reusing_it(cluster, network, tmp_path):
+    primary, replica = nodes = Hosts(cluster, network, tmp_path).start(2)
+    with Consumer(primary, "meter", is_new=True) as consumer:
+        # Advance the primary to the packet identifier at which a promoted replica starts. Each marker uses one too.
+        for _ in range(32):
+            send(primary, "filler", range(511), qos=1)
+            consumer.expect([primary], filler=range(511))
+        # The SUBACK waits until the preceding acknowledgements are replicated.
+        consumer.subscribe("unused", 1)
+        replica.pause()
+        wait_for_state(primary, replica.name, "dead")
+        until(lambda: not in_step(primary), "the primary has stopped replicating")
+        send(primary, "first", range(1))
+        held = consumer.message(*consumer.packet())
+        consumer.acknowledge(held)
+        # The client behaves as if this PUBREL had been lost.
+        assert consumer.packet() == (PUBREL, u16(held.identifier))
+    primary.pause()
+    replica.process.send_signal(signal.SIGCONT)
+    wait_for_state(replica, primary.name, "dead")
+    with Consumer(replica, "meter") as consumer:
+        consumer.unreleased.add(held.identifier)
+        send(replica, "second", range(5))
+        consumer.expect([replica], second=range(5))
+        primary.process.send_signal(signal.SIGCONT)
+        wait_for_merge(nodes, offline=0)
+        consumer.expect(nodes)
