@@ -249,26 +249,31 @@ class Session(Raw):
             self.expect(PUBCOMP, identifier)
 
     def receive(self) -> Delivery:
-        """The next packet, which is a message. It is not acknowledged."""
+        """The next message. It is not acknowledged."""
         first, body = self.packet()
+        # While a member is unreachable, a resumed session gets a PUBREL before each new QoS 2 message.
+        while first == PUBREL:
+            self.send(packet(PUBCOMP, body[:2]))
+            first, body = self.packet()
         assert first is not None and first & 0xF0 == PUBLISH, f"{first} {body.hex()}"
         return self._delivery(first, body)
 
     def take(self, count: int = 1, seconds: float = PATIENCE) -> list[Delivery]:
         """The next messages, acknowledged: at QoS 2 up to the end."""
         taken: list[Delivery] = []
-        unreleased = 0
+        unreleased: set[bytes] = set()
         while len(taken) < count or unreleased:
             first, body = self.packet(seconds)
             if first == PUBREL:
                 self.send(packet(PUBCOMP, body[:2]))
-                unreleased -= 1
+                unreleased.discard(body[:2])
                 continue
             assert first is not None and first & 0xF0 == PUBLISH, f"{first} {body.hex()}"
             taken.append(self._delivery(first, body))
             if taken[-1].message.qos:
                 self.send(packet(PUBREC if taken[-1].message.qos == 2 else PUBACK, u16(taken[-1].identifier)))
-            unreleased += taken[-1].message.qos == 2
+            if taken[-1].message.qos == 2:
+                unreleased.add(u16(taken[-1].identifier))
         return taken
 
     def take_one(self, seconds: float = PATIENCE) -> Message:

@@ -46,6 +46,8 @@ def test_an_old_copy_brings_nothing_back(cluster, network, tmp_path, seed, where
         crowd.go_on(1000)
         network.isolate(network.hosts[nodes.index(former)])
         crowd.part([former])
+        # The isolated node adopts the sessions too. Its versions are stale by the time they are merged.
+        crowd.during(lambda: former.wait_for_log("replica promoted"))
         crowd.during(lambda: until(lambda: in_step(owner) == [other.name], "there is another backup", 3 * PATIENCE))
         with connect(owner) as client:
             client.unsubscribe("ended")
@@ -62,7 +64,6 @@ def test_an_old_copy_brings_nothing_back(cluster, network, tmp_path, seed, where
         crowd.during(lambda: expect_new_only(former))
         crowd.go_on(1000)
         crowd.settle()
-        assert "replica promoted" not in former.log()
     with told("the end", seed):
         crowd.start(owner)
         crowd.during(lambda: wait_for_copies(nodes))

@@ -108,11 +108,8 @@ def test_all_clients_find_their_sessions_and_their_wills_come_first(cluster, tmp
         until(lambda: status(failing)["links"]["own_table"]["entries"] == 0, "its sessions have left", PATIENCE)
     until(lambda: not any(status(node)["replicas"]["stand_ins"] for node in others), "the copy is closed", PATIENCE)
     publish_to_all(nodes[0 if failure == "silent" else 1], b"after")
-    repeated = (b"before", b"during") if failure == "silent" else ()
     for client in clients:
-        while (payload := receive(client)[1]) in repeated:
-            pass
-        assert payload == b"after"
+        assert receive(client)[1] == b"after"
 
 
 def test_clients_that_give_up_waiting_keep_the_connections_that_they_make_elsewhere(cluster, tmp_path, sockets):

@@ -4,6 +4,7 @@ Nodes first run the program that `DUNLIN_OLD_NODE` names, such as a build of the
 """
 
 import os
+import subprocess
 
 import pytest
 
@@ -18,6 +19,12 @@ OLD_BINARY = os.path.abspath(os.environ.get("DUNLIN_OLD_NODE", dunlin.BINARY))
 pytestmark = pytest.mark.alone
 
 
+def old_release_replicates():
+    """True from 0.2.0 on. That release may report itself as 0.1.0, but is the first to list `backup`."""
+    usage = subprocess.run([OLD_BINARY, "--help"], capture_output=True, text=True, check=True, env=dunlin.ENVIRONMENT)
+    return any(line.startswith("  backup ") for line in usage.stdout.splitlines())
+
+
 @pytest.mark.parametrize("count", [2, full_only(3)])
 def test_nothing_is_lost_and_all_nodes_have_backups_afterwards(cluster, tmp_path, monkeypatch, seed, count):
     nodes = []
@@ -26,7 +33,9 @@ def test_nothing_is_lost_and_all_nodes_have_backups_afterwards(cluster, tmp_path
         for number in range(count):
             flags = ["--data", str(tmp_path / f"data{number}")]
             nodes.append(cluster.node(f"n{number}", join=nodes[:1], flags=flags))
-    wait_for_links(*nodes)
+    # Replicas must be in sync before the upgrade and in every mix of old and new nodes.
+    wait_for_cluster = wait_for_copies if old_release_replicates() else lambda nodes: wait_for_links(*nodes)
+    wait_for_cluster(nodes)
     crowd = Crowd(nodes, seed)
     for node in nodes:
         assert os.path.samefile(f"/proc/{node.process.pid}/exe", OLD_BINARY)
@@ -40,7 +49,7 @@ def test_nothing_is_lost_and_all_nodes_have_backups_afterwards(cluster, tmp_path
             crowd.start(node)
             crowd.go_on(1000)
             crowd.settle()
-            crowd.during(lambda: wait_for_links(*nodes))
+            crowd.during(lambda: wait_for_cluster(nodes))
     with told("a death afterwards", seed):
         crowd.during(lambda: wait_for_copies(nodes))
         crowd.go_home()
