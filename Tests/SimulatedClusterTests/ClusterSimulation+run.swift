@@ -215,6 +215,12 @@ extension ClusterSimulation {
         guard self.broken == nil else { return }
         self.endClients()
         for client in self.clients { client.drop() }
+        // Routes are kept for a host that may return, until the operator runs `node forget`.
+        for process in self.living.compactMap(\.process) {
+            for name in self.nodes.filter(\.isRetired).map(\.name) {
+                self.time.plan(at: self.time.now, on: process.loop) { process.hub.failover.forget(name) }
+            }
+        }
         self.run(milliseconds: 2_000)
         for client in self.clients.filter(\.isKept) { self.forget(client) }
         self.runWhileSound(milliseconds: 15_000)

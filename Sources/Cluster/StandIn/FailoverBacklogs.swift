@@ -112,10 +112,13 @@ final class FailoverBacklogs {
 
     // MARK: Statistics
 
-    /// Acknowledged messages for unreachable members' persistent sessions that are only in this node's memory.
-    var unsafeMessages: Int { self.hub.gone.values.reduce(0) { $0 + Int(clamping: $1.unsafeMessages) } }
+    /// Acknowledged messages for other nodes' persistent sessions that are only in this node's memory.
+    var unsafeMessages: Int {
+        let overdue: UInt64 = self.hub.peers.values.reduce(0) { $0 + $1.outlet.overdueCount }
+        return Int(clamping: self.hub.gone.values.reduce(overdue) { $0 + $1.unsafeMessages })
+    }
 
-    /// How many there have been since this node started.
+    /// How many there have been for dead members since this node started. The broker counts timeouts.
     var unsafeTotal: UInt64 {
         self.countUnsafe()
         return self.unsafeCounted

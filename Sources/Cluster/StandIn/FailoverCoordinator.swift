@@ -8,6 +8,7 @@ import NIOCore
 final class FailoverCoordinator {
     /// How long publishers wait for a promotion that a reachable member is expected to make.
     private static let promotionPatience: TimeAmount = .seconds(5)
+    private static let mergePatience: TimeAmount = .seconds(5)
 
     unowned let hub: LinkHub
     var core: FailoverCore = FailoverCore()
@@ -34,6 +35,8 @@ final class FailoverCoordinator {
     var replication: () -> ReplicaStatus? = { nil }
     var isMerging: () -> Bool = { false }
     private var nextSweep: NIODeadline
+    /// The earlier processes of restarted members, and when their postponed wills are released.
+    private var restarts: [UInt64: NIODeadline] = [:]
 
     init(_ hub: LinkHub) {
         self.hub = hub
@@ -88,6 +91,13 @@ final class FailoverCoordinator {
         self.broker?.onProvenDead(bootEpoch: node.epoch)
     }
 
+    /// A member is back as a new process. It may have restarted long ago behind a partition and have its clients again, so
+    /// their provisional sessions must be merged before any postponed will is released.
+    func onRestarted(_ earlier: NodeID) {
+        self.core.onEnded(earlier.name, mayRestart: true)
+        self.restarts[earlier.epoch] = self.hub.loop.now + Self.mergePatience
+    }
+
     /// Makes sessions keep ledgers. Call it before anything is acknowledged that a second copy might lack.
     func onDisturbance() {
         self.core.onDisturbance(now: self.hub.loop.now)
@@ -100,6 +110,10 @@ final class FailoverCoordinator {
             self.hub.drop(peer, of: owner.name)
         }
         self.backlogs.onHeartbeat()
+        for (epoch, due) in self.restarts where due <= now && !self.isMerging() {
+            self.restarts[epoch] = nil
+            self.broker?.onProvenDead(bootEpoch: epoch)
+        }
         if self.lacksBackup() { self.core.onDisturbance(now: now) }
         self.core.onTime(now, isSettled: self.hub.peers.values.allSatisfy(\.isInStep) && !self.isMerging())
         let isHealthy: Bool = self.core.isHealthy(at: now)

@@ -20,7 +20,10 @@ extension TakeoverShell {
     }
 
     /// Whether sessions are being merged or adopted. Queued claims wait only while others are running.
-    var isMerging: Bool { self.core.claims.values.contains(where: \.message.isTransfer) }
+    var isMerging: Bool {
+        self.core.claims.values.contains(where: \.message.isTransfer)
+            || self.core.departures.values.contains(where: \.claim.isTransfer)
+    }
 
     func unite(_ claim: SessionClaim, _ peer: String) {
         let pending = PendingClaim(claim: claim, owner: peer, isUnion: true)

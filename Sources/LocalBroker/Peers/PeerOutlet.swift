@@ -30,6 +30,8 @@ package final class PeerOutlet {
     /// never get.
     @exclusivity(unchecked) package internal(set) var appended: UInt64 = 0
     var finished: UInt64 = 0
+    /// Publishers stopped waiting for the messages up to this position because the peer took too long.
+    var timedOutThrough: UInt64 = 0
     /// Waits for the peer, each until `finished` has reached its position.
     var waits = CircularBuffer<(position: UInt64, PeerWait)>()
     /// The last publish that reached this peer: it gets one copy, however many of its filters match.
@@ -40,6 +42,9 @@ package final class PeerOutlet {
         self.name = name
         self.slot = slot
     }
+
+    /// Messages that were acknowledged to their publishers after a timeout, and that the peer has still not confirmed.
+    package var overdueCount: UInt64 { self.timedOutThrough - min(self.timedOutThrough, self.finished) }
 
     /// Takes all that was collected.
     package func take() -> (records: ByteBuffer, count: Int) {

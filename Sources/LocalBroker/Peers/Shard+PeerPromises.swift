@@ -188,7 +188,8 @@ extension PeerOutlet {
     /// - Returns: how many waits were given up.
     fileprivate func releaseOverdue(_ now: NIODeadline) -> Int {
         var count = 0
-        while let (_, wait) = self.waits.first, wait.deadline <= now {
+        while let (position, wait) = self.waits.first, wait.deadline <= now {
+            self.timedOutThrough = position
             self.waits.removeFirst()
             wait.onOne(isConfirmed: false)
             count += 1

@@ -234,10 +234,10 @@ final class BackupShell {
     }
 
     private func release(_ through: UInt64) {
-        let isAlone = self.backups.isAlone
+        let lacksReplicas: Bool = self.backups.isAlone || self.inStep.count < self.wanted
         while let first = self.waiting.first, first.batch <= through {
             _ = self.waiting.popFirst()
-            if isAlone { self.unsafeMessages += UInt64(first.messages) }
+            if lacksReplicas { self.unsafeMessages += UInt64(first.messages) }
             first.copied(true)
         }
     }
