@@ -1,0 +1,170 @@
+import NIOCore
+import TestSupport
+import Testing
+
+@testable import Cluster
+
+@Suite("Early adoption of an unreachable node's sessions")
+struct EarlyAdoptionTests {
+    private let primary = NodeID(name: "a", epoch: 7)
+
+    private func at(_ time: TimeAmount) -> NIODeadline { NIODeadline.uptimeNanoseconds(0) + time }
+
+    private func notice(at host: String, batch: UInt64, isDead: Bool = false) -> StandInNotice {
+        StandInNotice(
+            owner: self.primary,
+            node: NodeID(name: "a~\(host)", epoch: 8),
+            port: 1,
+            batch: batch,
+            isOwnerDead: isDead
+        )
+    }
+
+    // MARK: FailoverCore
+
+    @Test("the newest promoted replica wins, unless proof of death decides between several in sync")
+    func admission() {
+        var core = FailoverCore()
+        func admit(_ batch: UInt64, isDead: Bool = false, several: Bool = false) -> String {
+            switch core.admit(self.notice(at: "c", batch: batch, isDead: isDead), at: "c", hasSeveralReplicas: several)
+            {
+            case .accept: return "accept"
+            case .replace(let other): return "replace \(other.host)"
+            case .standBy: return "stand by"
+            case .outdated: return "outdated"
+            }
+        }
+        core.note(LinkHello.Successor(epoch: 7, batch: 2), of: "a")
+        let first: [String] = [admit(2), admit(3)]
+        #expect(first == ["outdated", "accept"])
+        #expect(core.outdatedStandIns["c"]?.count == 1)
+        #expect(core.successors.isEmpty)
+        core.standIns[self.primary] = KnownStandIn(notice: self.notice(at: "b", batch: 5), host: "b")
+        let rivals: [String] = [admit(4, isDead: true), admit(6), admit(4, isDead: true, several: true)]
+        #expect(rivals == ["stand by", "replace b", "replace b"])
+        #expect(core.standIns[self.primary]?.rival?.host == "c")
+    }
+
+    @Test("the latest failover is remembered in any order of arrival")
+    func successors() {
+        for seed in UInt64(0)..<20 {
+            var random = SplitMix64(seed: seed)
+            var core = FailoverCore()
+            for number in Array(UInt64(0)..<32).shuffled(using: &random) {
+                core.note(LinkHello.Successor(epoch: number / 4, batch: number % 4), of: "a")
+            }
+            #expect(core.successor(of: "a", before: 8) == LinkHello.Successor(epoch: 7, batch: 3), "seed \(seed)")
+            #expect(core.successor(of: "a", before: 7) == nil)
+            #expect(!core.isRecovered(self.primary, through: 4))
+        }
+    }
+
+    @Test("a promotion is expected only from a reachable member, and with no older release present")
+    func expectedPromotion() {
+        var core = FailoverCore()
+        core.heldReplicas["b"] = [self.primary]
+        let known: [Bool] = ["a", "b"].map { (name: String) in core.knowsReplicatedSessions { $0 == name } }
+        #expect(known == [true, false])
+        core.onLinked("c", version: 2)
+        core.onAbsent("c", now: self.at(.zero))
+        #expect(!core.expectsPromotion(of: self.primary))
+        core.onLinked("c", version: 3)
+        #expect(core.expectsPromotion(of: self.primary))
+        core.onAbsent("b", now: self.at(.zero))
+        #expect(!core.expectsPromotion(of: self.primary))
+    }
+
+    @Test("an absent member keeps the cluster unhealthy for a day, unless it is forgotten", arguments: [false, true])
+    func health(isForgotten: Bool) {
+        var core = FailoverCore()
+        core.onAbsent("a", now: self.at(.zero))
+        core.onEnded("a", mayRestart: !isForgotten)
+        core.onTime(self.at(.hours(23)), isSettled: true)
+        #expect(core.isHealthy(at: self.at(.hours(23))) == isForgotten)
+        core.onTime(self.at(.hours(24)), isSettled: true)
+        #expect(core.isHealthy(at: self.at(.hours(24))))
+    }
+
+    @Test("an unsettled cluster prolongs a disturbance but does not start one")
+    func disturbance() {
+        var core = FailoverCore()
+        core.onDisturbance(now: self.at(.zero))
+        core.onTime(self.at(.seconds(59)), isSettled: false)
+        #expect(!core.isHealthy(at: self.at(.seconds(118))))
+        core.onTime(self.at(.seconds(119)), isSettled: false)
+        #expect(core.isHealthy(at: self.at(.seconds(119))))
+    }
+
+    // MARK: SuccessionCore
+
+    @Test(
+        "sessions are adopted once after a short wait, until the primary returns or is proven dead",
+        arguments: [false, true],
+        [false, true]
+    )
+    func adoption(isDoubtful: Bool, returns: Bool) {
+        var core = SuccessionCore()
+        let doubtful: Set<NodeID> = isDoubtful ? [self.primary] : []
+        let wait: Int64 = isDoubtful ? 2_000 : 250
+        core.onGone(self.primary, isDead: isDoubtful, now: self.at(.zero))
+        let steps: [[SuccessionCore.Instruction]] = [
+            [], [.open(self.primary, isOwnerDead: false)], [.adopt(self.primary)], [],
+        ]
+        var now: NIODeadline = self.at(.milliseconds(wait - 1))
+        for expected in steps {
+            let decided = core.decide(copies: [self.primary], doubtful: doubtful, adoptsEarly: true, now: now)
+            #expect(decided == expected)
+            now = now + TimeAmount.milliseconds(1)
+        }
+        if returns {
+            core.onAlive(self.primary, goesOn: true)
+        } else {
+            core.onGone(self.primary, isDead: true, now: now)
+        }
+        let last = core.decide(copies: [], adoptsEarly: true, now: now)
+        let expected: SuccessionCore.Instruction = returns ? .close(self.primary) : .settle(self.primary)
+        #expect(last == [expected])
+    }
+
+    @Test("a primary that gossip has not found since startup is not adopted early")
+    func presumedAbsence() {
+        var core = SuccessionCore()
+        for seconds in [0, 299, 300] as [Int64] {
+            let decided = core.decide(copies: [self.primary], adoptsEarly: true, now: self.at(.seconds(seconds)))
+            let isEarly: Bool = seconds < 300
+            #expect(decided.isEmpty == isEarly)
+        }
+    }
+
+    // MARK: Control messages
+
+    @Test("the control messages of link version 3 have the documented bytes")
+    func controlMessages() throws {
+        let claim = TakeoverMessage.Claim(
+            number: 1,
+            epoch: 2,
+            discards: false,
+            clientID: "c",
+            userName: nil,
+            isTransfer: true
+        )
+        let cases: [(TakeoverMessage, [UInt8])] = [
+            (.claim(claim), [1, 1, 0, 0, 0, 0, 0, 0, 0, 2, 4, 1, 0x63]),
+            (.heldReplicas([]), [24, 0, 0]),
+            (.heldReplicas([self.primary]), [24, 0, 1, 0, 0, 0, 0, 0, 0, 0, 7, 1, 0x61]),
+            (.ended(ByteBuffer(repeating: 0, count: 4)), [25, 0, 0, 0, 0, 0]),
+        ]
+        for (message, bytes) in cases {
+            let body = ByteBuffer(bytes: bytes)
+            let decoded: TakeoverMessage = try TakeoverMessage.decode(body)
+            #expect(decoded == message)
+            #expect(message.encode() == body)
+            // The broker validates the list of ended sessions.
+            if case .ended = message { continue }
+            for length in 0..<bytes.count {
+                let truncated: TakeoverMessage? = try? TakeoverMessage.decode(ByteBuffer(bytes: bytes[..<length]))
+                #expect(truncated == nil)
+            }
+        }
+    }
+}

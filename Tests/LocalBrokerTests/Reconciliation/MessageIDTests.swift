@@ -1,0 +1,50 @@
+import NIOCore
+import Protocol
+import Testing
+
+@testable import LocalBroker
+
+@Suite("Message identities in records")
+struct MessageIDTests {
+    private func record(_ id: MessageID, origin: ByteBuffer, keepsOrigin: Bool = true) -> ByteBuffer {
+        var bytes = ByteBuffer()
+        origin.withUnsafeReadableBytes { (origin: UnsafeRawBufferPointer) -> Void in
+            withMessage { (message: MessageView) -> Void in
+                var message: MessageView = message
+                message.id = id
+                message.origin = origin
+                MessageRecord.appendWithLength(message, qos: .exactlyOnce, to: &bytes, keepsOrigin: keepsOrigin)
+            }
+        }
+        return bytes
+    }
+
+    @Test("an identity is separated from any origin, and stripped for link version 1", arguments: 0..<3, [false, true])
+    func origins(shape: Int, hasPublisher: Bool) {
+        var origin = ByteBuffer()
+        // This prefix is as long as an identity.
+        if hasPublisher { RetainedPublisher.write(clientID: "thermostat", userName: "ann", to: &origin) }
+        let earlier: MessageOrigin.Earlier? = shape == 2 ? MessageOrigin.Earlier(redirectedFrom: 9) : nil
+        if shape > 0 {
+            MessageOrigin(node: 1, publisher: 2, packetID: 3, batch: 4, earlier: earlier).write(to: &origin)
+        }
+        let plain: ByteBuffer = self.record(.absent, origin: ByteBuffer())
+        let ids: [MessageID] = [
+            .absent, MessageID(stream: 1, sequence: 0), MessageID(stream: UInt64.max >> 1, sequence: .max),
+        ]
+        for id in ids {
+            let bytes: ByteBuffer = self.record(id, origin: origin)
+            bytes.withUnsafeReadableBytes { (raw: UnsafeRawBufferPointer) -> Void in
+                var offset: Int = 0
+                let message: MessageView? = MessageRecord.next(in: raw, at: &offset)
+                let readOrigin: ByteBuffer? = message.map { ByteBuffer(bytes: $0.origin) }
+                #expect(message?.id == id)
+                #expect(message?.payloadText == "hello")
+                #expect(readOrigin == origin)
+            }
+            let queued: ByteBuffer = self.record(id, origin: origin, keepsOrigin: false)
+            #expect(queued == self.record(id, origin: ByteBuffer()))
+            #expect(MessageRecord.withoutOrigins(bytes) == plain)
+        }
+    }
+}

@@ -1,0 +1,232 @@
+import NIOCore
+import Protocol
+import TestSupport
+import Testing
+
+@testable import LocalBroker
+
+@Suite("Ledgers, provisional sessions and merges")
+struct SessionMergeTests {
+    private let home = SessionHome(node: 7, number: 3)
+    private let filter = FilterKey(Array("a/+".utf8))
+
+    private func state(
+        _ sequences: [UInt64],
+        qos: QoS = .atLeastOnce,
+        stream: UInt64 = 1,
+        group: String? = nil
+    ) -> SessionState {
+        var state = SessionState()
+        var share: UInt16 = 0
+        if let group { share = state.shares.assign(Array(group.utf8)) ?? 0 }
+        for sequence in sequences {
+            withMessage { (message: MessageView) -> Void in
+                var message: MessageView = message
+                message.id = MessageID(stream: stream, sequence: sequence)
+                state.log.append(message, qos: qos, retain: false, subscriptionIdentifier: 0, share: share)
+            }
+        }
+        return state
+    }
+
+    private func sequences(_ log: OutboundLog) -> [UInt64] {
+        var found: [UInt64] = []
+        log.forEachUnfinished { _, record in
+            if let message = MessageRecord.read(record) { found.append(message.id.sequence) }
+        }
+        return found
+    }
+
+    // MARK: Merging
+
+    @Test("a merge adds, once and in order, the messages that are neither queued nor acknowledged")
+    func model() {
+        let all: [UInt64] = Array(UInt64(1)...40)
+        for seed in UInt64(0)..<30 {
+            var random = SplitMix64(seed: seed)
+            var parts: [[UInt64]] = [[], [], [], [], []]
+            for number in all { parts[Int(random.next() % 5)].append(number) }
+            var own: SessionState = self.state(parts[0])
+            var other: SessionState = self.state(all + all)
+            var tail = NumberRuns()
+            for number in parts[1] { tail.insert(number, in: 1) }
+            for number in parts[2] { own.updateLedger { $0.delivered.insert(number, in: 1) } }
+            for number in parts[3] { other.updateLedger { $0.delivered.insert(number, in: 1) } }
+            let added: OutboundLog = own.unite(other, tail: tail)
+            #expect(self.sequences(added) == parts[4], "seed \(seed)")
+            let delivered: NumberRuns = own.ledger?.delivered ?? NumberRuns()
+            let recorded: [UInt64] = all.filter { delivered.contains($0, in: 1) }
+            let expected: [UInt64] = (parts[2] + parts[3]).sorted()
+            #expect(recorded == expected, "seed \(seed)")
+        }
+    }
+
+    @Test("a delivery through a share group is distinct from a direct one")
+    func shares() {
+        var own: SessionState = self.state([1])
+        let added: OutboundLog = own.unite(self.state([1], group: "$share/g/a/b"))
+        #expect(self.sequences(added) == [1])
+    }
+
+    @Test("equal messages without identities are duplicates only in a replica", arguments: [false, true])
+    func withoutIdentities(isReplica: Bool) {
+        var own: SessionState = self.state([0], stream: 0)
+        var other: SessionState = own
+        if isReplica { other.provisional = ProvisionalSession(original: self.home) }
+        let added: OutboundLog = own.unite(other)
+        #expect(added.isEmpty == isReplica)
+    }
+
+    @Test("QoS 2 identifiers are released unless the same message is in flight with them")
+    func releases() {
+        var own: SessionState = self.state([1], qos: .exactlyOnce)
+        var other: SessionState = self.state([1, 2, 3], qos: .exactlyOnce)
+        own.log.sendNext { _, _ in true }
+        for _ in 0..<3 { other.log.sendNext { _, _ in true } }
+        _ = other.log.onReceived(2, isError: false)
+        let added: OutboundLog = own.unite(other)
+        #expect(self.sequences(added) == [3])
+        #expect(own.owedReleases.all == [2, 3])
+    }
+
+    @Test("messages for a removed subscription are not merged")
+    func unsubscribed() {
+        var own = SessionState()
+        own.updateLedger { $0.addUnsubscribed(self.filter) }
+        let added: OutboundLog = own.unite(self.state([1]))
+        #expect(added.isEmpty)
+        #expect(own.settledFilters == [self.filter])
+    }
+
+    // MARK: Ledgers
+
+    @Test("a ledger is bounded, keeps its first and last homes, and ignores an older copy's unsubscriptions")
+    func bounds() {
+        var older = SessionLedger()
+        for number in UInt64(1)...300 {
+            older.addHome(SessionHome(node: number, number: 1))
+            older.addUnsubscribed(FilterKey(Array("\(number)".utf8)))
+        }
+        #expect(older.homes.count == 32)
+        #expect(older.unsubscribed.count == 256)
+        var ledger = SessionLedger()
+        ledger.merge(older)
+        #expect(ledger.unsubscribed.isEmpty)
+        #expect(ledger.mayHaveLived(at: 1) && ledger.mayHaveLived(at: 300))
+        #expect(!ledger.mayHaveLived(at: 301))
+        ledger.merge(SessionLedger(restoring: OutboundLog()))
+        #expect(ledger.mayHaveLived(at: 301))
+    }
+
+    @Test(
+        "a ledger is retired by two consecutive healthy sweeps, once its queued messages are finished",
+        arguments: [false, true]
+    )
+    func sweeps(hasMessage: Bool) throws {
+        let broker = try VirtualBroker(.test(), shardCount: 1)
+        try broker.connect("client", expiry: 600).breakOff()
+        broker.settle()
+        let found: Session? = broker.shards[0].sessions[ClientID(text: "client")]
+        let session: Session = try #require(found)
+        session.state.ledger = SessionLedger()
+        if hasMessage { session.state.log = self.state([1]).log }
+        for isHealthy in [true, false, true] { broker.shards[0].reconciler.sweep(isHealthy: isHealthy) }
+        #expect(session.state.ledger != nil)
+        broker.shards[0].reconciler.sweep(isHealthy: true)
+        let isKept: Bool = session.state.ledger != nil
+        #expect(isKept == hasMessage)
+        session.state.log = OutboundLog()
+        broker.shards[0].reconciler.sweep(isHealthy: true)
+        #expect(session.state.ledger == nil)
+    }
+
+    // MARK: Encoding
+
+    @Test(
+        "a session image has the fields of its version, and every truncation is rejected",
+        arguments: [1, 2, 3] as [UInt8]
+    )
+    func image(version: UInt8) throws {
+        func decode(_ bytes: ByteBuffer) -> SessionState? {
+            SessionImage.decode(bytes, subscribed: SessionState(), nowMilliseconds: 0)
+        }
+        var state: SessionState = self.state([5, 6])
+        state.log.lastPacketID = 65_534
+        for _ in 0..<2 { state.log.sendNext { _, _ in true } }
+        var ledger = SessionLedger(restoring: state.log)
+        ledger.releasesFirst = true
+        ledger.addHome(self.home)
+        ledger.addUnsubscribed(self.filter)
+        ledger.delivered.insert(4, in: 1)
+        state.ledger = ledger
+        state.provisional = ProvisionalSession(
+            original: self.home,
+            willPostponedSeconds: 300,
+            expiryPostponedSeconds: 9
+        )
+        let bytes: ByteBuffer = SessionImage.encode(state, nowMilliseconds: 0, version: version)
+        for length in 0..<bytes.readableBytes {
+            var part: ByteBuffer = bytes
+            part.moveWriterIndex(to: length)
+            #expect(decode(part) == nil, "\(length) bytes")
+        }
+        let decoded: SessionState = try #require(decode(bytes))
+        let expected: [UInt64] = version == 1 ? [0, 0] : [5, 6]
+        #expect(self.sequences(decoded.log) == expected)
+        guard version == 3 else {
+            #expect(decoded.ledger == nil)
+            #expect(decoded.provisional == nil)
+            return
+        }
+        let read: SessionLedger = try #require(decoded.ledger)
+        #expect(read.isRestored && read.releasesFirst)
+        #expect(read.homes == ledger.homes)
+        #expect(read.unsubscribed == ledger.unsubscribed)
+        #expect(read.delivered == ledger.delivered)
+        let packetIDs: [UInt16] = [65_534, 65_535, 1, 2]
+        let sent: [UInt16] = packetIDs.filter { read.mayHaveSent($0) }
+        #expect(sent == [65_535, 1])
+        #expect(decoded.provisional?.original == self.home)
+        #expect(decoded.provisional?.willPostponedSeconds == 300)
+        #expect(decoded.provisional?.expiryPostponedSeconds == 9)
+    }
+
+    @Test("a stored provisional mark is replicated, and valid only when complete and for its own client")
+    func mark() {
+        let client = ClientID(text: "a")
+        let mark = ProvisionalSession(original: self.home, willPostponedSeconds: 300, expiryPostponedSeconds: 9)
+        let setting: Stored.Setting = mark.setting(ofSession: 4, client: client)
+        #expect(setting.isReplicated)
+        let read: ProvisionalSession? = ProvisionalSession(settingValue: setting.value, client: client)
+        #expect(read?.setting(ofSession: 4, client: client).value == setting.value)
+        #expect(ProvisionalSession(settingValue: setting.value, client: ClientID(text: "b")) == nil)
+        for length in 0..<setting.value.count {
+            let part = String(setting.value.prefix(length))
+            #expect(ProvisionalSession(settingValue: part, client: client) == nil)
+        }
+    }
+
+    // MARK: Original sessions
+
+    @Test("an ended session outranks the death of its node, until the record ages out")
+    func originals() {
+        var here = OriginalSessions()
+        var peer = OriginalSessions()
+        here.onEnded(self.home)
+        let news: [Bool] = [
+            peer.onDead(node: 7), peer.onDead(node: 7), peer.onEndedElsewhere(here.ended),
+            peer.onEndedElsewhere(here.ended),
+        ]
+        #expect(news == [true, false, true, false])
+        #expect(peer.fate(of: self.home) == .ended)
+        #expect(peer.ended.isEmpty)
+        peer.age()
+        #expect(peer.fate(of: self.home) == .nodeDead)
+        for node in UInt64(100)..<164 { _ = peer.onDead(node: node) }
+        #expect(peer.fate(of: self.home) == .unknown)
+        here.age()
+        #expect(here.fate(of: self.home) == .ended)
+        here.age()
+        #expect(here.fate(of: self.home) == .unknown)
+    }
+}
