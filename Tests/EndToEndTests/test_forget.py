@@ -86,9 +86,9 @@ def test_a_stored_member_stays_forgotten_after_a_restart(cluster: Cluster, tmp_p
 
 
 def test_a_node_that_cannot_be_contacted_is_reported(cluster: Cluster) -> None:
-    first, second = start(cluster, 2)
-    unlinked = cluster.node(join=[first], ports={"link": "off"})
-    wait_for_state(first, unlinked.name, "alive")
+    unlinked = cluster.node(ports={"link": "off"})
+    first, second = (cluster.node(join=[unlinked], ports=FREE) for _ in range(2))
+    wait_for_state(first, second.name, "alive")
     kill(second, first)
     done = forget(first, second.name, "--json")
     assert done.returncode == 1

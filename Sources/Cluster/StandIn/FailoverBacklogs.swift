@@ -11,8 +11,12 @@ final class FailoverBacklogs {
     private struct Redirection {
         var records: ByteBuffer
         var owner: NodeID
+        /// The owner's next process will not receive the backlog itself.
+        var isOrphaned: Bool
+        /// The members that were unreachable at the last attempt, and may have the sessions.
+        var missed: Set<String> = []
         /// Until then it waits for the subscription tables of all peers.
-        var deadline: NIODeadline
+        var deadline: NIODeadline = .distantPast
     }
 
     private static let tablePatience: TimeAmount = .seconds(5)
@@ -21,6 +25,7 @@ final class FailoverBacklogs {
     private unowned let failover: FailoverCoordinator
     private var hub: LinkHub { self.failover.hub }
     private var redirections: Fifo<Redirection> = Fifo()
+    private var incomplete: [Redirection] = []
     private var unsafeCounted: UInt64 = 0
 
     init(_ failover: FailoverCoordinator) {
@@ -35,6 +40,7 @@ final class FailoverBacklogs {
     func onHeartbeat() {
         self.countUnsafe()
         self.limitRedundantBacklogs()
+        self.repeatIncomplete()
         guard self.hub.isInStep, self.failover.core.adoptsEarly else { return }
         for (name, gone) in self.hub.gone where gone.owner == nil && !gone.isPassedOn && gone.outlet != nil {
             let owner: NodeID = NodeID(name: name, epoch: gone.epoch)
@@ -83,14 +89,28 @@ final class FailoverBacklogs {
     // MARK: Redirection
 
     /// Delivers a copy of a backlog to the sessions that used to be at `owner`.
-    func redirect(_ sender: LinkSender?, of owner: NodeID) {
+    func redirect(_ sender: LinkSender?, of owner: NodeID, isOrphaned: Bool = false) {
         guard let sender, self.failover.core.adoptsEarly else { return }
-        let isRunning: Bool = !self.redirections.isEmpty
-        let deadline: NIODeadline = self.hub.loop.now + Self.tablePatience
         for records in sender.heldRecords {
-            self.redirections.append(Redirection(records: records, owner: owner, deadline: deadline))
+            self.enqueue(Redirection(records: records, owner: owner, isOrphaned: isOrphaned))
         }
-        if !isRunning { self.scheduleNextBatch() }
+    }
+
+    private func repeatIncomplete() {
+        for redirection in exchange(&self.incomplete, with: []) {
+            if redirection.missed.contains(where: { self.hub.peers[$0] != nil }) {
+                self.enqueue(redirection)
+            } else if redirection.missed.contains(where: { self.hub.gone[$0]?.isSilent == true }) {
+                self.incomplete.append(redirection)
+            }
+        }
+    }
+
+    private func enqueue(_ redirection: Redirection) {
+        var redirection: Redirection = redirection
+        redirection.deadline = self.hub.loop.now + Self.tablePatience
+        self.redirections.append(redirection)
+        if self.redirections.count == 1 { self.scheduleNextBatch() }
     }
 
     private func scheduleNextBatch() {
@@ -102,12 +122,18 @@ final class FailoverBacklogs {
     }
 
     private func redirectNextBatch() {
-        guard let next = self.redirections.first, !self.hub.isStopping,
+        guard var next = self.redirections.first, !self.hub.isStopping,
             self.hub.isInStep || self.hub.loop.now >= next.deadline,
             !self.hub.peers.values.contains(where: \.outgoing.sender.isCongested)
         else { return }
         _ = self.redirections.popFirst()
-        self.failover.broker?.redirect(next.records, meantFor: next.owner.name, bootEpoch: next.owner.epoch)
+        next.missed = Set(self.hub.gone.filter { $0.value.isSilent && $0.key != next.owner.name }.keys)
+        if !next.missed.isEmpty { self.incomplete.append(next) }
+        self.failover.broker?.redirect(
+            next.records,
+            meantFor: next.owner.epoch,
+            avoiding: next.isOrphaned ? nil : next.owner.name
+        )
     }
 
     // MARK: Statistics

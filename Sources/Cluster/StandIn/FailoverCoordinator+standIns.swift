@@ -161,7 +161,7 @@ extension FailoverCoordinator {
             let owner: NodeID = NodeID(name: name, epoch: successor.epoch)
             guard self.core.note(successor, of: name), self.core.standIns[owner] == nil else { continue }
             // The member has restarted, and will not deliver what was queued for its former sessions.
-            self.backlogs.redirect(self.orphaned[owner]?.sender, of: owner)
+            self.backlogs.redirect(self.orphaned[owner]?.sender, of: owner, isOrphaned: true)
             if let link = self.hub.peers[name]?.outgoing, link.connects == 0 {
                 self.backlogs.redirect(link.sender, of: owner)
             }

@@ -366,7 +366,8 @@ final class Succession {
             batch: self.keeper.batch(of: owner.name),
             isOld: self.keeper.isOld(owner.name)
         )
-        let held = isOwnerDead ? 0 : UInt32(self.settings.silenceMax.nanoseconds / 1_000_000_000)
+        let postponement: TimeAmount = self.adoptsEarly ? self.settings.willPostponement : self.settings.silenceMax
+        let held = isOwnerDead ? 0 : UInt32(postponement.nanoseconds / 1_000_000_000)
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
         self.keeper.takeOut(owner.name) { [maker, logger = self.hub.logger] copy in
             guard var copy else { return bound.value.onClosed(owner) }

@@ -66,8 +66,8 @@ extension Delivery {
 
     /// Whether a session has a message already that its publisher sends again.
     func hasHad(_ message: MessageView, _ session: Session) -> Bool {
-        guard let earlier = MessageOrigin(message.origin)?.earlier else { return false }
-        if earlier.isRedirected {
+        guard let origin = MessageOrigin(message.origin), let earlier = origin.earlier else { return false }
+        if origin.isRedirected {
             // The history of an arriving session is not known yet.
             return session.phase != .arriving && session.state.ledger?.mayHaveLived(at: earlier.node) != true
         }

@@ -5,9 +5,9 @@ import Protocol
 extension Delivery {
     /// Routes the messages again, marked so that only the node's former sessions accept them. These sessions have ledgers,
     /// which remove duplicates.
-    func redirect(_ records: ByteBuffer, meantFor name: String, bootEpoch: UInt64) {
+    func redirect(_ records: ByteBuffer, meantFor bootEpoch: UInt64, avoiding name: String?) {
         var mark: ByteBuffer = ByteBuffer()
-        let earlier: MessageOrigin.Earlier = MessageOrigin.Earlier(redirectedFrom: bootEpoch)
+        let earlier: MessageOrigin.Earlier = MessageOrigin.Earlier(node: bootEpoch, batch: 0, isCopied: false)
         MessageOrigin(node: 0, publisher: 0, packetID: 0, batch: 0, earlier: earlier).write(to: &mark)
         // Every receiver copies the message before these closures return.
         mark.withUnsafeReadableBytes { mark in
@@ -24,7 +24,7 @@ extension Delivery {
         }
     }
 
-    private func redirect(_ message: MessageView, avoiding name: String) {
+    private func redirect(_ message: MessageView, avoiding name: String?) {
         self.nodeAtHand = Crossing.ownOrigin
         self.shard.enterTable()
         self.reader.match(topic: message.topic, into: &self.matches)
@@ -52,10 +52,7 @@ extension Delivery {
     }
 }
 
-extension MessageOrigin.Earlier {
-    init(redirectedFrom node: UInt64) {
-        self.init(node: node, batch: .max, isCopied: false)
-    }
-
-    var isRedirected: Bool { self.batch == .max }
+extension MessageOrigin {
+    /// No publisher can use this packet identifier.
+    var isRedirected: Bool { self.packetID == 0 }
 }

@@ -69,8 +69,9 @@ extension Broker {
     /// Delivers the backlog for a node to the sessions that used to be there, wherever they are now. On the link loop.
     ///
     /// - Parameter records: each preceded by its length. Those for share groups are ignored.
-    package func redirect(_ records: ByteBuffer, meantFor name: String, bootEpoch: UInt64) {
+    /// - Parameter name: a peer that receives the backlog itself.
+    package func redirect(_ records: ByteBuffer, meantFor bootEpoch: UInt64, avoiding name: String?) {
         self.linkShard.beginTick()
-        self.linkShard.delivery.redirect(records, meantFor: name, bootEpoch: bootEpoch)
+        self.linkShard.delivery.redirect(records, meantFor: bootEpoch, avoiding: name)
     }
 }

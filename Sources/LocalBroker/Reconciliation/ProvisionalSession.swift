@@ -62,7 +62,23 @@ final class ProvisionalSession: Sendable {
     }
 }
 
+extension SessionState {
+    /// How long a provisional session goes on queueing messages after it has expired, in case the original is still in
+    /// use. No client can resume it during that time.
+    fileprivate var retentionSeconds: UInt64 {
+        self.expirySeconds > 0 && (self.provisional?.willPostponedSeconds ?? 0) > 0 ? 86_400 : 0
+    }
+
+    /// How much longer than its expiry interval the session exists.
+    var postponedEndSeconds: UInt64 { UInt64(self.provisional?.expiryPostponedSeconds ?? 0) + self.retentionSeconds }
+}
+
 extension Session {
+    /// Whether it is kept only to be merged with its original.
+    func hasExpired(at now: NIODeadline) -> Bool {
+        self.state.retentionSeconds > 0 && self.endDue <= now + .seconds(Int64(self.state.retentionSeconds))
+    }
+
     /// Sets when the will would be due if it were not postponed.
     func noteWillPostponement() {
         guard let seconds = self.state.provisional?.willPostponedSeconds, seconds > 0 else { return }

@@ -59,8 +59,10 @@ final class SessionReconciler {
     /// Once the shard's budget is spent, each session gets an equal share of it.
     private var runsPerSession: Int {
         let budget: Int = Self.nodeRunsMax / self.shard.shared.shardCount
-        guard self.runCount > budget else { return NumberRuns.runsMax }
-        return min(NumberRuns.runsMax, budget / max(1, self.shard.sessions.count))
+        // A provisional copy can hold a whole queue of messages that the client has received.
+        let limit: Int = max(NumberRuns.runsMax, min(budget, self.shard.shared.configuration.maximumQueuedMessages))
+        guard self.runCount > budget else { return limit }
+        return min(limit, budget / max(1, self.shard.sessions.count))
     }
 
     func onUnsubscribed(_ filter: [UInt8], of session: Session) {
@@ -125,7 +127,11 @@ final class SessionReconciler {
         session.state.received = original.received
         session.state.unconfirmed = original.unconfirmed
         session.state.former = original.former
-        guard session.state.log.tail.count == 0 else { return }
+        // A full disk would delete the stored queue at once, and postpone writing its replacement.
+        let bytes: Int = 4 * (session.state.log.byteCount + original.log.byteCount)
+        guard session.state.log.tail.count == 0, self.shard.shared.storage?.space?.fits(bytes: bytes) != false else {
+            return
+        }
         self.shard.forgetStored(session, hasEnded: false)
         session.state.exchangeQueue(with: &original)
     }
@@ -173,11 +179,12 @@ final class SessionReconciler {
             self.shard.end(session, nil)
         case .nodeDead:
             guard provisional.willPostponedSeconds > 0 else { return }
+            let postponedSeconds: UInt64 = session.state.postponedEndSeconds
             session.state.provisional = ProvisionalSession(original: provisional.original)
             self.storeMark(of: session)
             session.willDue = min(session.willDue, session.heldWillDue)
             if session.endDue < .distantFuture {
-                session.endDue = session.endDue - .seconds(Int64(provisional.expiryPostponedSeconds))
+                session.endDue = session.endDue - .seconds(Int64(postponedSeconds))
             }
             self.shard.onTimer(of: session)
         }

@@ -23,7 +23,8 @@ final class TailScan {
         let mailbox: ShardMailbox = self.shard.shared.mailboxes[self.shard.index]
         let scan: NIOLoopBound<TailScan> = NIOLoopBound(self, eventLoop: self.shard.eventLoop)
         self.shard.read(
-            TailRead(session: self.number, after: message, countMax: 1_000, bytesMax: 1 << 20) { page in
+            TailRead(session: self.number, after: message, countMax: 1_000, bytesMax: 1 << 20, includesPostponed: true)
+            { page in
                 mailbox.post(.command { _ in scan.value.onPage(page) })
             }
         )

@@ -79,7 +79,7 @@ extension Shard {
         self.store(.delete(.subscription(session: session.state.storedNumber, filter: filter)))
     }
 
-    /// Takes in a stored session of an earlier process.
+    /// Takes in a stored session of an earlier process. The caller starts its timer.
     ///
     /// - Returns: its routes.
     func adopt(_ loaded: LoadedSession, owner: SessionDirectory.Owner) -> [RouteOperation] {
@@ -102,7 +102,6 @@ extension Shard {
             session.willDue = self.due(at: dueAt)
             session.noteWillPostponement()
         }
-        self.scheduleTimer(of: session)
         var operations: [RouteOperation] = []
         for (filter, held) in loaded.state.subscriptions {
             let share = loaded.state.shares.number(of: filter.bytes)
@@ -130,8 +129,6 @@ struct LoadedSession: Sendable {
     var disconnectedAt: UInt64
     /// The client was connected when that process ended.
     let wasConnected: Bool
-    /// How much later than its expiry says it ends.
-    var graceSeconds: UInt32 { self.state.provisional?.expiryPostponedSeconds ?? 0 }
     /// The will whose delay runs, and when it is due.
     var will: (StoredWill, dueAt: UInt64)?
     /// Memory that its messages take so far.
@@ -225,7 +222,7 @@ struct LoadedSession: Sendable {
     /// When the session ends, by the broker's clock; nil for never.
     var endsAt: UInt64? {
         guard self.state.expirySeconds != .max else { return nil }
-        let seconds = UInt64(self.state.expirySeconds) + UInt64(self.graceSeconds)
+        let seconds = UInt64(self.state.expirySeconds) + self.state.postponedEndSeconds
         let (end, isOver) = self.disconnectedAt.addingReportingOverflow(seconds * 1000)
         return isOver ? nil : end
     }

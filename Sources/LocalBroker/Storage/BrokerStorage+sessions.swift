@@ -67,7 +67,8 @@ extension BrokerStorage {
         }
         var (wills, lastWill) = try await self.readWills(
             into: sessions,
-            nowMilliseconds: nowMilliseconds
+            nowMilliseconds: nowMilliseconds,
+            isPromoted: standsIn != nil
         )
         if areGone {
             // So has it their wills.
@@ -83,6 +84,9 @@ extension BrokerStorage {
             var session = loading.session
             if self.hasHadCopies || standsIn != nil {
                 session.state.ledger = SessionLedger(restoring: session.state.log)
+                session.state.ledger?.addHome(
+                    SessionHome(node: standsIn?.former.node ?? self.lastBootEpoch, number: number)
+                )
             }
             let shard = Int(number % UInt64(shards.count))
             let claim = shared.directory.claim(session.clientID, shard: shard, userName: session.state.userName)
@@ -114,6 +118,12 @@ extension BrokerStorage {
                 shared.routes.apply(operations, published: { continuation.resume() })
             }
         }
+        // A will that is due must not be published before the routes of all shards exist.
+        for shard in shards {
+            try await shard.eventLoop.submit {
+                for session in shard.value.sessions.values { shard.value.scheduleTimer(of: session) }
+            }.get()
+        }
         if let shard = shards.first {
             try await shard.eventLoop.submit { [wills] in shard.value.leftWills = wills }.get()
         }
@@ -126,7 +136,8 @@ extension BrokerStorage {
     /// - Returns: the wills to publish at once, and the highest number of all.
     private func readWills(
         into sessions: [UInt64: Loading],
-        nowMilliseconds: UInt64
+        nowMilliseconds: UInt64,
+        isPromoted: Bool
     ) async throws -> (due: [Stored.Will], last: UInt64) {
         var due: [Stored.Will] = []
         var last: UInt64 = 0
@@ -134,11 +145,15 @@ extension BrokerStorage {
             guard case .will(var stored) = value else { return }
             last = max(last, stored.session)
             let wasConnected = stored.dueAt == 0
-            let latest = nowMilliseconds + UInt64(stored.delaySeconds) * 1000
             let loading: Loading? = sessions[stored.session]
+            // The delay ends when the session expires, even if a provisional session is kept for longer.
+            let delaySeconds: UInt32 = min(stored.delaySeconds, loading?.session.state.expirySeconds ?? .max)
+            let latest = nowMilliseconds + UInt64(delaySeconds) * 1000
             let heldSeconds: UInt32 = loading?.session.state.provisional?.willPostponedSeconds ?? 0
             let postponement: UInt64 = UInt64(heldSeconds) * 1000
             if loading?.wasProvisional == true { stored.dueAt -= min(stored.dueAt, postponement) }
+            // An overdue will must migrate with its session, as a promoted replica publishes none without proof of death.
+            if heldSeconds > 0, isPromoted { stored.dueAt = max(stored.dueAt, nowMilliseconds) }
             stored.dueAt = (wasConnected ? latest : min(stored.dueAt, latest)) + postponement
             guard sessions[stored.session] != nil, stored.dueAt > nowMilliseconds, let will = StoredWill(stored) else {
                 due.append(stored)

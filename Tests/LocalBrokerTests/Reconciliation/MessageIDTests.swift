@@ -24,7 +24,8 @@ struct MessageIDTests {
         var origin = ByteBuffer()
         // This prefix is as long as an identity.
         if hasPublisher { RetainedPublisher.write(clientID: "thermostat", userName: "ann", to: &origin) }
-        let earlier: MessageOrigin.Earlier? = shape == 2 ? MessageOrigin.Earlier(redirectedFrom: 9) : nil
+        let earlier: MessageOrigin.Earlier? =
+            shape == 2 ? MessageOrigin.Earlier(node: 9, batch: 0, isCopied: false) : nil
         if shape > 0 {
             MessageOrigin(node: 1, publisher: 2, packetID: 3, batch: 4, earlier: earlier).write(to: &origin)
         }

@@ -37,7 +37,7 @@ extension LinkHub {
             self.failover.onRestarted(process)
             // Sessions may have left it without this node's knowledge.
             if !earlier.isPassedOn, wasUnreachable || self.failover.hasSuccessor(process) {
-                self.failover.backlogs.redirect(earlier.sender, of: process)
+                self.failover.backlogs.redirect(earlier.sender, of: process, isOrphaned: self.failover.beginsAnew(name))
             }
             if self.failover.beginsAnew(name) || self.failover.isStoodInFor(NodeID(name: name, epoch: earlier.epoch)) {
                 self.failover.orphan(earlier, of: name)

@@ -52,7 +52,7 @@ extension Shard {
     func keepAway(_ session: Session) {
         if session.state.provisional != nil { session.state.epoch = ProvisionalSession.epoch }
         guard let absence = session.state.absence.take() else { return self.onDisconnected(session, will: nil) }
-        let postponedSeconds: UInt32 = session.state.provisional?.expiryPostponedSeconds ?? 0
+        let postponedSeconds: UInt64 = session.state.postponedEndSeconds
         guard session.state.expirySeconds > 0 || postponedSeconds > 0 else {
             // The session ends now, and the will's delay with it. [MQTT-3.1.2-8]
             session.delayedWill = absence.will
@@ -60,7 +60,7 @@ extension Shard {
         }
         session.connection = nil
         session.disconnects += 1
-        let expiry = (UInt64(session.state.expirySeconds) + UInt64(postponedSeconds)) * 1_000
+        let expiry = (UInt64(session.state.expirySeconds) + postponedSeconds) * 1_000
         let left = absence.endsAt.map { min(max($0, self.nowMilliseconds) - self.nowMilliseconds, expiry) } ?? expiry
         session.since = self.wallTime(ago: expiry - left)
         self.storeSession(session, disconnectedAt: self.nowMilliseconds - min(expiry - left, self.nowMilliseconds))
