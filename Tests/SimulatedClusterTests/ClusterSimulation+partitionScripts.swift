@@ -99,6 +99,28 @@ extension ClusterSimulation {
         }
     }
 
+    func dieDuringMerge(_ roles: Roles) {
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        subscriber.drop()
+        let publisher = self.join(roles.backup, isKept: false)
+        self.isolate(roles.owner)
+        self.waitForProvisionalSessions(of: [subscriber])
+        self.publishSteadily(by: [publisher], seconds: 2)
+        self.wait("all messages are acknowledged") { !publisher.hasUnacknowledged }
+        // Without the backlog, only the provisional session has the messages.
+        if let process = roles.backup.process {
+            self.time.plan(at: self.time.now, on: process.loop) { process.hub.failover.forget(roles.owner.name) }
+        }
+        self.runWhileSound(milliseconds: 2_000)
+        self.healPartition()
+        self.wait("the provisional session is sent", stepMilliseconds: 0.02) {
+            roles.backup.process?.links.takeover?.core.departures.values.contains { $0.phase == .sent } == true
+        }
+        self.end(roles.owner, isTold: true)
+        self.start(roles.owner)
+        self.runWhileSound(milliseconds: 8_000)
+    }
+
     private func publishSteadily(by publishers: [VirtualClient], seconds: Int) {
         for _ in 0..<(2 * seconds) {
             self.runWhileSound(milliseconds: 500)

@@ -66,6 +66,8 @@ extension ClusterSimulation {
         case unsubscribeBehindPartition
         /// Clients end their sessions with Clean Start at an isolated node.
         case cleanStartBehindPartition
+        /// A node dies before it has received the provisional copy that it is merging into its own session.
+        case deathDuringMerge
 
         /// By whose rules it is judged.
         var weather: Weather {
@@ -75,7 +77,7 @@ extension ClusterSimulation {
             case .deathBeforeDelivery, .deathBeforeRelease, .unreplicatedMigration, .unconfirmedMigration: .crashes
             case .claimBeforeLink, .restartBeforeLink, .deathInPartition: .crashes
             case .returnDuringClaim, .connectedBehindPartition, .repeatedPartitions: .partitions
-            case .unsubscribeBehindPartition, .cleanStartBehindPartition: .partitions
+            case .unsubscribeBehindPartition, .cleanStartBehindPartition, .deathDuringMerge: .partitions
             case .changeOfSides, .moveBeforeCut, .groupsInCut, .earlyMarker, .lostAnswer: .partitions
             case .oldCopy, .formerBackup, .groupsInLongSilence: .all
             }
@@ -122,6 +124,7 @@ extension ClusterSimulation {
         case .connectedBehindPartition: self.stayConnectedBehindPartition(roles)
         case .repeatedPartitions: self.repeatPartitions(roles)
         case .unsubscribeBehindPartition: self.unsubscribeBehindPartition(roles)
+        case .deathDuringMerge: self.dieDuringMerge(roles)
         case .cleanStartBehindPartition: self.cleanStartBehindPartition(roles)
         }
         self.runWhileSound(milliseconds: 3_000)

@@ -1,14 +1,12 @@
 import LocalBroker
-import Logging
 import NIOCore
-import Support
 
 /// Opens copies of dead nodes as `SuccessionCore` decides, and tells other nodes where the stand-ins are.
 ///
 /// Owned by the link loop.
 final class Succession {
     /// A copy that is open, or about to be.
-    private final class Opened {
+    final class Opened {
         /// Who had sessions in it.
         let clients: ClientIndex
         var isOwnerDead: Bool
@@ -32,19 +30,19 @@ final class Succession {
 
     private static let timerDistance = TimeAmount.milliseconds(200)
     /// How many ended stand-ins are remembered, the latest ones.
-    private static let endedMax = 100
+    static let endedMax = 100
 
-    private unowned let hub: LinkHub
-    private let keeper: ReplicaKeeper
-    private let maker: any StandInMaker
-    private let settings: SuccessionCore.Settings
-    private var core: SuccessionCore
-    private var order: SuccessionOrder
-    private var opened: [NodeID: Opened] = [:]
+    unowned let hub: LinkHub
+    let keeper: ReplicaKeeper
+    let maker: any StandInMaker
+    let settings: SuccessionCore.Settings
+    var core: SuccessionCore
+    var order: SuccessionOrder
+    var opened: [NodeID: Opened] = [:]
     /// Stand-ins that were here. A node that was taken for dead when they ended has not heard of it.
-    private var ended = Fifo<(node: NodeID, isDone: Bool)>()
+    var ended = Fifo<(node: NodeID, isDone: Bool)>()
     private var timer: RepeatedTask?
-    private var isStopping = false
+    var isStopping = false
     /// What an earlier process has left and this one opens before it serves clients.
     private var awaited: (owners: Set<NodeID>, promise: EventLoopPromise<Void>)?
     /// Tells whether a member has the sessions of its last boot epoch.
@@ -52,7 +50,7 @@ final class Succession {
     /// The last batch that a member found in its storage at startup.
     var startBatch: (String) -> UInt64? = { _ in nil }
     /// Messages that promoted replicas have stored. They had no replica until their sessions were adopted.
-    private(set) var unsafeMessages: UInt64 = 0
+    var unsafeMessages: UInt64 = 0
     /// The node is draining, and must hand on the sessions in its replicas even if that causes duplicates.
     private var isLeaving: Bool = false
     /// Up to which batch the backups of this node have its copy, if a member is none of them.
@@ -93,7 +91,7 @@ final class Succession {
 
     var hasSessionsToAdopt: Bool { !self.opened.isEmpty || self.heldReplicas.contains(where: self.core.isAbsent) }
 
-    private var adoptsEarly: Bool { self.hub.failover.core.adoptsEarly || self.isLeaving }
+    var adoptsEarly: Bool { self.hub.failover.core.adoptsEarly || self.isLeaving }
 
     func prepareToLeave() {
         self.isLeaving = true
@@ -221,7 +219,7 @@ final class Succession {
     }
 
     /// Another node may have opened a newer copy of the same owner, now or while this node was away.
-    private func closeOutdated() {
+    func closeOutdated() {
         for (owner, opened) in self.opened {
             guard let notice = opened.standIn?.notice else { continue }
             let counted = self.hub.failover.core.standIns[owner]
@@ -273,7 +271,7 @@ final class Succession {
     }
 
     /// This node and its peers, for a stand-in. Stand-ins find each other through their hosts.
-    private var view: StandIn.View {
+    var view: StandIn.View {
         var members: Set<StandIn.Member> = []
         for peer in self.hub.peers.values where !self.hub.failover.isStandIn(peer.name) {
             let node = NodeID(name: peer.name, epoch: peer.epoch)
@@ -296,7 +294,7 @@ final class Succession {
         if self.hub.failover.knowsStandIns(peer) { self.hub.send(control: message.encode(), to: peer) }
     }
 
-    private func sendToAll(_ message: TakeoverMessage) {
+    func sendToAll(_ message: TakeoverMessage) {
         for peer in self.hub.peers.keys.sorted() { self.send(message, to: peer) }
     }
 
@@ -334,7 +332,7 @@ final class Succession {
         return promise.futureResult
     }
 
-    private func noteOpen(_ owner: NodeID?) {
+    func noteOpen(_ owner: NodeID?) {
         if let owner { self.awaited?.owners.remove(owner) }
         if self.awaited?.owners.isEmpty == true { self.awaited.take()?.promise.succeed() }
     }
@@ -355,165 +353,6 @@ final class Succession {
             case .close(let owner): self.close(owner, isDone: false)
             }
         }
-    }
-
-    private func open(_ owner: NodeID, isOwnerDead: Bool) {
-        let opened = Opened(clients: self.keeper.clients(of: owner.name), isOwnerDead: isOwnerDead)
-        self.opened[owner] = opened
-        // The owner may be back before the copy is open.
-        self.hub.failover.core.opening[owner] = LinkHello.Successor(
-            epoch: owner.epoch,
-            batch: self.keeper.batch(of: owner.name),
-            isOld: self.keeper.isOld(owner.name)
-        )
-        let postponement: TimeAmount = self.adoptsEarly ? self.settings.willPostponement : self.settings.silenceMax
-        let held = isOwnerDead ? 0 : UInt32(postponement.nanoseconds / 1_000_000_000)
-        let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
-        self.keeper.takeOut(owner.name) { [maker, logger = self.hub.logger] copy in
-            guard var copy else { return bound.value.onClosed(owner) }
-            bound.value.opened[owner]?.copy = copy
-            copy.turn = bound.value.order.predecessors(for: owner).count
-            Task(executorPreference: maker.executor) { [copy] in
-                do {
-                    let standIn = try await maker.make(copy, willsHeldSeconds: held)
-                    bound.eventLoop.execute { bound.value.onOpened(standIn) }
-                } catch {
-                    await copy.close()
-                    logger.error(
-                        "cannot promote the replica of a failed node; this node cannot serve its sessions",
-                        metadata: ["owner": "\(owner.name)", "reason": "\(plainDescription(of: error))"]
-                    )
-                    bound.eventLoop.execute { bound.value.onClosed(owner) }
-                }
-            }
-        }
-    }
-
-    private func onOpened(_ standIn: StandIn) {
-        let notice = standIn.notice
-        guard let opened = self.opened[notice.owner], !opened.isClosing, !self.isStopping else {
-            return self.end(standIn, isDone: false)
-        }
-        opened.standIn = standIn
-        self.hub.logger.notice(
-            "replica promoted; this node now serves the sessions of an unavailable node",
-            metadata: ["owner": "\(notice.owner.name)", "dead": "\(opened.isOwnerDead)"]
-        )
-        if self.hub.failover.hasSeveralCopies(notice.owner.name) { self.hub.failover.awaitCopies(of: notice.node.name) }
-        standIn.begin(with: self.view)
-        self.sendToAll(.standIn(notice))
-        self.hub.failover.onStandIn(notice, at: self.hub.configuration.name)
-        self.hub.failover.core.opening[notice.owner] = nil
-        let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
-        standIn.start(on: self.maker.executor) {
-            await standIn.serve()
-            bound.eventLoop.execute { bound.value.onServing(notice.owner) }
-        }
-    }
-
-    private func onServing(_ owner: NodeID) {
-        self.noteOpen(owner)
-        self.opened[owner]?.isServing = true
-        self.closeOutdated()
-        if self.opened[owner]?.isOwnerDead == true { self.settle(owner) }
-        if self.opened[owner]?.isAdopting == true { self.adopt(owner) }
-    }
-
-    /// This node takes over the sessions for good.
-    private func settle(_ owner: NodeID) {
-        guard let opened = self.opened[owner] else { return }
-        opened.isOwnerDead = true
-        if let standIn = opened.standIn, opened.isServing, !opened.isClosing {
-            standIn.start(on: self.maker.executor) { await standIn.confirmDeath() }
-        }
-        self.adopt(owner)
-    }
-
-    private func adopt(_ owner: NodeID) {
-        guard let opened = self.opened[owner] else { return }
-        opened.isAdopting = true
-        // Before that it knows neither who subscribes to wills nor which sessions have moved already.
-        guard let standIn = opened.standIn, opened.isServing, opened.giving == nil, !opened.isClosing else { return }
-        let name = self.hub.configuration.name
-        let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
-        opened.giving = standIn.start(on: self.maker.executor) {
-            await standIn.giveAll(to: name)
-            guard !Task.isCancelled else { return }
-            bound.eventLoop.execute {
-                bound.value.opened[owner]?.isGiven = true
-                bound.value.hub.failover.onCopied(standIn.notice.node.name)
-            }
-        }
-    }
-
-    /// - Parameter isDone: all sessions have moved. Otherwise the owner has them.
-    private func close(_ owner: NodeID, isDone: Bool) {
-        guard let opened = self.opened[owner], !opened.isClosing, !self.isStopping else { return }
-        opened.isClosing = true
-        opened.giving?.cancel()
-        // If it is not open yet, it ends as soon as it is.
-        guard let standIn = opened.standIn else { return }
-        self.end(standIn, isDone: isDone)
-    }
-
-    private func end(_ standIn: StandIn, isDone: Bool) {
-        let notice = standIn.notice
-        // Where the owner lives, it must not have a rival any longer. Otherwise others first get what is on its way to them.
-        if !isDone { self.announceEnd(of: notice.node, isDone: false) }
-        let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
-        let deletes = !self.isStopping
-        let copy: StoredCopy? = isDone || !self.adoptsEarly ? nil : self.opened[notice.owner]?.copy
-        self.opened[notice.owner]?.ending = Task(executorPreference: self.maker.executor) {
-            let stored: UInt64 = await standIn.stop()
-            let unfinished: StoredCopy? = stored > 0 || copy?.head.wasPromoted == true ? copy : nil
-            if deletes, unfinished == nil { standIn.deleteStorage() }
-            bound.eventLoop.execute {
-                bound.value.unsafeMessages += stored
-                if isDone { bound.value.announceEnd(of: notice.node, isDone: true) }
-                bound.value.promoteDetached(unfinished, of: notice.owner)
-            }
-        }
-    }
-
-    /// Recovers the messages of a replica that an earlier process had promoted, although the sessions are elsewhere now.
-    private func salvage(_ owner: NodeID) {
-        guard self.opened[owner] == nil else { return }
-        self.opened[owner] = Opened(clients: ClientIndex(), isOwnerDead: false)
-        self.keeper.takeOut(owner.name) { [weak self] in self?.promoteDetached($0, of: owner, isOpen: true) }
-    }
-
-    /// Closes a failover. If there is a replica with messages of its own, its sessions are then adopted and merged.
-    private func promoteDetached(_ copy: StoredCopy?, of owner: NodeID, isOpen: Bool = false) {
-        guard let copy else { return self.onClosed(owner) }
-        self.opened[owner]?.copy = copy
-        guard !self.isStopping else { return }
-        let bound: NIOLoopBound<Succession> = NIOLoopBound(self, eventLoop: self.hub.loop)
-        self.opened[owner]?.ending = Task(executorPreference: self.maker.executor) {
-            [root = self.keeper.directory, logger = self.hub.logger] in
-            if isOpen { await copy.close() }
-            let detached: [StoredCopy] = await copy.detached(in: root, logger).map { [$0] } ?? []
-            let found: [OwnerCopies] = await OwnerCopies.group(detached, in: root, logger)
-            bound.eventLoop.execute {
-                bound.value.keeper.add(found)
-                bound.value.onClosed(owner)
-                for copy in detached { bound.value.core.onClient(of: copy.head.process, now: bound.eventLoop.now) }
-            }
-        }
-    }
-
-    private func announceEnd(of node: NodeID, isDone: Bool) {
-        self.ended.append((node, isDone))
-        if self.ended.count > Self.endedMax { _ = self.ended.popFirst() }
-        self.sendToAll(.standInOver(node, isDone: isDone))
-        self.hub.failover.onStandInOver(node, isDone: isDone)
-    }
-
-    private func onClosed(_ owner: NodeID) {
-        self.opened[owner] = nil
-        self.hub.failover.core.opening[owner] = nil
-        self.keeper.onDeleted(owner.name)
-        self.core.onClosed(owner)
-        self.noteOpen(owner)
     }
 
     /// The node ends, and the stand-ins with it. What they have on the disk stays for the next start.

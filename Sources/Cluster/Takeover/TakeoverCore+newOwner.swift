@@ -78,8 +78,11 @@ extension TakeoverCore {
             isNew: isNew,
             awaited: isReachable ? [peer] : [],
             deadline: now + self.settings.answerTimeout,
+            // After a partition the answer may queue behind a backlog, and starting again would only add to the load.
+            owners: marksTransfer ? [peer: now + self.settings.ownerTimeout] : [:],
             isOffered: isNew
         )
+        if marksTransfer { self.transfersByClient[clientID] = message.number }
         let sends: [Action] = isReachable ? [.send(.claim(message), to: peer)] : []
         return (message.number, sends + self.finishIfDone(message.number, now: now))
     }
@@ -288,6 +291,9 @@ extension TakeoverCore {
             claim.refusal = .interrupted
         }
         self.claims[number] = nil
+        if self.transfersByClient[claim.message.clientID] == number {
+            self.transfersByClient[claim.message.clientID] = nil
+        }
         let replaced = claim.removeReplacedArrivals()
         if !claim.awaited.isEmpty {
             self.late[number] = LateClaim(clientID: claim.message.clientID, awaited: claim.awaited)

@@ -13,6 +13,12 @@ extension TakeoverCore {
             self.claims[number]?.held.append((peer, claim))
             return []
         }
+        // Two nodes that each fetch the other's session would wait for each other.
+        if claim.isTransfer, let own = self.transfersByClient[claim.clientID].flatMap({ self.claims[$0] }),
+            own.awaited.contains(peer), (own.message.epoch, self.name) > (claim.epoch, peer)
+        {
+            return [.send(.answer(claim: claim.number, .refused, epoch: own.message.epoch), to: peer)]
+        }
         if let key = self.departuresByClient[claim.clientID], let departure = self.departures[key] {
             // The same order holds while the session is on its way to a third node, which may wait for the node that
             // claims now.

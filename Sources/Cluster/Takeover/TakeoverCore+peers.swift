@@ -76,7 +76,9 @@ extension TakeoverCore {
         for number in self.claims.keys { dropped += self.claims[number]?.held.removeClaims(of: peer) ?? [] }
         for number in dropped.sorted() { self.noteUnanswered(number, of: peer, now: now) }
         for key in self.departures.keys.sorted(by: ClaimKey.order) {
-            if key.newOwner == peer, hasCopies, self.departures[key]?.phase == .sent {
+            if key.newOwner == peer, hasCopies, self.departures[key]?.phase == .sent,
+                self.departures[key]?.claim.isMerge == false
+            {
                 self.departures[key]?.awaitsStandIn = true
                 self.departures[key]?.deadline = now + self.settings.standInTimeout
             } else if key.newOwner == peer {

@@ -255,6 +255,8 @@ package struct TakeoverCore: Sendable {
     var claims: [UInt64: Claim] = [:]
     /// Claims that wait for answers, by client.
     var claimsByClient: [String: UInt64] = [:]
+    /// The same for adoptions and merges.
+    var transfersByClient: [String: UInt64] = [:]
     /// Finished claims whose sessions are not stored yet, and the old owners to tell when they are.
     var storing: [UInt64: [String]] = [:]
     var departures: [ClaimKey: Departure] = [:]

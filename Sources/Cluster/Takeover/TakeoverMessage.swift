@@ -26,6 +26,8 @@ package enum TakeoverMessage: Hashable, Sendable {
         package var userName: String?
         /// No client has connected: the sender adopts the session, or merges it with its own copy.
         package var isTransfer: Bool
+        /// The sender already has a session for the client, so finding one there later proves nothing about this claim.
+        package var isMerge: Bool = false
 
         package init(
             number: UInt64,
@@ -167,7 +169,7 @@ extension TakeoverMessage {
             body.write(Kind.claim.rawValue, claim.number)
             body.writeInteger(claim.epoch)
             let flags: UInt8 = (claim.discards ? 1 : 0) | (claim.userName == nil ? 0 : 2)
-            body.writeInteger(claim.isTransfer ? flags | 4 : flags)
+            body.writeInteger(flags | (claim.isTransfer ? 4 : 0) | (claim.isMerge ? 8 : 0))
             body.writeText(claim.clientID)
             if let userName = claim.userName { body.writeText(userName) }
         case .answer(let claim, let verdict, let epoch):
@@ -319,17 +321,17 @@ extension TakeoverMessage {
         case .claim:
             let epoch = try reader.integer(as: UInt64.self)
             let flags = try reader.integer(as: UInt8.self)
-            guard flags <= 7 else { throw LinkError(.malformed, "reserved flags of a claim are set") }
-            return .claim(
-                Claim(
-                    number: claim,
-                    epoch: epoch,
-                    discards: flags & 1 == 1,
-                    clientID: try reader.text(),
-                    userName: flags & 2 == 2 ? try reader.text() : nil,
-                    isTransfer: flags & 4 == 4
-                )
+            guard flags <= 15 else { throw LinkError(.malformed, "reserved flags of a claim are set") }
+            var decoded: Claim = Claim(
+                number: claim,
+                epoch: epoch,
+                discards: flags & 1 == 1,
+                clientID: try reader.text(),
+                userName: flags & 2 == 2 ? try reader.text() : nil,
+                isTransfer: flags & 4 == 4
             )
+            decoded.isMerge = flags & 8 == 8
+            return .claim(decoded)
         case .answer:
             guard let verdict = Verdict(rawValue: try reader.integer()) else {
                 throw LinkError(.malformed, "unknown response to a session claim")

@@ -21,7 +21,7 @@ extension TakeoverShell {
 
     /// Whether sessions are being merged or adopted. Queued claims wait only while others are running.
     var isMerging: Bool {
-        self.core.claims.values.contains(where: \.message.isTransfer)
+        !self.core.transfersByClient.isEmpty
             || self.core.departures.values.contains(where: \.claim.isTransfer)
     }
 

@@ -11,7 +11,8 @@ extension TakeoverShell {
         let bound = NIOLoopBound(self, eventLoop: self.loop)
         // This fails only if the loops are gone, and the links with them.
         self.broker.heldSessions().whenSuccess { sessions in
-            for message in TakeoverMessage.owned(all: sessions) {
+            // A session without an epoch is still arriving. Its claim or its adoption announces it.
+            for message in TakeoverMessage.owned(all: sessions.filter { $0.epoch > 0 }) {
                 bound.value.hub.send(control: message.encode(), to: peer)
             }
         }

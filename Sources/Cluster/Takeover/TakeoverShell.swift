@@ -151,6 +151,10 @@ final class TakeoverShell: LinkObserver {
         switch action {
         case .send(.copy, let peer) where !self.hub.failover.knowsStandIns(peer): break
         case .send(.givenAway, let peer) where !self.hub.failover.knowsStandIns(peer): break
+        case .send(.claim(var claim), let peer)
+        where !claim.isMerge && self.core.claims[claim.number]?.isNew == false && self.hub.hasIdentities(peer):
+            claim.isMerge = true
+            self.carryOut(.send(.claim(claim), to: peer))
         case .send(let message, let peer):
             self.logger.trace(
                 "sending session control message",

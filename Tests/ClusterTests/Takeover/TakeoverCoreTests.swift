@@ -22,6 +22,46 @@ struct TakeoverCoreTests {
         return core
     }
 
+    private func merging() -> (core: TakeoverCore, number: UInt64) {
+        var core = TakeoverCore(name: "a", epoch: 0)
+        _ = core.onLinkUp("b", now: self.now)
+        let (number, _) = core.onUnion(
+            clientID: "s",
+            userName: nil,
+            epoch: 8,
+            marksTransfer: true,
+            from: "b",
+            now: self.now
+        )
+        return (core, number)
+    }
+
+    @Test("a merge waits for a slow peer instead of starting again")
+    func slowMerge() {
+        var (core, number) = self.merging()
+        _ = core.onTime(self.now + .seconds(5))
+        #expect(core.movingCount == 1)
+        let actions = core.onTime(self.now + core.settings.ownerTimeout)
+        #expect(actions.last == .finish(number, oldOwners: [], nil) && core.transfersByClient.isEmpty)
+    }
+
+    @Test("of two nodes that fetch each other's session, the lower claim is refused", arguments: [7, 9] as [UInt64])
+    func crossedMerges(epoch: UInt64) {
+        var core = self.merging().core
+        let claim = TakeoverMessage.Claim(
+            number: 1,
+            epoch: epoch,
+            discards: false,
+            clientID: "s",
+            userName: nil,
+            isTransfer: true
+        )
+        let expected: TakeoverCore.Action =
+            epoch < 8 ? .send(.answer(claim: 1, .refused, epoch: 8), to: "b") : .fence(self.key, claim)
+        let actions = core.onMessage(.claim(claim), from: "b", now: self.now)
+        #expect(actions.last == expected)
+    }
+
     @Test("who comes too late for a session is told that it stays, for by now it may have one of its own")
     func tellsOfWhatStays() {
         var core = self.oldOwner()
