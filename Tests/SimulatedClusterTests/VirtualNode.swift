@@ -407,6 +407,7 @@ private struct VirtualStandInMaker: StandInMaker, @unchecked Sendable {
             copy.storage,
             willsHeldSeconds,
             former,
+            batch: copy.head.position.batch,
             turn: copy.turn
         )
         let loop = VirtualLoop(self.loop.time, inProcessOf: self.loop)

@@ -341,7 +341,32 @@ extension FailoverCoordinator {
         if self.core.successors[owner.name]?.epoch == owner.epoch { self.core.successors[owner.name] = nil }
         guard let node = self.core.standIns[owner]?.notice.node else { return }
         self.hub.observer?.standInDismissed(node.name)
-        self.takeBack(from: node.name, for: owner)
+        if self.hub.gone[owner.name]?.epoch == owner.epoch, self.hub.gone[owner.name]?.routes.isEmpty == false {
+            self.takeBack(from: node.name, for: owner)
+        } else {
+            self.inheritRoutes(from: node.name, for: owner)
+        }
+    }
+
+    /// This node has no routes of the returning member, as when it started during the outage. Until the member's table
+    /// arrives, those of its promoted replica select the messages for it.
+    private func inheritRoutes(from standIn: String, for owner: NodeID) {
+        if let peer = self.hub.peers[standIn] { self.hub.forget(peer) }
+        self.hub.collect(forGone: standIn)
+        guard let former = self.hub.gone[standIn] else { return }
+        if former.owner == nil {
+            self.hub.gone[standIn]?.owner = owner
+            if self.hub.gone[owner.name]?.epoch != owner.epoch { self.hub.gone[owner.name]?.receiver = LinkReceiver() }
+            self.hub.expect(owner.name)
+            self.hub.gone[owner.name]?.epoch = owner.epoch
+            for records in former.sender?.heldRecords ?? [] { self.keep(records, for: owner) }
+            if let unused = self.hub.gone[owner.name]?.outlet.take() { self.hub.detach(unused) }
+            former.outlet?.renumber(unconfirmed: self.hub.gone[owner.name]?.sender?.taken ?? 0)
+        }
+        self.takeBack(from: standIn, for: owner)
+        guard former.outlet != nil else { return }
+        self.hub.gone[owner.name]?.routes = former.routes
+        self.hub.gone[owner.name]?.hasOldRoutes = true
     }
 
     /// From now on messages are collected for the member again, and not for its stand-in.

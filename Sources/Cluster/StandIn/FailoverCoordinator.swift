@@ -35,8 +35,8 @@ final class FailoverCoordinator {
     var replication: () -> ReplicaStatus? = { nil }
     var isMerging: () -> Bool = { false }
     private var nextSweep: NIODeadline
-    /// The earlier processes of restarted members, and when their postponed wills are released.
-    private var restarts: [UInt64: NIODeadline] = [:]
+    /// The boot epochs of processes that are proven dead, and when their postponed wills are released.
+    private var provenDeaths: [UInt64: NIODeadline] = [:]
 
     init(_ hub: LinkHub) {
         self.hub = hub
@@ -85,17 +85,12 @@ final class FailoverCoordinator {
         return self.hasSeveralCopies(peer.outgoing.owner?.name ?? peer.name) ? now + LinkHub.standInPatience : nil
     }
 
+    /// The process may have ended long ago behind a partition, and its clients may be connected again. Their provisional
+    /// sessions must therefore be merged before any postponed will is released.
     func onProvenDead(_ node: NodeID, hasLeft: Bool = false) {
         guard !self.isStandIn(node.name) else { return }
         self.core.onEnded(node.name, mayRestart: !hasLeft)
-        self.broker?.onProvenDead(bootEpoch: node.epoch)
-    }
-
-    /// A member is back as a new process. It may have restarted long ago behind a partition and have its clients again, so
-    /// their provisional sessions must be merged before any postponed will is released.
-    func onRestarted(_ earlier: NodeID) {
-        self.core.onEnded(earlier.name, mayRestart: true)
-        self.restarts[earlier.epoch] = self.hub.loop.now + Self.mergePatience
+        self.provenDeaths[node.epoch] = self.hub.loop.now + Self.mergePatience
     }
 
     /// Makes sessions keep ledgers. Call it before anything is acknowledged that a second copy might lack.
@@ -110,8 +105,8 @@ final class FailoverCoordinator {
             self.hub.drop(peer, of: owner.name)
         }
         self.backlogs.onHeartbeat()
-        for (epoch, due) in self.restarts where due <= now && !self.isMerging() {
-            self.restarts[epoch] = nil
+        for (epoch, due) in self.provenDeaths where due <= now && !self.isMerging() {
+            self.provenDeaths[epoch] = nil
             self.broker?.onProvenDead(bootEpoch: epoch)
         }
         if self.lacksBackup() { self.core.onDisturbance(now: now) }

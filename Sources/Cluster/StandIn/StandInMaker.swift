@@ -29,6 +29,7 @@ struct LocalStandInMaker: StandInMaker {
             willsHeldSeconds: willsHeldSeconds,
             epoch: copy.head.epoch,
             freed: copy.freed,
+            batch: copy.head.position.batch,
             turn: copy.turn
         )
         do {

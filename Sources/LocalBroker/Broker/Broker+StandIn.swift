@@ -15,6 +15,7 @@ extension Broker {
     ///   - willsHeldSeconds: how much later its wills are due, as the node may be alive, with its clients.
     ///   - epoch: the node's boot epoch.
     ///   - freed: what became free in the storage.
+    ///   - batch: the last batch in the replica.
     ///   - turn: how many of the node's backups come before this one.
     package func makeStandIn(
         name: String,
@@ -23,13 +24,14 @@ extension Broker {
         willsHeldSeconds: UInt32,
         epoch: UInt64,
         freed: FreedIdentifiers,
+        batch: UInt64 = 0,
         turn: Int = 0
     ) async throws -> Broker {
         let clock = StoredClock(.now, steadyMilliseconds: nowMilliseconds)
         try await storage.write([.put(.setting(clock.setting))], isDurable: false)
         let former = freed.formerNodes(epoch)
         return try await Broker.make(
-            configuration: self.standInConfiguration(name, storage, willsHeldSeconds, former, turn: turn)
+            configuration: self.standInConfiguration(name, storage, willsHeldSeconds, former, batch: batch, turn: turn)
         )
     }
 
@@ -50,6 +52,7 @@ extension Broker {
         _ storage: any Storage,
         _ willsHeldSeconds: UInt32,
         _ former: FormerNodes,
+        batch: UInt64 = 0,
         turn: Int = 0
     ) -> BrokerConfiguration {
         var configuration = self.shared.configuration
@@ -64,7 +67,8 @@ extension Broker {
         configuration.standsIn = StandInSettings(
             packetIDsAhead: Self.packetIDsAhead + Self.packetIDsOfTurn * UInt16(min(turn, 3)),
             willsHeldSeconds: willsHeldSeconds,
-            former: former
+            former: former,
+            batch: batch
         )
         return configuration
     }
@@ -82,4 +86,6 @@ struct StandInSettings: Sendable {
     var willsHeldSeconds: UInt32
     /// What its sessions take along.
     var former: FormerNodes
+    /// The last batch in the replica.
+    var batch: UInt64 = 0
 }

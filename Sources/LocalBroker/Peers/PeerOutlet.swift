@@ -46,6 +46,14 @@ package final class PeerOutlet {
     /// Messages that were acknowledged to their publishers after a timeout, and that the peer has still not confirmed.
     package var overdueCount: UInt64 { self.timedOutThrough - min(self.timedOutThrough, self.finished) }
 
+    /// Starts counting again for another link, which holds this many messages. Publishers stop waiting.
+    package func renumber(unconfirmed: UInt64) {
+        self.releaseAll()
+        self.appended = unconfirmed
+        self.finished = 0
+        self.timedOutThrough = 0
+    }
+
     /// Takes all that was collected.
     package func take() -> (records: ByteBuffer, count: Int) {
         defer {

@@ -12,11 +12,36 @@ final class ProvisionalSession: Sendable {
     let original: SessionHome
     let willPostponedSeconds: UInt32
     let expiryPostponedSeconds: UInt32
+    /// How many queued messages came from the replica, and the packet identifier of the last of them.
+    let inherited: (count: UInt16, lastPacketID: UInt16)
 
-    init(original: SessionHome, willPostponedSeconds: UInt32 = 0, expiryPostponedSeconds: UInt32 = 0) {
+    init(
+        original: SessionHome,
+        willPostponedSeconds: UInt32 = 0,
+        expiryPostponedSeconds: UInt32 = 0,
+        inherited: (count: UInt16, lastPacketID: UInt16) = (0, 0)
+    ) {
         self.original = original
         self.willPostponedSeconds = willPostponedSeconds
         self.expiryPostponedSeconds = expiryPostponedSeconds
+        self.inherited = inherited
+    }
+
+    /// Notes the queue that the replica had.
+    func inheriting(_ log: OutboundLog) -> ProvisionalSession {
+        ProvisionalSession(
+            original: self.original,
+            willPostponedSeconds: self.willPostponedSeconds,
+            expiryPostponedSeconds: self.expiryPostponedSeconds,
+            inherited: (UInt16(exactly: log.entries.count + log.tail.count) ?? 0, log.lastPacketID)
+        )
+    }
+
+    /// How many messages at the head of the queue came from the replica; 0 if the queue has dropped some since.
+    func inheritedCount(in log: OutboundLog) -> Int {
+        let count: Int = Int(self.inherited.count)
+        return count > 0 && count <= log.entries.count && log.entry(count - 1).packetID == self.inherited.lastPacketID
+            ? count : 0
     }
 
     // MARK: Storage
@@ -28,6 +53,7 @@ final class ProvisionalSession: Sendable {
         let fields: [UInt64] = [
             self.original.node, self.original.number, UInt64(self.willPostponedSeconds),
             UInt64(self.expiryPostponedSeconds), client.withBytes { StableHash.hash($0) },
+            self.original.batch, UInt64(self.inherited.count), UInt64(self.inherited.lastPacketID),
         ]
         let value: String = fields.map { String($0) }.joined(separator: " ")
         return Stored.Setting(name: Self.settingName(ofSession: number), value: value)
@@ -36,27 +62,37 @@ final class ProvisionalSession: Sendable {
     /// Fails if the value is malformed or belongs to another client.
     convenience init?(settingValue: String, client: ClientID) {
         let fields: [UInt64] = settingValue.split(separator: " ").compactMap { UInt64($0) }
-        guard fields.count == 5, fields[4] == client.withBytes({ StableHash.hash($0) }) else { return nil }
+        guard fields.count == 8, fields[4] == client.withBytes({ StableHash.hash($0) }) else { return nil }
         self.init(
-            original: SessionHome(node: fields[0], number: fields[1]),
+            original: SessionHome(node: fields[0], number: fields[1], batch: fields[5]),
             willPostponedSeconds: UInt32(clamping: fields[2]),
-            expiryPostponedSeconds: UInt32(clamping: fields[3])
+            expiryPostponedSeconds: UInt32(clamping: fields[3]),
+            inherited: (UInt16(clamping: fields[6]), UInt16(clamping: fields[7]))
         )
     }
 
     // MARK: Migration
 
     func encode(into buffer: inout ByteBuffer) {
-        buffer.writeMultipleIntegers(self.original.node, self.original.number)
+        buffer.writeMultipleIntegers(self.original.node, self.original.number, self.original.batch)
         buffer.writeMultipleIntegers(self.willPostponedSeconds, self.expiryPostponedSeconds)
+        buffer.writeMultipleIntegers(self.inherited.count, self.inherited.lastPacketID)
     }
 
     static func decode(_ buffer: inout ByteBuffer) -> ProvisionalSession? {
-        buffer.readMultipleIntegers(as: (UInt64, UInt64, UInt32, UInt32).self).map { node, number, will, expiry in
+        buffer.readMultipleIntegers(as: (UInt64, UInt64, UInt64, UInt32, UInt32, UInt16, UInt16).self).map {
+            node,
+            number,
+            batch,
+            will,
+            expiry,
+            count,
+            lastPacketID in
             ProvisionalSession(
-                original: SessionHome(node: node, number: number),
+                original: SessionHome(node: node, number: number, batch: batch),
                 willPostponedSeconds: will,
-                expiryPostponedSeconds: expiry
+                expiryPostponedSeconds: expiry,
+                inherited: (count, lastPacketID)
             )
         }
     }

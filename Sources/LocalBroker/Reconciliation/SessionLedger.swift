@@ -4,6 +4,13 @@ import NIOCore
 struct SessionHome: Hashable, Sendable {
     var node: UInt64
     var number: UInt64
+    /// The session includes everything that the node had stored for it up to this replication batch.
+    var batch: UInt64 = 0
+
+    /// Whether this is the same place at the same or a later time.
+    func includes(_ other: SessionHome) -> Bool {
+        self.node == other.node && self.number == other.number && self.batch >= other.batch
+    }
 }
 
 /// What happened to a session while another node may have a second copy of it. Merging the copies relies on this.
@@ -15,7 +22,7 @@ struct SessionLedger: Sendable {
 
     /// The deliveries that the client has acknowledged.
     var delivered: NumberRuns = NumberRuns()
-    /// The places that the session has migrated from.
+    /// The places that the session has migrated or been loaded from.
     private(set) var homes: [SessionHome] = []
     private(set) var unsubscribed: Set<FilterKey> = []
     /// The ledger can be dropped when the queue has no stored message up to this number; nil while it is still needed.
@@ -24,6 +31,8 @@ struct SessionLedger: Sendable {
     private(set) var isRestored: Bool = false
     /// The client may hold packet identifiers from another copy, so each new QoS 2 message is preceded by a PUBREL.
     var releasesFirst: Bool = false
+    /// The session is provisional, and is being merged into a later state of its original. Not encoded.
+    var isSuperseded: Bool = false
     /// The packet identifiers of the messages that were loaded.
     private var firstRestored: UInt16 = 0
     private var restoredCount: UInt16 = 0
@@ -44,7 +53,8 @@ struct SessionLedger: Sendable {
     func mayHaveLived(at node: UInt64) -> Bool { self.isRestored || self.homes.contains { $0.node == node } }
 
     mutating func addHome(_ home: SessionHome) {
-        guard !self.homes.contains(home) else { return }
+        guard !self.homes.contains(where: { $0.includes(home) }) else { return }
+        self.homes.removeAll(where: home.includes)
         if self.homes.count >= Self.homesMax { self.homes.remove(at: Self.homesMax / 2) }
         self.homes.append(home)
     }
@@ -66,7 +76,7 @@ struct SessionLedger: Sendable {
         let flags: UInt8 = (self.isRestored ? 1 : 0) | (self.releasesFirst ? 2 : 0)
         buffer.writeMultipleIntegers(flags, self.firstRestored, self.restoredCount)
         buffer.writeMultipleIntegers(UInt16(self.homes.count), UInt16(self.unsubscribed.count))
-        for home in self.homes { buffer.writeMultipleIntegers(home.node, home.number) }
+        for home in self.homes { buffer.writeMultipleIntegers(home.node, home.number, home.batch) }
         for filter in self.unsubscribed {
             buffer.writeInteger(UInt16(filter.bytes.count))
             buffer.writeBytes(filter.bytes)
@@ -85,8 +95,10 @@ struct SessionLedger: Sendable {
         ledger.firstRestored = first
         ledger.restoredCount = count
         for _ in 0..<homeCount {
-            guard let (node, number) = buffer.readMultipleIntegers(as: (UInt64, UInt64).self) else { return nil }
-            ledger.addHome(SessionHome(node: node, number: number))
+            guard let (node, number, batch) = buffer.readMultipleIntegers(as: (UInt64, UInt64, UInt64).self) else {
+                return nil
+            }
+            ledger.addHome(SessionHome(node: node, number: number, batch: batch))
         }
         for _ in 0..<filterCount {
             guard let length = buffer.readInteger(as: UInt16.self), length > 0,

@@ -23,7 +23,17 @@ final class SessionReconciler {
     private var isEnabled: Bool { self.shared.isEnabled.load(ordering: .relaxed) }
 
     private func home(_ number: UInt64) -> SessionHome {
-        SessionHome(node: self.shard.shared.nodeEpoch.load(ordering: .relaxed), number: number)
+        SessionHome(
+            node: self.shard.shared.nodeEpoch.load(ordering: .relaxed),
+            number: number,
+            batch: self.shard.shared.storage?.cutBatch.load(ordering: .relaxed) ?? 0
+        )
+    }
+
+    /// The stored states that a session descends from.
+    func lineage(of session: Session) -> [SessionHome] {
+        guard session.state.storedNumber != 0 else { return [] }
+        return (session.state.ledger?.homes ?? []) + [self.home(session.state.storedNumber)]
     }
 
     // MARK: Ledgers
@@ -180,7 +190,10 @@ final class SessionReconciler {
         case .nodeDead:
             guard provisional.willPostponedSeconds > 0 else { return }
             let postponedSeconds: UInt64 = session.state.postponedEndSeconds
-            session.state.provisional = ProvisionalSession(original: provisional.original)
+            session.state.provisional = ProvisionalSession(
+                original: provisional.original,
+                inherited: provisional.inherited
+            )
             self.storeMark(of: session)
             session.willDue = min(session.willDue, session.heldWillDue)
             if session.endDue < .distantFuture {

@@ -19,8 +19,10 @@ extension SessionState {
         var otherLedger: SessionLedger = other.ledger ?? SessionLedger()
         var messages: OutboundLog = OutboundLog()
         var position: Int = 0
+        let obsoleteCount: Int = otherLedger.isSuperseded ? other.provisional?.inheritedCount(in: other.log) ?? 0 : 0
         other.forEachDelivery { id, message, entry, record in
             position += 1
+            guard position > obsoleteCount else { return }
             let isComparable: Bool = message.id.isPresent || isReplica
             let isKnown: Bool =
                 isComparable && (queued[id] != nil || tail.contains(id) || self.ledger?.delivered.contains(id) == true)
@@ -64,6 +66,23 @@ extension SessionState {
         swap(&self.ledger, &original.ledger)
     }
 
+    /// Prepares a provisional session for a merge. If the other copy descends from the same or a later state of the
+    /// original, it needs only the messages that were queued here after the replica was promoted.
+    ///
+    /// - Parameter settled: the other copy's `settledFilters`.
+    /// - Returns: the further subscriptions that the merge must not add.
+    mutating func supersede(by lineage: [SessionHome], settled: Set<FilterKey>) -> [FilterKey] {
+        guard let original = self.provisional?.original, lineage.contains(where: { $0.includes(original) }) else {
+            return []
+        }
+        let obsolete: [FilterKey] = self.subscriptions.keys.filter { !settled.contains($0) }
+        self.updateLedger { ledger in
+            ledger.isSuperseded = true
+            for filter in obsolete { ledger.addUnsubscribed(filter) }
+        }
+        return obsolete
+    }
+
     /// The filters that a merge must not add: the session has them already, or its client has unsubscribed from them.
     var settledFilters: Set<FilterKey> { Set(self.subscriptions.keys).union(self.ledger?.unsubscribed ?? []) }
 
@@ -74,7 +93,9 @@ extension SessionState {
             self.filterBytes += filter.bytes.count
             self.retained += other.retained.filter { $0.filter == filter.bytes }
         }
-        return self.ledger?.unsubscribed.contains { self.subscriptions[$0] == nil } ?? false
+        return [self.ledger, other.ledger].contains {
+            $0?.unsubscribed.contains { self.subscriptions[$0] == nil } == true
+        }
     }
 
     private func subscribes(to message: MessageView) -> Bool {

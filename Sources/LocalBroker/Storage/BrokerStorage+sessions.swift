@@ -82,10 +82,17 @@ extension BrokerStorage {
         // If a client has two sessions, the later one counts: the end of the earlier one was not stored in time.
         for (number, loading) in sessions.sorted(by: { $0.key > $1.key }) {
             var session = loading.session
+            if !loading.wasProvisional {
+                session.state.provisional = session.state.provisional?.inheriting(session.state.log)
+            }
             if self.hasHadCopies || standsIn != nil {
                 session.state.ledger = SessionLedger(restoring: session.state.log)
                 session.state.ledger?.addHome(
-                    SessionHome(node: standsIn?.former.node ?? self.lastBootEpoch, number: number)
+                    SessionHome(
+                        node: standsIn?.former.node ?? self.lastBootEpoch,
+                        number: number,
+                        batch: standsIn?.batch ?? self.lastPosition?.number ?? 0
+                    )
                 )
             }
             let shard = Int(number % UInt64(shards.count))
@@ -237,7 +244,7 @@ extension BrokerStorage {
             let wasProvisional: Bool = session.state.provisional != nil
             if !wasProvisional, let standsIn, standsIn.willsHeldSeconds > 0 {
                 session.state.provisional = ProvisionalSession(
-                    original: SessionHome(node: standsIn.former.node, number: stored.number),
+                    original: SessionHome(node: standsIn.former.node, number: stored.number, batch: standsIn.batch),
                     willPostponedSeconds: standsIn.willsHeldSeconds,
                     // A session that ended earlier would publish its will.
                     expiryPostponedSeconds: session.wasConnected ? standsIn.willsHeldSeconds : 0

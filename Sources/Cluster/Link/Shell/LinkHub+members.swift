@@ -34,7 +34,7 @@ extension LinkHub {
         // Epoch 0: this node has not met it before, so what waits is for this process.
         if let earlier = gone, earlier.epoch != epoch, earlier.epoch > 0, earlier.owner == nil {
             let process: NodeID = NodeID(name: name, epoch: earlier.epoch)
-            self.failover.onRestarted(process)
+            self.failover.onProvenDead(process)
             // Sessions may have left it without this node's knowledge.
             if !earlier.isPassedOn, wasUnreachable || self.failover.hasSuccessor(process) {
                 self.failover.backlogs.redirect(earlier.sender, of: process, isOrphaned: self.failover.beginsAnew(name))

@@ -28,6 +28,7 @@ extension StoredCopy {
                     attributes: [.posixPermissions: 0o750 as UInt]
                 )
                 if old != new { try FileManager.default.moveItem(atPath: old, toPath: new) }
+                Self.syncPath(to: new)
                 storage = try await SQLiteStorage.open(directory: new)
                 directory = new
             }

@@ -98,7 +98,13 @@ struct StoredCopy: Sendable {
             withIntermediateDirectories: true,
             attributes: [.posixPermissions: 0o750 as UInt]
         )
+        Self.syncPath(to: directory)
         self.storage = try await SQLiteStorage.open(directory: directory)
+    }
+
+    /// Makes the folders between the data directory and a replica survive a power loss.
+    static func syncPath(to directory: String) {
+        for parent in ["/..", "/../..", "/../../.."] { FileCopy.synchroniseNames(directory + parent) }
     }
 
     /// Opens one that another process has left; nil if it was not begun.

@@ -19,6 +19,8 @@ package struct SessionClaim: Sendable {
     /// The slot in which the session continues, and the filters that have routes to it already.
     let target: SubscriberID
     let filters: Set<FilterKey>
+    /// The stored states that the session in that slot descends from.
+    var lineage: [SessionHome] = []
     /// The client has no session here yet.
     package let isNew: Bool
     /// Called on the target's shard.

@@ -26,6 +26,7 @@ extension Shard {
             epoch: session.state.epoch,
             target: session.subscriberID,
             filters: session.state.settledFilters,
+            lineage: self.reconciler.lineage(of: session),
             isNew: false
         ) { shard, reply in
             shard.reconciler.readTail(of: bound.value, for: reply) { shard.onUnited(bound.value, reply, tail: $0) }
@@ -288,7 +289,9 @@ extension Shard {
         session.phase = .departing
         let from = session.subscriberID
         // An earlier one of them may have brought the same subscription.
-        let known = reply.states.reduce(into: claim.filters) { $0.formUnion($1.subscriptions.keys) }
+        var known = reply.states.reduce(into: claim.filters) { $0.formUnion($1.subscriptions.keys) }
+        let lineage: [SessionHome] = claim.lineage + reply.states.flatMap { $0.ledger?.homes ?? [] }
+        known.formUnion(session.state.supersede(by: lineage, settled: known))
         let operations = session.state.subscriptions.keys.map { filter -> RouteOperation in
             known.contains(filter)
                 ? .unsubscribe(filter: filter.bytes, from)
@@ -297,7 +300,7 @@ extension Shard {
         self.retire(session, operations) { session in
             var reply = reply
             // Their routes were just removed, so the merge must not add these subscriptions.
-            for filter in claim.filters { session.state.subscriptions[filter] = nil }
+            for filter in known { session.state.subscriptions[filter] = nil }
             reply.states.append(session.state)
             self.forget(session)
             let group = self.leaveArrived(session, to: Int(claim.target.shard))
@@ -359,6 +362,7 @@ extension Shard {
                 epoch: session.state.epoch,
                 target: session.subscriberID,
                 filters: session.state.settledFilters,
+                lineage: self.reconciler.lineage(of: session),
                 isNew: !isPresent
             ) { shard, reply in
                 let (session, connection, request) = bound.value

@@ -73,7 +73,7 @@ package enum FileCopy {
     }
 
     /// Waits until the names in a directory are on the disk. Some file systems do not support that.
-    static func synchroniseNames(_ directory: String) {
+    package static func synchroniseNames(_ directory: String) {
         let descriptor = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         guard descriptor >= 0 else { return }
         fsync(descriptor)
