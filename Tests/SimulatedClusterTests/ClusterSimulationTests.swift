@@ -189,6 +189,8 @@ struct ClusterSimulationTests {
         (175, .pauses), (386, .pauses),
         // A node that lives is taken for dead while messages for share groups are on their way there, or wait there.
         (1034, .pauses), (1275, .pauses),
+        // Clients reconnect to a node that was frozen, while its partner still has their postponed wills.
+        (245, .pauses),
     ]
 
     @Test(

@@ -338,6 +338,7 @@ extension FailoverCoordinator {
 
     /// The member was not dead: its messages are collected for itself again.
     func dismissStandIn(of owner: NodeID) {
+        if !self.isStandIn(owner.name) { self.broker?.onReturned(bootEpoch: owner.epoch) }
         if self.core.successors[owner.name]?.epoch == owner.epoch { self.core.successors[owner.name] = nil }
         guard let node = self.core.standIns[owner]?.notice.node else { return }
         self.hub.observer?.standInDismissed(node.name)

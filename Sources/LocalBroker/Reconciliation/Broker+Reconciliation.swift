@@ -59,6 +59,12 @@ extension Broker {
         self.reviewProvisionalSessions { $0.onDead(node: bootEpoch) }
     }
 
+    /// A process that was declared dead is alive, and publishes the wills of its clients itself.
+    package func onReturned(bootEpoch: UInt64) {
+        guard self.shared.reconciliation.isEnabled.load(ordering: .relaxed) else { return }
+        for mailbox in self.shared.mailboxes { mailbox.post(.command { $0.reconciler.cancelWills(from: bootEpoch) }) }
+    }
+
     private func reviewProvisionalSessions(after change: (inout OriginalSessions) -> Bool) {
         guard self.shared.reconciliation.originals.withLock({ change(&$0) }) else { return }
         for mailbox in self.shared.mailboxes { mailbox.post(.command { $0.reconciler.reviewProvisionalSessions() }) }

@@ -173,6 +173,13 @@ final class SessionReconciler {
         }
     }
 
+    func cancelWills(from node: UInt64) {
+        for session in self.shard.sessions.values where session.state.provisional?.original.node == node {
+            session.delayedWill = nil
+            self.shard.forgetWill(of: session)
+        }
+    }
+
     func reviewProvisionalSessions() {
         self.shard.beginTick()
         for session in self.shard.sessions.values { self.review(session) }
