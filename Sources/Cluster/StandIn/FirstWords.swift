@@ -81,7 +81,8 @@ extension FailoverCoordinator {
     /// Accepts links from now on, and opens them.
     func beginLinks() {
         self.finishFirstWords()
-        if let successor = self.firstWords?.successor {
+        if let words = self.firstWords, let successor = words.successor {
+            self.onProvenDead(NodeID(name: self.hub.configuration.name, epoch: words.bootEpoch))
             self.takenOver = TakenOver(successor: successor, since: self.hub.loop.now)
         }
         self.firstWords = nil

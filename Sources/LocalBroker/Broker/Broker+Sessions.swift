@@ -16,6 +16,11 @@ extension Broker {
         defer { storage.writer.release() }
         let needed = storage.lastPosition.map { isOld ? $0.number : $0.answered }
         let areGone = if let taken, let needed { taken >= needed } else { false }
-        return try await storage.loadSessions(into: self.shards, self.shared, areGone: areGone)
+        return try await storage.loadSessions(
+            into: self.shards,
+            self.shared,
+            areGone: areGone,
+            hasSuccessor: taken != nil && !areGone
+        )
     }
 }

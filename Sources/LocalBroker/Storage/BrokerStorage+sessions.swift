@@ -6,6 +6,7 @@ import Synchronization
 extension BrokerStorage {
     /// How many waiting messages a start reads. The others are read when their clients come.
     static let loadedCountMax = 20_000
+    private static let mergeSecondsMax: UInt32 = 60
 
     /// A session while it is read. It is large, and as a value of a dictionary it would be copied again and again.
     private final class Loading {
@@ -21,13 +22,15 @@ extension BrokerStorage {
     /// Gives every stored session to a shard. When this returns, messages reach them.
     ///
     /// - Parameter areGone: another node has them all, so they end here.
+    /// - Parameter hasSuccessor: another node has taken over an older state of them, and may have their clients.
     /// - Returns: how many have ended so.
     /// - Throws: `BrokerError` if they cannot be read.
     @discardableResult
     func loadSessions(
         into shards: [NIOLoopBound<Shard>],
         _ shared: BrokerShared,
-        areGone: Bool = false
+        areGone: Bool = false,
+        hasSuccessor: Bool = false
     ) async throws -> Int {
         let nowMilliseconds = self.clock.startMilliseconds
         var wallLead = Int64(clamping: shared.wallClock()) - Int64(clamping: nowMilliseconds)
@@ -42,7 +45,8 @@ extension BrokerStorage {
             nowMilliseconds: nowMilliseconds,
             wallLead: wallLead,
             marks: marks,
-            standsIn: standsIn
+            standsIn: standsIn,
+            hasSuccessor: hasSuccessor
         )
         let goneCount = areGone ? sessions.count : 0
         if areGone {
@@ -230,7 +234,8 @@ extension BrokerStorage {
         nowMilliseconds: UInt64,
         wallLead: Int64,
         marks: [String: String],
-        standsIn: StandInSettings?
+        standsIn: StandInSettings?,
+        hasSuccessor: Bool
     ) async throws -> [UInt64: Loading] {
         var sessions: [UInt64: Loading] = [:]
         try await self.forEach(.sessions) { value in
@@ -248,6 +253,17 @@ extension BrokerStorage {
                     willPostponedSeconds: standsIn.willsHeldSeconds,
                     // A session that ended earlier would publish its will.
                     expiryPostponedSeconds: session.wasConnected ? standsIn.willsHeldSeconds : 0
+                )
+            } else if hasSuccessor, session.wasConnected {
+                // Its will must wait for the merge, which shows whether the client has reconnected elsewhere.
+                session.state.provisional = ProvisionalSession(
+                    original: SessionHome(
+                        node: self.lastBootEpoch,
+                        number: stored.number,
+                        batch: self.lastPosition?.number ?? .max
+                    ),
+                    willPostponedSeconds: Self.mergeSecondsMax,
+                    expiryPostponedSeconds: Self.mergeSecondsMax
                 )
             }
             if session.state.provisional != nil { session.state.epoch = ProvisionalSession.epoch }

@@ -104,7 +104,7 @@ struct StoredCopy: Sendable {
 
     /// Makes the folders between the data directory and a replica survive a power loss.
     static func syncPath(to directory: String) {
-        for parent in ["/..", "/../..", "/../../.."] { FileCopy.synchroniseNames(directory + parent) }
+        for parent in ["/../../..", "/../..", "/.."] { FileCopy.synchroniseNames(directory + parent) }
     }
 
     /// Opens one that another process has left; nil if it was not begun.
