@@ -59,7 +59,9 @@ struct StandInTests {
                 standIn.linkShard.sessions.values.first.flatMap { standIn.linkShard.absence(of: $0).endsAt }
             }.get()
             await standIn.stop()
-            let seconds = UInt64(heldSeconds + expirySeconds)
+            // A provisional persistent session is kept for another day, to be merged with its original.
+            let retention: UInt64 = heldSeconds > 0 && expirySeconds > 0 ? 86_400 : 0
+            let seconds = UInt64(heldSeconds + expirySeconds) + retention
             #expect(endsAt.map { ($0 - 1_000_000 + 30_000) / 60_000 } == (seconds == 0 ? nil : seconds / 60))
         }
     }

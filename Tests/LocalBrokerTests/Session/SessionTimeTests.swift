@@ -93,6 +93,7 @@ struct SessionTimeTests {
             let owner = try #require(claim?.owner)
             broker.shards[0].beginTick()
             #expect(broker.shards[0].adopt(loaded, owner: owner).isEmpty)
+            broker.shards[0].scheduleTimer(of: try #require(broker.shards[0].sessions[loaded.clientID]))
             self.expect(broker, after: .milliseconds(1_300), "started at \(offset) ms") { Self.hasMessage(watcher) }
             self.expect(broker, after: .milliseconds(2_300 - 1_300 - 250), "started at \(offset) ms") {
                 broker.shared.directory.count == 1
