@@ -46,6 +46,8 @@ class Crowd:
         # Connections to silent hosts.
         self._sockets: list[Any] = []
         self._began = time.monotonic()
+        # A QoS 2 message that its publisher sends to a second node may arrive twice.
+        self.duplicates_retransmissions = False
         self.clients: list[Client] = []
         self.publishers = [Publisher(self, f"p-{node.name}", node) for node in nodes]
         if has_movers:

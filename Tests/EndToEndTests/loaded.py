@@ -289,6 +289,7 @@ class Received:
         if number in self._numbers:
             repeated_at = self.publisher.repeated.get(number)
             is_excused |= self.qos == 1 or (repeated_at is not None and repeated_at <= moved_at)
+            is_excused |= repeated_at is not None and self.publisher.crowd.duplicates_retransmissions
             return None if is_excused else "twice"
         if number < self._highest and not is_excused:
             return f"behind {self._highest}"

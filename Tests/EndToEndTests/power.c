@@ -88,6 +88,8 @@ static const char *within(const char *path) {
     if (!path || !length || strncmp(path, root, length) != 0) return NULL;
     if (path[length] != 0 && path[length] != '/') return NULL;
     size_t all = strlen(path);
+    // The disk reserve has no content.
+    if (all > 8 && strcmp(path + all - 8, ".reserve") == 0) return NULL;
     return all > 4 && strcmp(path + all - 4, "-shm") == 0 ? NULL : path + length;
 }
 
@@ -142,9 +144,10 @@ static int track(int descriptor, const char *path) {
     struct file *file = NULL;
     for (int i = 0; i < file_count; i++)
         if (files[i].inode == status.st_ino) file = &files[i];
-    if (!file) {
-        if (file_count == FILES) fail("too many files");
-        file = &files[file_count++];
+    // A directory may have been moved, or removed and its inode number reused.
+    if (!file || file->object < 0) {
+        if (!file && file_count == FILES) fail("too many files");
+        if (!file) file = &files[file_count++];
         file->inode = status.st_ino;
         file->object = -1;
         char link[64];

@@ -142,8 +142,8 @@ class Disk:
 
 
 def _is_content(path):
-    """It is a file, and not the index of SQLite's log, which is memory."""
-    return path.is_file() and not path.name.endswith("-shm")
+    """It is a file, and neither the index of SQLite's log, which is memory, nor the disk reserve."""
+    return path.is_file() and not path.name.endswith(("-shm", ".reserve"))
 
 
 def _below(directory, is_wanted):

@@ -28,6 +28,8 @@ pytestmark = [pytest.mark.alone, pytest.mark.timeout(600 + 30 * OUTAGES)]
 def test_a_host_falls_silent_under_load_and_its_node_starts_again(cluster, network, tmp_path, seed, where):
     nodes = cluster_with_copies(cluster, tmp_path, where == "data", network.hosts)
     crowd = Crowd(nodes, seed)
+    # An isolated node acknowledges its last messages without a replica, so it must keep them when it restarts.
+    crowd.duplicates_retransmissions = where == "data"
     for number in range(OUTAGES):
         with told(f"outage {number + 1}", seed):
             crowd.go_home()
