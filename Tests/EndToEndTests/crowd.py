@@ -17,8 +17,8 @@ Result = TypeVar("Result")
 
 # Messages a second of each publisher.
 RATE = scaled(50, 1000)
-# From then on a cut shows in wills, in seconds: nodes hold those of a silent host's clients for 5 minutes.
-WILLS_HELD = 295
+# From then on a cut shows in wills, in seconds: nodes hold those of a silent host's clients for 10 minutes.
+WILLS_HELD = 595
 
 
 class Crowd:

@@ -106,7 +106,7 @@ extension Succession {
 
     private func end(_ standIn: StandIn, isDone: Bool) {
         let notice = standIn.notice
-        // Where the owner lives, it must not have a rival any longer. Otherwise others first get what is on its way to them.
+        // Peers must switch to a returning primary at once. After a completed failover, messages in flight go first.
         if !isDone { self.announceEnd(of: notice.node, isDone: false) }
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
         let deletes = !self.isStopping

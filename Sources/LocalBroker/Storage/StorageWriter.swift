@@ -168,6 +168,7 @@ final class StorageWriter: Sendable {
 
     /// Free space also changes while the broker is idle.
     private func wakePeriodically() async {
+        // The system sends no notification of that, so it is polled. The sleep throws only when the writer ends.
         while (try? await Task.sleep(for: self.retryTime)) != nil { self.wake() }
     }
 

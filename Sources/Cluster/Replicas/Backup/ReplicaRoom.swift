@@ -18,6 +18,7 @@ final class ReplicaRoom: Sendable {
         let task = Task { [weak self] in
             do {
                 while true {
+                    // The system sends no notification when free space changes, so it is polled.
                     try await Task.sleep(for: Self.interval)
                     let refusal = try await NIOThreadPool.singleton.runIfActive(find)
                     self?.found.withLock { $0 = refusal }

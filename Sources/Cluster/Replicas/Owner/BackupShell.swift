@@ -234,10 +234,10 @@ final class BackupShell {
     }
 
     private func release(_ through: UInt64) {
-        let lacksReplicas: Bool = self.backups.isAlone || self.inStep.count < self.wanted
+        let isAlone = self.backups.isAlone
         while let first = self.waiting.first, first.batch <= through {
             _ = self.waiting.popFirst()
-            if lacksReplicas { self.unsafeMessages += UInt64(first.messages) }
+            if isAlone { self.unsafeMessages += UInt64(first.messages) }
             first.copied(true)
         }
     }
