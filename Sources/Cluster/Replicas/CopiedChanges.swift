@@ -13,7 +13,7 @@ package enum CopiedChanges {
     ]
 
     /// Whether a backup gets the setting of this name.
-    package static func isCopied(setting name: String) -> Bool { name.hasPrefix(PeerPosition.settingPrefix) }
+    package static func isCopied(setting name: String) -> Bool { Stored.Setting(name: name, value: "").isReplicated }
 
     package static func encode(_ changes: some Sequence<StorageChange>) -> ByteBuffer {
         var writer = ChangeWriter()

@@ -21,6 +21,14 @@ struct CopiedChangesTests {
         #expect(try CopiedChanges.decode(CopiedChanges.encode(extremes)) == extremes)
     }
 
+    @Test("the mark of a provisional session is replicated")
+    func provisionalMark() throws {
+        let changes: [StorageChange] = [
+            .put(.setting(Stored.Setting(name: "provisional/7", value: "1 2"))), .delete(.setting("provisional/7")),
+        ]
+        #expect(try CopiedChanges.decode(CopiedChanges.encode(changes)) == changes)
+    }
+
     @Test("retained messages and settings of the node itself are left out")
     func leftOut() {
         let changes: [StorageChange] = [
