@@ -83,6 +83,21 @@ def test_two_nodes_have_copies_of_each_other_and_say_so(pair):
     assert check(first)["differences"] == []
 
 
+def test_messages_with_only_some_of_their_replicas_are_counted(cluster):
+    first = cluster.node("first", flags=["--replicas", "2"])
+    second = cluster.node("second", join=[first], flags=["--replicas", "2"])
+    wait_for_backup(first, second)
+    keep_session(first)
+    with RawSession(first, "publisher") as publisher:
+        for number in range(1, 4):
+            publish(publisher, number)
+        cluster.node("third", join=[first], flags=["--replicas", "2"])
+        until(lambda: len(in_step(first)) == 2, "both replicas are in sync")
+        publish(publisher, 4)
+    replicas = status(first)["replicas"]
+    assert (replicas["under_replicated"], replicas["unsafe"]) == (3, 0)
+
+
 def test_what_is_published_is_acknowledged_with_a_backup_and_soon_after_it_is_killed(pair):
     first, second, _ = pair
     keep_session(first)

@@ -57,6 +57,8 @@ package struct ReplicaStatus: Sendable, Equatable {
     package var aloneSeconds: UInt64 = 0
     /// Messages for the persistent sessions of unreachable nodes that are only in this node's memory.
     package var unsafeBacklog: Int = 0
+    /// Messages acknowledged while only some of the configured replicas were in sync.
+    package var underReplicated: UInt64 = 0
 
     package init() {}
 }

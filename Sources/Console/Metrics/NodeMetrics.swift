@@ -270,6 +270,11 @@ struct NodeMetrics: Sendable {
                 "Messages acknowledged without an in-sync replica.",
                 replicas.unsafeMessages
             ),
+            Self.counter(
+                "replica_under_replicated_messages",
+                "Messages acknowledged while only some of the configured replicas were in sync.",
+                replicas.underReplicated ?? 0
+            ),
             Self.counter("replica_alone_seconds", "Time spent without an in-sync replica.", replicas.aloneSeconds),
             Metric(
                 .gauge,

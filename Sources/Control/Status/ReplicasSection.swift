@@ -45,6 +45,8 @@ package struct ReplicasSection: StatusSection {
     package var aloneSeconds: UInt64
     /// Messages for unreachable nodes' persistent sessions that exist only in this node's memory. Earlier releases omit it.
     package var unsafeBacklog: Int?
+    /// Messages acknowledged while only some of the configured replicas were in sync. Earlier releases omit it.
+    package var underReplicated: UInt64?
 
     package enum CodingKeys: String, CodingKey {
         case wanted, batch, backups, copies
@@ -52,6 +54,7 @@ package struct ReplicasSection: StatusSection {
         case unsafeMessages = "unsafe"
         case aloneSeconds = "alone_seconds"
         case unsafeBacklog = "unsafe_backlog"
+        case underReplicated = "under_replicated"
     }
 
     package var text: String {
@@ -92,7 +95,8 @@ extension ReplicasSection {
             standIns: status.standIns.map { StandIn(owner: $0.owner, sessions: $0.sessions) },
             unsafeMessages: status.unsafeAnswers,
             aloneSeconds: status.aloneSeconds,
-            unsafeBacklog: status.unsafeBacklog
+            unsafeBacklog: status.unsafeBacklog,
+            underReplicated: status.underReplicated
         )
     }
 
@@ -104,6 +108,7 @@ extension ReplicasSection {
             ("replicas/stand-ins", status.standIns.count),
             ("replicas/unsafe", Int(clamping: status.unsafeAnswers)),
             ("replicas/alone-seconds", Int(clamping: status.aloneSeconds)),
+            ("replicas/under-replicated", Int(clamping: status.underReplicated)),
             ("replicas/unsafe-backlog", status.unsafeBacklog),
         ]
     }

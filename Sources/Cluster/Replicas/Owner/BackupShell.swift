@@ -44,6 +44,7 @@ final class BackupShell {
     private var aloneSince: NIODeadline?
     private var aloneBefore = TimeAmount.zero
     private var unsafeMessages: UInt64 = 0
+    private var underReplicatedMessages: UInt64 = 0
 
     /// Has the storage hand over its batches, and returns the number of the last one before them. Nil once it was called.
     var beginCopies: (() -> UInt64)?
@@ -235,9 +236,12 @@ final class BackupShell {
 
     private func release(_ through: UInt64) {
         let isAlone = self.backups.isAlone
+        let isUnderReplicated: Bool =
+            !isAlone && self.wanted > 1 && self.backups.copies.count { $0.phase == .inStep } < self.wanted
         while let first = self.waiting.first, first.batch <= through {
             _ = self.waiting.popFirst()
             if isAlone { self.unsafeMessages += UInt64(first.messages) }
+            if isUnderReplicated { self.underReplicatedMessages += UInt64(first.messages) }
             first.copied(true)
         }
     }
@@ -287,6 +291,7 @@ final class BackupShell {
         status.backups = self.backups.copies.map { name, phase, batch in
             ReplicaStatus.Backup(name: name, isInStep: phase == .inStep, batch: batch)
         }.sorted { $0.name < $1.name }
+        status.underReplicated = self.underReplicatedMessages
         status.unsafeAnswers = self.unsafeMessages
         let alone = self.aloneBefore + (self.aloneSince.map { self.hub.loop.now - $0 } ?? .zero)
         status.aloneSeconds = UInt64(alone.nanoseconds / 1_000_000_000)
