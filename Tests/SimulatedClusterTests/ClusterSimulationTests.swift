@@ -191,6 +191,12 @@ struct ClusterSimulationTests {
         (1034, .pauses), (1275, .pauses),
         // Clients reconnect to a node that was frozen, while its partner still has their postponed wills.
         (245, .pauses),
+        // A session migrates during a partition, and one of its nodes stops or fails before the backlog arrives.
+        (336, .outages), (450, .outages), (423, .all),
+        // A session returns to a node whose claim was held, and that node fails.
+        (381, .crashes),
+        // The node that adopted a session fails while the original is still in use.
+        (266, .all),
     ]
 
     @Test(

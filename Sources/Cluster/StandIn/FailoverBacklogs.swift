@@ -129,10 +129,15 @@ final class FailoverBacklogs {
         _ = self.redirections.popFirst()
         next.missed = Set(self.hub.gone.filter { $0.value.isSilent && $0.key != next.owner.name }.keys)
         if !next.missed.isEmpty { self.incomplete.append(next) }
+        // A session that has migrated back to the restarted node may refuse the backlog itself.
+        let restarted: UInt64? = self.hub.peers[next.owner.name].flatMap {
+            $0.epoch > next.owner.epoch ? $0.epoch : nil
+        }
         self.failover.broker?.redirect(
             next.records,
             meantFor: next.owner.epoch,
-            avoiding: next.isOrphaned ? nil : next.owner.name
+            restarted: next.isOrphaned ? nil : restarted,
+            avoiding: next.isOrphaned || restarted != nil ? nil : next.owner.name
         )
     }
 

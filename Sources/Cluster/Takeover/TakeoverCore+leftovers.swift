@@ -22,6 +22,8 @@ extension TakeoverCore {
         /// not come yet.
         let earlier: UInt64?
         var unsettled: Set<NodeID>
+        /// The destination has stopped or failed; see `OrphanedRoutes`.
+        var isOrphaned: Bool = false
     }
 
     /// Nodes whose markers have not come, or must not come yet.
@@ -65,6 +67,7 @@ extension TakeoverCore {
             unsettled: departure.unsettled
         )
         self.leftoversOfClient[clientID, default: 0] += 1
+        if departure.awaitsStandIn { self.orphanRoutes(of: key, now: now) }
         if let earlier = departure.earlier { self.leftoversByMove[earlier] = key }
         for node in nodes.sorted() {
             let isOver = departure.marked.union(departure.late).contains(node) || !self.isKnown(node)
@@ -87,7 +90,8 @@ extension TakeoverCore {
     /// messages of it.
     func tellIfReady(_ key: ClaimKey, _ node: NodeID) -> [Action] {
         guard let leftover = self.leftovers[key], leftover.nodes.contains(node), !leftover.unsettled.contains(node),
-            self.isKnown(node), self.linked.contains(node.name), self.linked.contains(key.newOwner)
+            !leftover.isOrphaned, self.isKnown(node), self.linked.contains(node.name),
+            self.linked.contains(key.newOwner)
         else { return [] }
         return [.send(.ready(claim: key.number, straggler: node), to: key.newOwner)]
     }
@@ -104,7 +108,7 @@ extension TakeoverCore {
         guard self.leftovers[key]?.nodes.contains(node) == true,
             self.leftovers[key]?.taking.insert(node).inserted == true
         else { return [] }
-        return [.takeRest(key, node: node)]
+        return [self.leftovers[key]?.isOrphaned == true ? .redirectRest(key, node: node) : .takeRest(key, node: node)]
     }
 
     /// The broker hands out what a straggler has sent before its marker.

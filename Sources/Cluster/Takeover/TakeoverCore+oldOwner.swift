@@ -4,6 +4,8 @@ package import NIOCore
 /// What the old owner of a session does.
 extension TakeoverCore {
     mutating func onClaim(_ claim: TakeoverMessage.Claim, from peer: String, now: NIODeadline) -> [Action] {
+        // Also for a claim that was held, as the session may have arrived from that peer in the meantime.
+        self.moves.forget(claim.clientID, from: NodeID(name: peer, epoch: self.known[peer] ?? 0))
         if let number = self.claimsByClient[claim.clientID], let own = self.claims[number] {
             if (own.message.epoch, self.name) > (claim.epoch, peer) {
                 return [.send(.answer(claim: claim.number, .refused, epoch: own.message.epoch), to: peer)]

@@ -199,7 +199,9 @@ extension TakeoverCore {
             leaving[departure.claim.clientID] = key
         }
         guard !leaving.isEmpty else { return [] }
-        return sessions.compactMap { leaving[$0.clientID] }.flatMap { self.onTaken($0, [], now: now) }
+        return sessions.compactMap { leaving[$0.clientID] }.flatMap {
+            self.onTaken($0, self.departures[$0]?.stragglers.sorted() ?? [], now: now)
+        }
     }
 
     /// A node has answered a claim, so its copy does not matter.

@@ -108,8 +108,7 @@ extension TakeoverCore {
         return actions
     }
 
-    /// The node's process is dead, or away for too long: nothing more comes from it, and nobody will fetch what is kept
-    /// for it.
+    /// The node's process is dead, or away for too long: nothing more comes from it.
     package mutating func onLost(_ peer: String, now: NIODeadline) -> [Action] {
         guard let node = self.id(of: peer) else { return [] }
         self.known[peer] = nil
@@ -117,10 +116,7 @@ extension TakeoverCore {
         for key in self.departures.keys where key.newOwner == peer { self.departures[key]?.isNewOwnerLost = true }
         var actions: [Action] = []
         for key in self.leftovers.keys.sorted(by: ClaimKey.order) {
-            guard key.newOwner != peer else {
-                actions.append(self.endLeftover(key))
-                continue
-            }
+            if key.newOwner == peer { self.orphanRoutes(of: key, now: now) }
             // The node that had the session before may still have some of its messages.
             if self.leftovers[key]?.unsettled.contains(node) == false { actions += self.takeRest(key, node) }
         }

@@ -90,6 +90,8 @@ package struct TakeoverCore: Sendable {
         case takeRest(ClaimKey, node: NodeID)
         /// The same before the new owner has the session, so the broker keeps a copy; `onEarlyRestTaken` follows.
         case takeEarlyRest(ClaimKey, node: NodeID)
+        /// Replaces `takeRest` once the destination has stopped or failed; `onRestRedirected` follows.
+        case redirectRest(ClaimKey, node: NodeID)
         case forget(ClaimKey)
         case takeBack(ClaimKey)
         // At any node.
@@ -289,6 +291,7 @@ package struct TakeoverCore: Sendable {
     var leftoversByMove: [UInt64: ClaimKey] = [:]
     var departuresByMove: [UInt64: ClaimKey] = [:]
     var leftoversOfClient: [String: Int] = [:]
+    var orphans: OrphanedRoutes = OrphanedRoutes()
     /// Nodes whose messages wait, and for how many sessions.
     var holds: [String: Int] = [:]
     /// Stand-ins of dead nodes, by whom they stand in for.
@@ -347,7 +350,6 @@ package struct TakeoverCore: Sendable {
         case .claim(let claim):
             self.endings.onAskedAgain(ClaimKey(newOwner: peer, number: claim.number))
             self.directory.note(claim.clientID, at: peer, epoch: claim.epoch)
-            self.moves.forget(claim.clientID, from: NodeID(name: peer, epoch: self.known[peer] ?? 0))
             self.offers?.onClaim(of: claim.clientID, from: peer, until: now + self.settings.offerTimeout)
             return [.observe(epoch: claim.epoch)] + self.onClaim(claim, from: peer, now: now)
         case .answer(let number, let verdict, let epoch):
@@ -427,6 +429,7 @@ package struct TakeoverCore: Sendable {
             actions += self.onLeftoverMarker(key, origin)
         }
         guard key.newOwner == self.name else { return actions }
+        if let orphan = self.orphans.migrations[key.number] { return self.onLeftoverMarker(orphan, origin) }
         if self.claims[key.number]?.arrivals[oldOwner] != nil {
             actions.append(.markerForArriving(key.number, oldOwner: oldOwner, origin: origin))
             if let node = self.id(of: origin) { self.claims[key.number]?.arrivals[oldOwner]?.marked.insert(node) }
@@ -456,6 +459,7 @@ package struct TakeoverCore: Sendable {
             if departure.phase == .offered, let deadline = departure.markerDeadline { note(deadline) }
         }
         self.stragglerDeadline.map(note)
+        self.orphans.nextCheck.map(note)
         self.offers?.nextDeadline.map(note)
         return first
     }
@@ -477,7 +481,7 @@ package struct TakeoverCore: Sendable {
         // Only claims that are due: many clients may wait for one node.
         let due = self.claims.filter { $0.value.nextDeadline.map { $0 <= now } == true }
         for number in due.keys.sorted() { actions += self.onTime(number, now) }
-        return actions + self.onStragglerTime(now) + self.onOfferTime(now)
+        return actions + self.onStragglerTime(now) + self.onOrphanTime(now) + self.onOfferTime(now)
     }
 }
 

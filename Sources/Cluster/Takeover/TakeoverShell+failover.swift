@@ -52,6 +52,16 @@ extension TakeoverShell {
         self.carryOut(self.core.onSessionsMoved(from: owner, now: self.loop.now))
     }
 
+    func redirectRest(_ key: ClaimKey, of node: NodeID) {
+        let done: () -> Void = { [weak self] in
+            guard let self else { return }
+            self.carryOut(self.core.onRestRedirected(key, node: node))
+        }
+        // Older releases would deliver redirected messages to every subscriber.
+        guard self.hub.failover.core.adoptsEarly, let session = self.departing[key] else { return done() }
+        session.redirectRest(done)
+    }
+
     /// Has other nodes' claims for these clients wait until `releaseClaims`, and then until their wills have arrived.
     func standIn(for clients: ClientIndex) {
         self.heldClaims = []

@@ -35,7 +35,7 @@ final class TakeoverShell: LinkObserver {
     private var cuts: [String: [Cut]] = [:]
     var claims: [UInt64: SessionClaim] = [:]
     var queue: ClaimQueue<PendingClaim>
-    private var departing: [ClaimKey: DepartingSession] = [:]
+    private(set) var departing: [ClaimKey: DepartingSession] = [:]
     private var arriving: [MoveKey: ArrivingSession] = [:]
     /// Messages that old owners pass on for stragglers, as far as they have come.
     private var rests: [MoveKey: ByteBuffer] = [:]
@@ -197,6 +197,8 @@ final class TakeoverShell: LinkObserver {
                 guard let self else { return }
                 self.carryOut(self.core.onEarlyRestTaken(key, node: node, image))
             }
+        case .redirectRest(let key, let node):
+            self.redirectRest(key, of: node)
         case .forget(let key):
             self.departing.removeValue(forKey: key)?.forget()
         case .takeBack(let key):
@@ -378,7 +380,13 @@ final class TakeoverShell: LinkObserver {
         let shift = self.hub.expiryShift(from: move.oldOwner)
         let isAdded =
             self.arriving[move]?.addRest(image, shift: shift)
-            ?? self.broker.addRest(image, move: move.number, clientID: clientID, shift: shift)
+            ?? self.broker.addRest(
+                image,
+                move: move.number,
+                clientID: clientID,
+                shift: shift,
+                redirects: self.hub.failover.core.adoptsEarly
+            )
         guard !isAdded else { return }
         self.logger.error(
             "cannot decode the messages of a migrated session",

@@ -67,9 +67,9 @@ extension Delivery {
     /// Whether a session has a message already that its publisher sends again.
     func hasHad(_ message: MessageView, _ session: Session) -> Bool {
         guard let origin = MessageOrigin(message.origin), let earlier = origin.earlier else { return false }
-        if origin.isRedirected {
-            // The history of an arriving session is not known yet.
-            return session.phase != .arriving && session.state.ledger?.mayHaveLived(at: earlier.node) != true
+        if let redirection = Redirection(origin) {
+            let node: UInt64 = self.shared.nodeEpoch.load(ordering: .relaxed)
+            return !redirection.selects(session, at: node, hasIdentity: message.id.isPresent)
         }
         if let former = session.state.former, former.node == earlier.node { return earlier.isCopied }
         return earlier.takenAs > session.state.takenBefore

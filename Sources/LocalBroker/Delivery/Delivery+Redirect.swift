@@ -1,26 +1,45 @@
 import NIOCore
 import Protocol
+import Synchronization
 
 /// Messages that were queued for a node whose sessions have moved on without them.
 extension Delivery {
     /// Routes the messages again, marked so that only the node's former sessions accept them. These sessions have ledgers,
     /// which remove duplicates.
-    func redirect(_ records: ByteBuffer, meantFor bootEpoch: UInt64, avoiding name: String?) {
-        var mark: ByteBuffer = ByteBuffer()
-        let earlier: MessageOrigin.Earlier = MessageOrigin.Earlier(node: bootEpoch, batch: 0, isCopied: false)
-        MessageOrigin(node: 0, publisher: 0, packetID: 0, batch: 0, earlier: earlier).write(to: &mark)
-        // Every receiver copies the message before these closures return.
-        mark.withUnsafeReadableBytes { mark in
-            records.withUnsafeReadableBytes { records in
-                _ = MessageRecord.forEach(in: records) { message in
-                    guard message.id.isPresent, message.qos != .atMostOnce, message.groups.isEmpty else { return }
-                    var message: MessageView = message
-                    message.origin = mark
-                    message.retain = false
-                    message.stamp = 0
-                    self.redirect(message, avoiding: name)
-                }
+    func redirect(_ records: ByteBuffer, _ redirection: Redirection, avoiding name: String?) {
+        let mark: ByteBuffer = redirection.encoded
+        // Every receiver copies the message before this closure returns.
+        records.withUnsafeReadableBytes { records in
+            _ = MessageRecord.forEach(in: records) { message in
+                guard message.id.isPresent, message.groups.isEmpty else { return }
+                let earlier: Redirection? = MessageOrigin(message.origin).flatMap(Redirection.init)
+                self.redirect(message, marked: earlier?.encoded ?? mark, avoiding: name)
             }
+        }
+    }
+
+    /// Routes messages to the one session that they were queued for, which has left this node.
+    func redirect(_ queue: OutboundLog, of clientID: ClientID) {
+        let mark: ByteBuffer = Redirection(
+            formerNode: self.shared.nodeEpoch.load(ordering: .relaxed),
+            client: clientID.withBytes { StableHash.hash($0) }
+        ).encoded
+        queue.forEachWaiting { entry, record in
+            guard var message = MessageRecord.read(record) else { return }
+            message.qos = entry.qos
+            self.redirect(message, marked: mark, avoiding: nil)
+        }
+    }
+
+    private func redirect(_ message: MessageView, marked mark: ByteBuffer, avoiding name: String?) {
+        guard message.qos != .atMostOnce else { return }
+        // Every receiver copies the message before this closure returns.
+        mark.withUnsafeReadableBytes { mark in
+            var message: MessageView = message
+            message.origin = mark
+            message.retain = false
+            message.stamp = 0
+            self.redirect(message, avoiding: name)
         }
     }
 
@@ -50,9 +69,4 @@ extension Delivery {
         self.shard.flushOverdue()
         self.stallRequest = nil
     }
-}
-
-extension MessageOrigin {
-    /// No publisher can use this packet identifier.
-    var isRedirected: Bool { self.packetID == 0 }
 }

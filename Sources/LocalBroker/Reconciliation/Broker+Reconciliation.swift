@@ -75,9 +75,12 @@ extension Broker {
     /// Delivers the backlog for a node to the sessions that used to be there, wherever they are now. On the link loop.
     ///
     /// - Parameter records: each preceded by its length. Those for share groups are ignored.
-    /// - Parameter name: a peer that receives the backlog itself.
-    package func redirect(_ records: ByteBuffer, meantFor bootEpoch: UInt64, avoiding name: String?) {
+    /// - Parameter restarted: the boot epoch of the node's next process, if that receives the backlog itself.
+    /// - Parameter name: a peer that must not receive the messages again.
+    package func redirect(_ records: ByteBuffer, meantFor bootEpoch: UInt64, restarted: UInt64?, avoiding name: String?)
+    {
         self.linkShard.beginTick()
-        self.linkShard.delivery.redirect(records, meantFor: bootEpoch, avoiding: name)
+        let redirection: Redirection = Redirection(formerNode: bootEpoch, restartedNode: restarted ?? 0)
+        self.linkShard.delivery.redirect(records, redirection, avoiding: name)
     }
 }

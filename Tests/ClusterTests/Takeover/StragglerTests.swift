@@ -292,7 +292,8 @@ struct StragglerTests {
         _ = core.onKnown("b", epoch: isSameProcess ? 7 : 8, now: self.now)
         _ = core.onLinkUp("b", now: self.now)
         let owned = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 9)]), from: "b", now: self.now)
-        #expect(owned.contains(.leave(key, keepsRoutes: false)) == !isSameProcess)
+        #expect(owned.contains(.leave(key, keepsRoutes: true)) == !isSameProcess)
+        #expect(core.orphans.migrations.isEmpty == isSameProcess)
         let taken = core.onMessage(.taken(claim: 5, stragglers: [self.x]), from: "b", now: self.now)
         #expect(taken.contains(.leave(key, keepsRoutes: true)) == isSameProcess)
     }
@@ -359,11 +360,28 @@ struct StragglerTests {
         )
     }
 
-    @Test("with the new owner the rest is gone, and nothing is kept for it")
-    func newOwnerLost() {
+    @Test("if the destination fails, the source requests the marker itself and redirects the backlog")
+    func newOwnerLost() throws {
         var (core, key, _) = self.oldOwner()
-        #expect(core.onLost("b", now: self.now) == [.forget(key)])
-        #expect(core.stragglingCount == 0)
+        #expect(core.onLost("b", now: self.now) == [])
+        #expect(!core.onLinkUp("x", now: self.now).contains(.send(.ready(claim: 5, straggler: self.x), to: "b")))
+        let number = try #require(core.orphans.migrations.keys.first)
+        let interval = OrphanedRoutes.interval
+        #expect(core.onTime(self.now + interval) == [])
+        #expect(
+            core.onTime(self.now + interval * 2) == [
+                .send(.cut(claim: number, oldOwner: "a", tableSequence: 0), to: "x")
+            ]
+        )
+        #expect(
+            core.onMessage(.marker(ClaimKey(newOwner: "a", number: number), oldOwner: "a"), from: "x", now: self.now)
+                == [
+                    .markerForDeparting(key, origin: "x"), .redirectRest(key, node: self.x),
+                ]
+        )
+        #expect(core.onRestRedirected(key, node: self.x) == [.forget(key)])
+        #expect(core.onTime(self.now + interval * 3) == [])
+        #expect(core.stragglingCount == 0 && core.nextDeadline == nil)
     }
 
     @Test("a session that moves on before it has the rest says so, and passes it on when it comes")
@@ -473,6 +491,9 @@ struct StragglerTests {
         }
         #expect(kept == 16 && core.stragglingCount == 16)
         _ = core.onLost("b", now: self.now)
+        for case .redirectRest(let key, let node) in core.onLost("x", now: self.now) {
+            _ = core.onRestRedirected(key, node: node)
+        }
         #expect(core.stragglingCount == 0)
         #expect(
             self.give(&core, ClaimKey(newOwner: "b", number: 21), earlier: nil).contains {

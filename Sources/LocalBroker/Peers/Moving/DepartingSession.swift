@@ -83,6 +83,15 @@ package final class DepartingSession {
         }
     }
 
+    /// Routes the messages that `takeRest` would return to the session, wherever it is now.
+    package func redirectRest(_ done: @escaping () -> Void) {
+        self.afterAdded {
+            self.shard.beginTick()
+            self.shard.delivery.redirect(exchange(&self.crossing.rest, with: OutboundLog()), of: self.session.clientID)
+            done()
+        }
+    }
+
     /// The rest from the session's earlier owner may have come just now, and is added by way of the mailbox.
     private func afterAdded(_ body: @escaping () -> Void) {
         let bound = NIOLoopBound(body, eventLoop: self.shard.eventLoop)

@@ -261,10 +261,23 @@ extension Broker {
     /// - Parameters:
     ///   - image: as `DepartingSession.takeRest` makes it.
     ///   - shift: how far this node's clock for message expiry is ahead of the old owner's.
+    ///   - redirects: whether to redirect the messages if the session has left this node.
     /// - Returns: false if it cannot be read.
-    package func addRest(_ image: ByteBuffer, move: UInt64, clientID: String, shift: Int64 = 0) -> Bool {
+    package func addRest(
+        _ image: ByteBuffer,
+        move: UInt64,
+        clientID: String,
+        shift: Int64 = 0,
+        redirects: Bool = false
+    ) -> Bool {
         guard let rest = SessionImage.decodeMessages(image, shift: shift) else { return false }
-        self.add(rest, move, ClientID(text: clientID), tries: Self.placesMax)
+        let client: ClientID = ClientID(text: clientID)
+        if redirects, self.shared.stragglers.place(of: move) == nil, self.shared.directory.owner(of: client) == nil {
+            self.linkShard.beginTick()
+            self.linkShard.delivery.redirect(rest, of: client)
+        } else {
+            self.add(rest, move, client, tries: Self.placesMax)
+        }
         return true
     }
 

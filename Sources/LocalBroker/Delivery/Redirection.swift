@@ -1,0 +1,39 @@
+import NIOCore
+
+/// Selects the sessions that accept a redirected message. It travels in the message's origin field.
+struct Redirection: Hashable, Sendable {
+    /// The boot epoch of the node that the message was queued for. Only its former sessions accept the message.
+    var formerNode: UInt64
+    /// The boot epoch of that node's next process if it receives the backlog too, otherwise 0.
+    var restartedNode: UInt64 = 0
+    /// The hash of the only client ID that accepts the message, or 0 for any.
+    var client: UInt64 = 0
+
+    /// No publisher can use packet identifier 0.
+    var encoded: ByteBuffer {
+        var buffer: ByteBuffer = ByteBuffer()
+        let earlier: MessageOrigin.Earlier = MessageOrigin.Earlier(node: self.formerNode, batch: 0, isCopied: false)
+        MessageOrigin(node: self.restartedNode, publisher: self.client, packetID: 0, batch: 0, earlier: earlier)
+            .write(to: &buffer)
+        return buffer
+    }
+
+    /// - Parameter node: the boot epoch of the session's node.
+    func selects(_ session: Session, at node: UInt64, hasIdentity: Bool) -> Bool {
+        guard self.client == 0 || self.client == session.publisherHash else { return false }
+        // The history of an arriving session is not known yet, and without replication none is kept.
+        guard session.phase != .arriving, hasIdentity else { return true }
+        guard let ledger = session.state.ledger, ledger.mayHaveLived(at: self.formerNode) else { return false }
+        // A session that has never left the restarted node gets the backlog directly.
+        return self.restartedNode == 0 || self.restartedNode != node
+            || ledger.homes.contains { $0.node != self.formerNode }
+    }
+}
+
+extension Redirection {
+    /// Fails for the origin of an ordinary message.
+    init?(_ origin: MessageOrigin) {
+        guard origin.packetID == 0, let earlier = origin.earlier else { return nil }
+        self.init(formerNode: earlier.node, restartedNode: origin.node, client: origin.publisher)
+    }
+}
