@@ -21,6 +21,7 @@ package final class ClusterService: Sendable {
     let loop: any EventLoop
     let state: NIOLoopBound<Links>
     private let ring: Ring
+    private let rejection: LinkRejection
     let broker: Broker
     /// What the ring must know of this node's replicas, as tags.
     package let replicaTags: [String: String]
@@ -60,6 +61,7 @@ package final class ClusterService: Sendable {
         broker: Broker,
         state: NIOLoopBound<Links>,
         ring: Ring,
+        rejection: LinkRejection = LinkRejection(),
         linkAddress: SocketAddress,
         replicaTags: [String: String]
     ) {
@@ -67,6 +69,7 @@ package final class ClusterService: Sendable {
         self.loop = broker.linkLoop
         self.state = state
         self.ring = ring
+        self.rejection = rejection
         self.linkAddress = linkAddress
         self.replicaTags = replicaTags
     }
@@ -82,6 +85,9 @@ package final class ClusterService: Sendable {
     }
 
     package var linkPort: Int { self.linkAddress.port ?? 0 }
+
+    /// Whether mismatched link credentials exclude this node from its cluster. Safe on any thread.
+    package var isRejected: Bool { self.rejection.isRejected }
 
     // MARK: Starting and stopping
 
@@ -116,13 +122,16 @@ package final class ClusterService: Sendable {
         }.get()
         if configuration.replicas.count > 0 { try await Self.beginCopies(of: broker, bound, configuration) }
         do {
-            let address = try await loop.flatSubmit {
-                bound.value.hub.listen(host: configuration.bindHost, port: configuration.linkPort)
+            let rejection: LinkRejection = LinkRejection()
+            let address = try await loop.flatSubmit { () -> EventLoopFuture<SocketAddress> in
+                bound.value.hub.rejection = rejection
+                return bound.value.hub.listen(host: configuration.bindHost, port: configuration.linkPort)
             }.get()
             return ClusterService(
                 broker: broker,
                 state: bound,
                 ring: ring,
+                rejection: rejection,
                 linkAddress: address,
                 replicaTags: configuration.replicas.tags
             )

@@ -14,7 +14,8 @@ package struct CheckQuestion: ControlQuestion {
 
     package struct Difference: Codable, Equatable, Sendable {
         package enum Kind: String, Codable, CaseIterable, Sendable {
-            case silent, unlinked, unknown, link, behind, table, retained, clock, backup, replicas, backlog
+            case rejected, dead, silent, unlinked, unknown, link, behind, table, retained, clock, backup, replicas,
+                backlog
         }
 
         package var kind: Kind
@@ -65,16 +66,22 @@ package struct CheckQuestion: ControlQuestion {
 
 extension CheckQuestion.Answer {
     /// - Parameter members: all of the ring. Nodes without links cannot be asked.
-    package init(node: String, _ check: ClusterCheck, members: [Member]) {
+    /// - Parameter dead: The result of `DeadMembers.find`.
+    /// - Parameter isRejected: Whether a key mismatch prevents the node from joining its cluster.
+    package init(node: String, _ check: ClusterCheck, members: [Member], dead: [String] = [], isRejected: Bool = false)
+    {
         let withoutLinks = members.filter(\.isDunlinWithoutLinks).map { member in
             CheckFinding.unlinked(member.name, reason: LinksSection.linkPortIsOff)
         }
-        let findings = withoutLinks + check.findings
+        // A member that died during the check has already been counted.
+        let missing: [CheckFinding] = dead.filter { !check.includes($0) }.map { CheckFinding.dead($0) }
+        let rejection: [CheckFinding] = isRejected ? [.rejected(node)] : []
+        let findings: [CheckFinding] = rejection + missing + withoutLinks + check.findings
         let tallies = check.tallies
         self.node = node
         // If the node has just stopped, even its own report is missing.
         self.isEqual = findings.isEmpty && tallies.members.good > 0
-        self.members = CheckQuestion.Tally(tallies.members, andBad: withoutLinks.count)
+        self.members = CheckQuestion.Tally(tallies.members, andBad: missing.count + withoutLinks.count)
         self.links = CheckQuestion.Tally(tallies.links)
         self.tables = CheckQuestion.Tally(tallies.replicas)
         self.retained = CheckQuestion.Tally(tallies.retained)
@@ -123,6 +130,10 @@ extension CheckQuestion.Difference {
     /// - Parameter asked: the node that was asked, whose members and links were checked.
     fileprivate init(_ finding: CheckFinding, asked: String) {
         switch finding {
+        case .rejected(let name):
+            self.init(.rejected, at: name, "\(name.nodeDisplayName) cannot join because its cluster key does not match")
+        case .dead(let name):
+            self.init(.dead, at: name, "\(name.nodeDisplayName) is dead or unreachable")
         case .silent(let name):
             self.init(.silent, at: name, "\(name.nodeDisplayName) did not respond")
         case .unlinked(let name, let reason):
@@ -211,6 +222,9 @@ extension CheckQuestion.Difference.Kind {
     /// What to do about it.
     fileprivate var advice: String {
         switch self {
+        case .rejected: "Give all nodes the same --cluster-key-file."
+        case .dead:
+            "Restart the node or restore its network. If it will not return, remove it with \"node forget NAME\"."
         case .silent:
             "Check the node's host and log. It may be hung, overloaded, or running a version without this command."
         case .unlinked:

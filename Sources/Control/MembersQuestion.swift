@@ -63,7 +63,7 @@ extension MembersQuestion.Answer {
 }
 
 extension MembersQuestion.Entry {
-    fileprivate init(_ member: Member) {
+    init(_ member: Member) {
         self.name = member.name
         self.address = HostPortText.of(member.address, member.port)
         self.state = "\(member.state)"

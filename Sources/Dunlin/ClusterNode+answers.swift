@@ -59,7 +59,17 @@ extension ClusterNode {
             guard let cluster = status.cluster else {
                 throw ControlFailure("cluster links are disabled on this node (--link-port off)")
             }
-            return CheckQuestion.Answer(node: identity.name, await cluster.check(), members: await ring.members())
+            let check: ClusterCheck = await cluster.check()
+            let dead: [String] = try await DeadMembers.find(ring: ring, cluster: cluster)
+            let members: [Member] = await ring.members()
+            let isRejected: Bool = await ring.isRejected()
+            return CheckQuestion.Answer(
+                node: identity.name,
+                check,
+                members: members,
+                dead: dead,
+                isRejected: isRejected
+            )
         }
         answers.add(TraceQuestion.self) { question in
             guard let part = await broker.trace(question.id, after: question.after ?? 0) else {

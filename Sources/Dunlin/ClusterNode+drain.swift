@@ -57,8 +57,10 @@ extension ClusterNode {
         let others = Set(ClientServers.members(await ring.members()).filter { !$0.isLocal }.map(\.name))
         let (all, left) = await cluster.giveSessionsAway(to: others, within: deadline - .now())
         guard all > 0 || left > 0 else { return }
+        // When the whole cluster stops, no node is expected to accept the sessions.
+        let remaining: [Member] = ClientServers.members(await ring.members()).filter { !$0.isLocal }
         self.logger.log(
-            level: left == 0 ? .notice : .warning,
+            level: left == 0 || remaining.isEmpty ? .notice : .warning,
             "finished migrating offline sessions to other nodes",
             metadata: ["offered": "\(all)", "left": "\(left)"]
         )

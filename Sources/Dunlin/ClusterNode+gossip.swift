@@ -62,9 +62,15 @@ extension ClusterNode {
 
     /// Gives gossip the members that the node knew before its restart, and stores the present ones from now on.
     private static func addAcquaintances(to configuration: inout GossipConfiguration, _ broker: Broker) {
-        configuration.acquaintances = broker.keptMembers.map { .init(name: $0.name, host: $0.host, port: $0.port) }
+        configuration.acquaintances = broker.keptMembers.map {
+            .init(name: $0.name, host: $0.host, port: $0.port, hasLeft: $0.hasLeft)
+        }
         configuration.keepAcquaintances = { acquaintances in
-            broker.keep(members: acquaintances.map { KnownMember(name: $0.name, host: $0.host, port: $0.port) })
+            broker.keep(
+                members: acquaintances.map {
+                    KnownMember(name: $0.name, host: $0.host, port: $0.port, hasLeft: $0.hasLeft)
+                }
+            )
         }
     }
 

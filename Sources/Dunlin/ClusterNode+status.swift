@@ -55,6 +55,9 @@ extension ClusterNode {
     /// It has begun to serve clients. It may have ended since.
     package var isServing: Bool { self.state.withLock(\.isServing) }
 
+    /// Whether a mismatched key or certificate excludes the node from its cluster.
+    package func isRejected() async -> Bool { await StatusCollector.isRejected(ring: self.ring, cluster: self.cluster) }
+
     /// Address and port of each open listener by its name, with those for other nodes as `gossip` and `link`.
     public var addresses: [String: String] {
         let names = Set(self.configuration.broker.listeners.map(\.name))

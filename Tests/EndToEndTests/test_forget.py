@@ -120,8 +120,8 @@ def test_the_survivor_of_a_pair_is_reported_until_its_forgotten_partner_resumes(
     until(lambda: status(first)["replicas"]["copies"][0]["sessions"] == 1, "the session is replicated")
     second.pause()
     wait_for_state(first, second.name, "dead")
-    until(lambda: findings(first) == {("backup", first.name)}, "the survivor has no replica")
-    assert check(first, status=1)["members"] == tally(1)
+    until(lambda: findings(first) == {("backup", first.name), ("dead", second.name)}, "the survivor has no replica")
+    assert check(first, status=1)["members"] == tally(1, 2)
     assert forget(first, second.name).returncode == 0
     second.process.send_signal(signal.SIGCONT)
     wait_for_state(first, second.name, "alive")
@@ -131,5 +131,5 @@ def test_the_survivor_of_a_pair_is_reported_until_its_forgotten_partner_resumes(
 def test_check_reports_fewer_replicas_than_configured(cluster: Cluster) -> None:
     first, second, third = start(cluster, 3, replicas=2)
     kill(third, first, second)
-    expected = {("replicas", first.name), ("replicas", second.name)}
+    expected = {("replicas", first.name), ("replicas", second.name), ("dead", third.name)}
     until(lambda: findings(first) == expected, "each survivor lacks one replica")

@@ -1,5 +1,9 @@
 /// A fault that a check of the cluster has found.
 package enum CheckFinding: Hashable, Sendable {
+    /// A key mismatch prevents the asking node from joining its cluster.
+    case rejected(String)
+    /// A member has failed and has not been forgotten.
+    case dead(String)
     /// A member did not answer.
     case silent(String)
     /// A member could not be asked, as the asking node has no link to it.

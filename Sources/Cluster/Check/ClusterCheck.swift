@@ -107,6 +107,9 @@ package struct ClusterCheck: Sendable {
         package var retained = Tally()
     }
 
+    /// Whether `tallies.members` counts this member.
+    package func includes(_ name: String) -> Bool { self.answers.contains(where: { $0.name == name }) }
+
     /// The number of the asking node's retained messages.
     package var retainedCount: UInt64 { self.reports.first?.report.retainedCount ?? 0 }
 

@@ -11,6 +11,8 @@ package struct NodeSection: StatusSection {
     package var acceptsClients: Bool?
     /// When each listener's certificate expires, in seconds since the Unix epoch; nil if none has one.
     package var certificateExpiry: [String: Int]?
+    /// A mismatched key or certificate excludes the node from its cluster. Nil from nodes of older releases.
+    package var isRejected: Bool?
 
     package enum CodingKeys: String, CodingKey {
         case name, release
@@ -19,10 +21,12 @@ package struct NodeSection: StatusSection {
         case listeners
         case acceptsClients = "accepts_clients"
         case certificateExpiry = "certificate_expiry"
+        case isRejected = "rejected"
     }
 
     package var text: String {
-        let rows = [("up", StatusText.duration(seconds: self.uptimeSeconds)), ("boot epoch", "\(self.bootEpoch)")]
+        var rows = [("up", StatusText.duration(seconds: self.uptimeSeconds)), ("boot epoch", "\(self.bootEpoch)")]
+        if self.isRejected == true { rows.append(("rejected", "the cluster key or link certificate does not match")) }
         let listeners = self.listeners.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
         return StatusText.section("node \(self.name), Dunlin \(self.release)", rows + listeners)
     }

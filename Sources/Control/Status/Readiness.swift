@@ -4,12 +4,18 @@ package enum Readiness {
         case takesNoClients
         case storage
         case behind
+        case rejected
 
         fileprivate var words: String {
             switch self {
             case .takesNoClients: "the node is starting or stopping and does not accept clients"
             case .storage: "storage writes are failing; see the log"
             case .behind: "the node is not in sync with any peer that started before it"
+            case .rejected:
+                """
+                the node cannot join because its cluster key or link certificate does not match the other nodes'; \
+                check --cluster-key-file and --link-tls-ca
+                """
             }
         }
     }
@@ -21,6 +27,7 @@ package enum Readiness {
         var findings: [Finding] = []
         if status.node.acceptsClients != true { findings.append(.takesNoClients) }
         if status.storage?.failing == true { findings.append(.storage) }
+        if status.node.isRejected == true { findings.append(.rejected) }
         // What began later has nothing yet that this node lacks.
         let peers = status.links?.peers.filter { $0.state != .unlinked && $0.bootEpoch < status.node.bootEpoch } ?? []
         if !peers.isEmpty, !peers.contains(where: \.inStep) { findings.append(.behind) }

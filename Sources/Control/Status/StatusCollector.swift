@@ -25,6 +25,12 @@ package struct StatusCollector: Sendable {
         self.ring = ring
     }
 
+    /// Whether a mismatched key or certificate excludes the node from its cluster. Does not wait for a shard.
+    package static func isRejected(ring: GossipNode?, cluster: ClusterService?) async -> Bool {
+        if cluster?.isRejected == true { return true }
+        return await ring?.isRejected() ?? false
+    }
+
     package func answer() async throws -> StatusQuestion.Answer {
         let status = try await self.broker.status()
         let members = await self.ring?.members() ?? []
@@ -41,6 +47,7 @@ package struct StatusCollector: Sendable {
             ),
             broker: BrokerSection(status)
         )
+        answer.node.isRejected = await Self.isRejected(ring: self.ring, cluster: self.cluster)
         answer.storage = self.broker.storageStatus.map { StorageSection($0) }
         guard let ring = self.ring else { return answer }
         answer.gossip = GossipSection(members: members, statistics: await ring.statistics())

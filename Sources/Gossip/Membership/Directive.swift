@@ -24,7 +24,8 @@ struct StreamID: Hashable, Sendable {
 enum Notice: Equatable, Sendable {
     /// One attempt has failed.
     case seedFailed(seed: Int, reason: String)
-    case seedSilent(seed: Int, attempts: Int, reason: String, isAlone: Bool)
+    /// `isPersistent` is false while the seed may still be starting.
+    case seedSilent(seed: Int, attempts: Int, reason: String, isAlone: Bool, isPersistent: Bool)
     case seedAnswered(seed: Int)
     case answersOnlyStreams(name: String, address: String)
     case incompatible(from: String)

@@ -10,6 +10,7 @@ struct Call: Sendable {
 struct Acquaintance: Equatable, Sendable {
     let name: String
     let address: NodeAddress
+    var hasLeft: Bool = false
 }
 
 /// Calling members that are gone. The ping names its target, so that another node that has the address by now ignores
@@ -70,9 +71,22 @@ extension Instance {
     /// agents are left out: one that has left does not want to be called back.
     var acquaintances: [Acquaintance] {
         let here = self.peers.values.filter { $0.isActive && $0.bootEpoch != nil }.sorted { $0.name < $1.name }
-        let all =
-            here.lazy.map { Acquaintance(name: $0.name, address: $0.address) }
-            + self.absentees.all.reversed().map { Acquaintance(name: $0.name, address: $0.address) }
+        var all: [Acquaintance] = here.map { Acquaintance(name: $0.name, address: $0.address) }
+        for absentee in self.absentees.all.reversed() {
+            all.append(
+                Acquaintance(name: absentee.name, address: absentee.address, hasLeft: self.hasLeft(absentee.name))
+            )
+        }
         return Array(all.prefix(Self.acquaintancesMax))
+    }
+
+    /// The members from before this node's restart that had not left and have not responded since.
+    var missingStoredMembers: [String] {
+        self.absentees.all.map(\.name).filter { self.peers[$0] == nil && !self.hasLeft($0) }
+    }
+
+    private func hasLeft(_ name: String) -> Bool {
+        if let peer: Peer = self.peers[name] { return peer.state == .left }
+        return self.settings.acquaintances.contains(where: { $0.name == name && $0.hasLeft })
     }
 }

@@ -24,8 +24,10 @@ extension Instance {
     /// merge this way.
     private static let recheck = TimeAmount.seconds(30)
     private static let recheckAlone = TimeAmount.seconds(1)
-    /// A seed that is silent for longer is worth a warning. Nodes that are started together find each other before.
+    /// A seed that is silent for longer is worth a notice. Nodes that are started together find each other before.
     private static let silenceMax = TimeAmount.seconds(1)
+    /// How much later than this node a seed may start without causing a warning.
+    private static let startupGrace: TimeAmount = .seconds(10)
     /// The time between two notices about one seed: for a node that is alone and needs it, and for one that is in a
     /// ring.
     private static let noticeDistance = TimeAmount.seconds(60)
@@ -147,11 +149,22 @@ extension Instance {
         self.seeds[index].silentSince = silentSince
         let isAlone = self.activeCount == 0
         let distance = isAlone ? Self.noticeDistance : Self.noticeDistanceInRing
-        guard seed.lastNotice.map({ self.now - $0 >= distance }) ?? (self.now - silentSince >= Self.silenceMax) else {
+        let graceEnd: NIODeadline = silentSince + Self.startupGrace
+        var due: NIODeadline = silentSince + Self.silenceMax
+        if let last: NIODeadline = seed.lastNotice { due = isAlone && last < graceEnd ? graceEnd : last + distance }
+        guard self.now >= due else {
             return self.notice(.seedFailed(seed: index, reason: seed.lastReason))
         }
         self.seeds[index].lastNotice = self.now
-        self.notice(.seedSilent(seed: index, attempts: seed.failures, reason: seed.lastReason, isAlone: isAlone))
+        self.notice(
+            .seedSilent(
+                seed: index,
+                attempts: seed.failures,
+                reason: seed.lastReason,
+                isAlone: isAlone,
+                isPersistent: self.now >= graceEnd
+            )
+        )
     }
 
     private mutating func settle(_ index: Int) {

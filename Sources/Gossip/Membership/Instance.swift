@@ -287,6 +287,7 @@ struct Instance: Sendable {
         let known = self.peers.updateValue(peer, forKey: peer.name)
         self.uncount(known)
         if known?.isActive != peer.isActive || known?.address != peer.address { self.onMoved(peer) }
+        if known?.state == .dead, peer.state == .left { self.acquaintancesChanges += 1 }
         if peer.state == .alive { self.aliveCount += 1 }
         if peer.isActive { self.activeCount += 1 }
         if peer.state == .dead { self.deadCount += 1 }

@@ -34,11 +34,14 @@ package struct GossipConfiguration: Sendable {
         /// An address literal.
         package var host: String
         package var port: Int
+        /// Whether the member has left the cluster gracefully.
+        package var hasLeft: Bool
 
-        package init(name: String, host: String, port: Int) {
+        package init(name: String, host: String, port: Int, hasLeft: Bool = false) {
             self.name = name
             self.host = host
             self.port = port
+            self.hasLeft = hasLeft
         }
     }
 

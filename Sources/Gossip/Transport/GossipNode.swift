@@ -116,6 +116,23 @@ package final class GossipNode: Sendable {
         await self.onLoop { $0.instance?.members ?? [] } ?? []
     }
 
+    /// The members from before this node's restart that had not left and have not responded since.
+    package func missingStoredMembers() async -> [String] {
+        let names: [String]? = await self.onLoop { (shell: GossipShell) -> [String] in
+            shell.instance?.missingStoredMembers ?? []
+        }
+        return names ?? []
+    }
+
+    /// Whether this node is alone because its cluster key does not match the cluster's.
+    package func isRejected() async -> Bool {
+        let isRejected: Bool? = await self.onLoop { (shell: GossipShell) -> Bool in
+            guard let instance: Instance = shell.instance, instance.activeCount == 0 else { return false }
+            return shell.keyMismatches.isRejected(hasJoined: instance.hasMetOthers, now: .now())
+        }
+        return isRejected ?? false
+    }
+
     package func statistics() async -> GossipStatistics {
         await self.onLoop { $0.statistics } ?? GossipStatistics()
     }

@@ -32,7 +32,11 @@ extension GossipShell {
         let acquaintances = instance.acquaintances
         guard acquaintances != self.keeping.kept else { return }
         self.keeping.kept = acquaintances
-        keep(acquaintances.map { .init(name: $0.name, host: $0.address.host, port: Int($0.address.port)) })
+        keep(
+            acquaintances.map {
+                .init(name: $0.name, host: $0.address.host, port: Int($0.address.port), hasLeft: $0.hasLeft)
+            }
+        )
     }
 }
 
@@ -42,6 +46,6 @@ extension Acquaintance {
         guard let port = UInt16(exactly: acquaintance.port), port > 0,
             let address = NodeAddress(literal: acquaintance.host, port: port)
         else { return nil }
-        self.init(name: acquaintance.name, address: address)
+        self.init(name: acquaintance.name, address: address, hasLeft: acquaintance.hasLeft)
     }
 }

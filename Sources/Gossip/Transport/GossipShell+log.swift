@@ -40,9 +40,9 @@ extension GossipShell {
                 "seed has not responded yet",
                 metadata: ["seed": "\(self.describe(seed: index))", "reason": "\(reason)"]
             )
-        case .seedSilent(let index, let attempts, let reason, let isAlone):
+        case .seedSilent(let index, let attempts, let reason, let isAlone, let isPersistent):
             self.logger.log(
-                level: isAlone ? .warning : .notice,
+                level: isAlone && isPersistent ? .warning : .notice,
                 isAlone ? "cannot join through seed; retrying" : "seed is unresponsive; retrying",
                 metadata: ["seed": "\(self.describe(seed: index))", "reason": "\(reason)", "attempts": "\(attempts)"]
             )

@@ -34,6 +34,7 @@ extension GossipShell {
         } catch {
             self.counted.packetsReceived += 1
             self.counted.bytesReceived += packet.count
+            if error.isKeyMismatch { self.keyMismatches.onMismatchedRequest() }
             self.count(error, from: "\(source)")
             return nil
         }

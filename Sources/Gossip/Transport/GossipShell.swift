@@ -30,6 +30,7 @@ final class GossipShell {
     var counted = GossipStatistics()
     /// The label and the keys that are in force.
     var sealing: Sealing
+    var keyMismatches: KeyMismatches = KeyMismatches(now: .now())
     /// The nonces of received packets, to recognise copies.
     var nonces = NonceWindow()
     var generator = SystemRandomNumberGenerator()
@@ -270,7 +271,12 @@ final class GossipShell {
     }
 
     private func open(_ id: StreamID, _ address: NodeAddress, _ bytes: [UInt8], _ timeout: TimeAmount) {
-        let handler = OutboundStreamHandler(shell: self, bytes: bytes) { outcome in
+        let handler = OutboundStreamHandler(shell: self, address: address, bytes: bytes) { outcome in
+            switch outcome {
+            case .success: self.keyMismatches.onResponse(from: address)
+            case .failure(.unreachable): self.keyMismatches.onUnreachable(address)
+            case .failure(.refused): break
+            }
             self.drive { $0.onStream(id, outcome, now: $1) }
         }
         guard let target = self.reachable(address) else {

@@ -48,6 +48,7 @@ final class InboundStreamHandler: ChannelInboundHandler {
         } catch {
             _ = self.shell.streamBytesChanged(source, by: self.decoder.bufferedBytes - before)
             self.shell.malformedStream(error, from: context.channel.remoteAddress)
+            if error.isKeyMismatch { self.shell.keyMismatches.onMismatchedRequest() }
             self.end(context, error.answer?.encoded())
         }
     }
@@ -87,14 +88,21 @@ final class OutboundStreamHandler: ChannelInboundHandler {
     typealias OutboundOut = ByteBuffer
 
     private let shell: GossipShell
+    private let address: NodeAddress
     private let bytes: [UInt8]
     private let onOutcome: (Result<Message, StreamFailure>) -> Void
     private var decoder: StreamDecoder
     private var isDone = false
 
     /// - Parameter bytes: The message; label and encryption are put around it when the stream is up.
-    init(shell: GossipShell, bytes: [UInt8], onOutcome: @escaping (Result<Message, StreamFailure>) -> Void) {
+    init(
+        shell: GossipShell,
+        address: NodeAddress,
+        bytes: [UInt8],
+        onOutcome: @escaping (Result<Message, StreamFailure>) -> Void
+    ) {
         self.shell = shell
+        self.address = address
         self.bytes = bytes
         self.onOutcome = onOutcome
         self.decoder = StreamDecoder(sealing: shell.sealing, isAnswer: true)
@@ -112,6 +120,7 @@ final class OutboundStreamHandler: ChannelInboundHandler {
             self.end(.success(message))
         } catch {
             self.shell.malformedStream(error, from: context.channel.remoteAddress)
+            if error.isKeyMismatch { self.shell.keyMismatches.onMismatchedResponse(from: self.address, now: .now()) }
             self.end(.failure(.refused(error.reason)))
         }
         context.close(promise: nil)

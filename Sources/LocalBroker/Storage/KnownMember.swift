@@ -3,16 +3,21 @@ import NIOCore
 /// A cluster member that this broker has met, and its address.
 package struct KnownMember: Sendable, Hashable {
     static let settingName = "members"
+    /// Precedes the name on an additional line for a member that has left. Earlier releases skip it as malformed.
+    private static let leftPrefix: String = "left - "
 
     package var name: String
     /// An IP address.
     package var host: String
     package var port: Int
+    /// Whether the member has left the cluster gracefully.
+    package var hasLeft: Bool
 
-    package init(name: String, host: String, port: Int) {
+    package init(name: String, host: String, port: Int, hasLeft: Bool = false) {
         self.name = name
         self.host = host
         self.port = port
+        self.hasLeft = hasLeft
     }
 
     /// Reads a line of `setting`; nil if it is malformed.
@@ -23,13 +28,22 @@ package struct KnownMember: Sendable, Hashable {
     }
 
     static func read(_ setting: Stored.Setting) -> [KnownMember] {
-        setting.value.split(separator: "\n").compactMap { KnownMember($0) }
+        let lines: [Substring] = setting.value.split(separator: "\n")
+        return lines.compactMap { (line: Substring) -> KnownMember? in
+            guard var member: KnownMember = KnownMember(line) else { return nil }
+            let marker: String = Self.leftPrefix + member.name
+            member.hasLeft = lines.contains(where: { $0 == marker })
+            return member
+        }
     }
 
     /// Stores all members in one value, with a line for each: host, port and name. Our nodes' names have no line ends.
     static func setting(_ members: [KnownMember]) -> Stored.Setting {
         let lines = members.filter { !$0.name.isEmpty && !$0.name.contains(where: \.isNewline) }
-            .map { "\($0.host) \($0.port) \($0.name)" }
+            .flatMap { (member: KnownMember) -> [String] in
+                let line: String = "\(member.host) \(member.port) \(member.name)"
+                return member.hasLeft ? [line, Self.leftPrefix + member.name] : [line]
+            }
         return Stored.Setting(name: self.settingName, value: lines.joined(separator: "\n"))
     }
 }

@@ -8,7 +8,7 @@ struct CheckCommand: ParsableCommand {
         commandName: "check",
         abstract: "Check that all cluster members have consistent state.",
         discussion:
-            "Exit status: 0 if the cluster is consistent, 1 if members differ or do not respond, 2 if the check could not run."
+            "Exit status: 0 if the cluster is consistent, 1 if members differ, are dead or do not respond, 2 if the check could not run."
     )
 
     private static let couldNotCheck = ExitCode(2)

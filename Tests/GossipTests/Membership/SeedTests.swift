@@ -99,7 +99,7 @@ struct SeedTests {
         #expect(Self.opened(instance.onResolved(seed: 0, own, now: again)).isEmpty)
     }
 
-    @Test("a silent seed is worth a warning after a second to a node that is alone, then once a minute")
+    @Test("a silent seed is worth a warning after ten seconds to a node that is alone, then once a minute")
     func silence() throws {
         var instance = Self.instance()
         _ = instance.start(now: Self.start)
@@ -108,13 +108,13 @@ struct SeedTests {
         while now < Self.start + .minutes(10) {
             let failure = Result<[NodeAddress], StreamFailure>.failure(.unreachable("unknown name"))
             for directive in instance.onResolved(seed: 0, failure, now: now) {
-                if case .notice(.seedSilent(0, _, "unknown name", isAlone: true)) = directive {
+                if case .notice(.seedSilent(0, _, "unknown name", isAlone: true, isPersistent: true)) = directive {
                     warnings.append(now - Self.start)
                 }
             }
             now = try #require(Self.nextLookUp(&instance))
         }
         #expect((8...10).contains(warnings.count))
-        #expect((TimeAmount.seconds(1)...TimeAmount.seconds(2)).contains(try #require(warnings.first)))
+        #expect((TimeAmount.seconds(10)...TimeAmount.seconds(20)).contains(try #require(warnings.first)))
     }
 }

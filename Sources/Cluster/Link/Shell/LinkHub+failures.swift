@@ -16,6 +16,9 @@ extension LinkHub {
         var metadata: Logger.Metadata = [
             "peer": "\(peer?.nodeDisplayName ?? "?")", "address": "\(host)", "reason": "\(error)",
         ]
+        if peer == nil, error.code == .refused, !self.refusals.record(error.detail, now: self.loop.now) {
+            return self.logger.debug("link refused or closed", metadata: metadata)
+        }
         if peer == nil || error.code == .handshake {
             let caller = peer.map { "\(host) \($0)" } ?? host
             guard let failures = self.failures.onFailure(of: caller, now: self.loop.now) else { return }

@@ -39,6 +39,7 @@ extension LinkHub {
 
     /// A peer has caught up further, or is gone.
     func onProgress() {
+        if self.rejection.isRejected { self.rejection.update(from: self) }
         guard self.firstSync != nil, self.isInStep, self.knowsAllMembers else { return }
         // A copy may have sessions that had left its owner. They must not be given out again.
         guard self.failover.standsInFor == nil || self.failover.untoldPeers.isEmpty else { return }

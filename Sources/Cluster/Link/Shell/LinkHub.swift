@@ -43,6 +43,8 @@ package final class LinkHub {
     var credentials: LinkCredentials
     private var strangers: StrangerLimit
     var failures = FailureLog()
+    var refusals: RefusalHistory = RefusalHistory()
+    var rejection: LinkRejection = LinkRejection()
     var failureCounts = LinkFailures()
     /// Counters of links that are closed for good, so that totals never fall.
     var past = LinkStatistics()

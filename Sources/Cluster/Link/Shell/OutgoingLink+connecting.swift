@@ -73,16 +73,18 @@ extension OutgoingLink {
         guard let words = LinkHandshakeFailure.words(ofOpener: error, self.credentials.kind, tried: tried) else {
             return
         }
-        self.hub.onFailure(LinkError(.handshake, words), peer: self.name, address: self.address)
+        self.onHandshakeFailed(words)
         self.onDown(.other, words, wasConnected: false)
     }
 
     /// The called node closed the connection instead of answering.
     func onUnanswered() {
-        self.hub.onFailure(
-            LinkError(.handshake, LinkHandshakeFailure.unanswered),
-            peer: self.name,
-            address: self.address
-        )
+        self.onHandshakeFailed(LinkHandshakeFailure.unanswered)
+    }
+
+    private func onHandshakeFailed(_ reason: String) {
+        self.failedHandshakes += 1
+        self.hub.rejection.update(from: self.hub)
+        self.hub.onFailure(LinkError(.handshake, reason), peer: self.name, address: self.address)
     }
 }

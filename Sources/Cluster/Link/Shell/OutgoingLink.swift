@@ -60,6 +60,8 @@ package final class OutgoingLink: LinkOpener {
     private(set) var changedAt: NIODeadline
     /// Why there is no link, in words; `nil` if there is one, or the first attempt is not over.
     var failure: String?
+    /// The number of failed handshakes since the link was last up.
+    var failedHandshakes: Int = 0
 
     // The present connection.
     /// The member that carries it; nil if it is direct or there is none.
@@ -261,6 +263,7 @@ package final class OutgoingLink: LinkOpener {
         self.phase = .up
         self.changedAt = self.hub.loop.now
         self.failure = nil
+        self.failedHandshakes = 0
         self.connects += 1
         self.lastRefusal = nil
         self.connector.onUp(isDirect: self.via == nil)

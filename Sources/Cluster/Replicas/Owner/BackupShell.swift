@@ -19,6 +19,8 @@ final class BackupShell {
     private static let timerDistance = TimeAmount.milliseconds(200)
     /// With `reject`, how long clients wait for a backup: another one may just be taking the place of one that is gone.
     private static let rejectTime = TimeAmount.seconds(1)
+    /// How long replacing a replica node that stops gracefully may take without causing a warning.
+    private static let replacementGrace: TimeAmount = .seconds(10)
 
     private let hub: LinkHub
     private let gate: CopyGate
@@ -39,6 +41,10 @@ final class BackupShell {
     private var isOver = false
     /// The backup that was won or lost last, for the log.
     private var lastChange: Logger.Metadata = [:]
+    /// Whether the replica node that was lost last is stopping gracefully.
+    private var isLossPlanned: Bool = false
+    /// When a planned loss of the last in-sync replica becomes a warning.
+    private var warningDue: NIODeadline?
 
     /// Since when there has been no backup in step; nil if there is one.
     private var aloneSince: NIODeadline?
@@ -165,6 +171,10 @@ final class BackupShell {
         self.updateMembers()
         guard self.hasBegun else { return }
         self.carryOut(self.backups.onTime(self.hub.loop.now))
+        if let due: NIODeadline = self.warningDue, self.hub.loop.now >= due, !self.isStopping {
+            self.warningDue = nil
+            self.logMissingReplica(level: .warning)
+        }
         if self.withoutReplica == .reject, self.backups.isAlone {
             self.refuse(since: self.hub.loop.now - Self.rejectTime)
         }
@@ -223,6 +233,8 @@ final class BackupShell {
                 self.hub.failover.succession?.tellOfBackups()
             case .givenUp(let name, let ending):
                 self.lastChange = ["peer": "\(name)", "reason": "\(ending.words)"]
+                let isDraining: Bool = self.tags[name]?[ClusterService.drainingTag] != nil
+                self.isLossPlanned = isDraining || ending == .refused(.unwilling)
                 // A copy that differs is a fault, of a disk or of this program.
                 let level = ending == .refused(.different) ? Logger.Level.warning : .debug
                 self.hub.logger.log(level: level, "stopped replicating to a node", metadata: self.lastChange)
@@ -267,19 +279,25 @@ final class BackupShell {
         let now = self.hub.loop.now
         if let since = self.aloneSince.take() {
             self.aloneBefore = self.aloneBefore + (now - since)
+            self.warningDue = nil
             self.hub.logger.notice("replica is in sync", metadata: self.lastChange)
         } else {
             self.aloneSince = now
             // Storage must record that the former replica lacks acknowledged batches.
             self.wakeStorage()
-            let consequence =
-                switch self.withoutReplica {
-                case .degrade: "acknowledged messages are stored only on this node until a replica is in sync"
-                case .wait: "not acknowledging persistent messages until a replica is in sync"
-                case .reject: "rejecting persistent messages until a replica is in sync"
-                }
-            self.hub.logger.warning("no in-sync replica; \(consequence)", metadata: self.lastChange)
+            self.warningDue = self.isLossPlanned ? now + Self.replacementGrace : nil
+            self.logMissingReplica(level: self.isLossPlanned ? .notice : .warning)
         }
+    }
+
+    private func logMissingReplica(level: Logger.Level) {
+        let consequence =
+            switch self.withoutReplica {
+            case .degrade: "acknowledged messages are stored only on this node until a replica is in sync"
+            case .wait: "not acknowledging persistent messages until a replica is in sync"
+            case .reject: "rejecting persistent messages until a replica is in sync"
+            }
+        self.hub.logger.log(level: level, "no in-sync replica; \(consequence)", metadata: self.lastChange)
     }
 
     /// Without the copies that this node keeps. Nil before copies have begun.
