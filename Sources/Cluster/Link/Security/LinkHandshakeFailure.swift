@@ -13,6 +13,9 @@ enum LinkHandshakeFailure {
 
     // MARK: The called side
 
+    /// Also happens when the initiator stops or selects another replica node while it is connecting.
+    static let abandoned: String = "the initiator closed the connection during the handshake"
+
     /// What is wrong with the first bytes of an opener.
     ///
     /// - Parameter kind: the credentials of this node.
@@ -38,7 +41,7 @@ enum LinkHandshakeFailure {
     /// - Returns: nil if the error is not about the handshake.
     static func words(ofCalled error: any Error, _ kind: LinkCredentials.Kind) -> String? {
         guard kind != .none else { return nil }
-        if Self.isEnd(error) { return "the initiator closed the connection during the handshake" }
+        if Self.isEnd(error) { return Self.abandoned }
         guard let reason = Self.reason(error) else { return nil }
         if reason.contains("psk identity not found") {
             // The opener may have other keys, which it tries next.

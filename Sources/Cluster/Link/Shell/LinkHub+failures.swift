@@ -16,7 +16,8 @@ extension LinkHub {
         var metadata: Logger.Metadata = [
             "peer": "\(peer?.nodeDisplayName ?? "?")", "address": "\(host)", "reason": "\(error)",
         ]
-        if peer == nil, error.code == .refused, !self.refusals.record(error.detail, now: self.loop.now) {
+        let mayBeTransient: Bool = error.code == .refused || error.detail == LinkHandshakeFailure.abandoned
+        if peer == nil, mayBeTransient, !self.refusals.record("\(host) \(error.detail)", now: self.loop.now) {
             return self.logger.debug("link refused or closed", metadata: metadata)
         }
         if peer == nil || error.code == .handshake {
