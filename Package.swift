@@ -76,7 +76,7 @@ let package = Package(
             name: "LocalBroker",
             dependencies: [
                 "Protocol", "Support", nioCore, nioPosix, nioTLS, nioSSL, x509, swiftASN1, crypto, cryptoExtras, jwtKit,
-                logging, serviceLifecycle, "CDunlinPrefetch", "CDunlinSQLite",
+                nioHTTP1, logging, serviceLifecycle, "CDunlinPrefetch", "CDunlinSQLite",
             ],
             swiftSettings: settings
         ),

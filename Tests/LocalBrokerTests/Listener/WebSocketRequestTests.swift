@@ -1,3 +1,5 @@
+import NIOCore
+import NIOEmbedded
 import TestSupport
 import Testing
 
@@ -14,27 +16,35 @@ struct WebSocketRequestTests {
         var origins = WebSocketOrigins.any
     }
 
-    /// - Parameters:
-    ///   - from: how many of the bytes were judged before.
-    ///   - count: how many are there; all if nil.
-    static func judge(
+    /// The verdict, or nil for an incomplete request, and the bytes that followed the request in its last read.
+    static func read(
         _ bytes: [UInt8],
-        from: Int = 0,
-        count: Int? = nil,
+        inPiecesOf size: Int = 1 << 20,
         path: String = "/mqtt",
         origins: WebSocketOrigins = .any
-    ) -> WebSocketRequest.Verdict {
-        bytes.withUnsafeBytes { bytes in
-            let bytes = UnsafeRawBufferPointer(rebasing: bytes[..<(count ?? bytes.count)])
-            return WebSocketRequest.judge(bytes, from: from, path: path, origins: origins)
+    ) throws -> (verdict: WebSocketRequest.Verdict?, rest: String) {
+        var result: (verdict: WebSocketRequest.Verdict?, rest: String) = (nil, "")
+        let reader = WebSocketRequestReader(
+            path: path,
+            origins: origins,
+            mayBuffer: { _ in true },
+            onVerdict: { verdict, rest in result = (verdict, String(buffer: rest)) }
+        )
+        let channel = EmbeddedChannel()
+        try channel.pipeline.syncOperations.addHandler(reader)
+        for start in stride(from: 0, to: bytes.count, by: size) where result.verdict == nil {
+            try channel.writeInbound(ByteBuffer(bytes: bytes[start..<min(start + size, bytes.count)]))
         }
+        let isClean = try channel.finish().isClean
+        #expect(isClean)
+        return result
     }
 
-    static func status(_ verdict: WebSocketRequest.Verdict) -> Int {
+    static func status(_ verdict: WebSocketRequest.Verdict?) -> Int {
         switch verdict {
-        case .incomplete: 0
-        case .accept: 101
-        case .refuse(let status, _): status
+        case .none: 0
+        case .some(.accept): 101
+        case .some(.refuse(let status, _)): status
         }
     }
 
@@ -81,7 +91,7 @@ struct WebSocketRequestTests {
         ),
         Case(testDescription: "another path", request: Self.right("GET /other HTTP/1.1", [:]), status: 404),
         Case(testDescription: "a longer path", request: Self.right("GET /mqtt/a HTTP/1.1", [:]), status: 404),
-        Case(testDescription: "no path", request: Self.right("GET ?a HTTP/1.1", [:]), status: 404),
+        Case(testDescription: "no path", request: Self.right("GET ?a HTTP/1.1", [:]), status: 400),
         Case(testDescription: "POST", request: Self.right("POST /mqtt HTTP/1.1", [:]), status: 405),
         Case(testDescription: "HTTP/1.0", request: Self.right("GET /mqtt HTTP/1.0", [:]), status: 400),
         Case(testDescription: "HTTP/0.9", request: "GET /mqtt\r\n\r\n", status: 400),
@@ -157,7 +167,11 @@ struct WebSocketRequestTests {
         Case(testDescription: "CR alone", request: "GET /mqtt HTTP/1.1\rX", status: 400),
         Case(testDescription: "MQTT", request: "\u{10}\u{0C}\u{0}\u{4}MQTT", status: 400),
         Case(testDescription: "TLS", request: "\u{16}\u{3}\u{1}", status: 400),
-        Case(testDescription: "an empty line", request: "\r\n\r\n", status: 400),
+        Case(
+            testDescription: "an empty line first",
+            request: "\r\n" + Self.right("GET /mqtt HTTP/1.1", [:]),
+            status: 101
+        ),
         Case(testDescription: "SSH, which waits for an answer", request: "SSH-2.0-x\r\n", status: 400),
         Case(testDescription: "mail, which waits for an answer", request: "EHLO h\r\n", status: 400),
         Case(testDescription: "a proxy's header alone", request: "PROXY UNKNOWN\r\n", status: 400),
@@ -189,35 +203,24 @@ struct WebSocketRequestTests {
     }
 
     @Test("each request gets its status, in whatever pieces it comes", arguments: cases)
-    func verdict(of example: Case) {
+    func verdict(of example: Case) throws {
         let bytes = Array(example.request.utf8)
-        #expect(Self.status(Self.judge(bytes, path: example.path, origins: example.origins)) == example.status)
-        // Byte by byte, what was judged before is not looked at again.
-        var verdict = WebSocketRequest.Verdict.incomplete
-        var length = 0
-        while verdict == .incomplete, length < bytes.count {
-            verdict = Self.judge(
-                bytes,
-                from: length,
-                count: length + 1,
-                path: example.path,
-                origins: example.origins
-            )
-            length += 1
+        for size in [bytes.count, bytes.count < 1000 ? 1 : 61] {
+            let result = try Self.read(bytes, inPiecesOf: size, path: example.path, origins: example.origins)
+            #expect(Self.status(result.verdict) == example.status)
         }
-        #expect(Self.status(verdict) == example.status)
     }
 
     @Test(
         "what is no HTTP is told what it looks like",
         arguments: [
             ([0x16, 0x03, 0x01], "TLS"), ([0x10, 0x0C, 0x00, 0x04], "MQTT"), (Array("SSH-2.0-x\r\n".utf8), "SSH"),
-            ([0x0D, 0x0A, 0x0D, 0x0A, 0x00, 0x0D, 0x0A, 0x51], "--ws-proxy-protocol"),
+            ([0x0D, 0x0A, 0x0D, 0x0A, 0x00, 0x0D, 0x0A, 0x51, 0x55, 0x49, 0x54, 0x0A], "--ws-proxy-protocol"),
             (Array("PROXY TCP4 10.0.0.1 10.0.0.2 1 2\r\nGET /mqtt HTTP/1.1\r\n\r\n".utf8), "--ws-proxy-protocol"),
         ] as [([UInt8], String)]
     )
-    func foreign(bytes: [UInt8], text: String) {
-        guard case .refuse(400, let reason) = Self.judge(bytes) else {
+    func foreign(bytes: [UInt8], text: String) throws {
+        guard case .refuse(400, let reason)? = try Self.read(bytes).verdict else {
             Issue.record("it was not refused")
             return
         }
@@ -229,11 +232,13 @@ struct WebSocketRequestTests {
     func answer() throws {
         #expect(WebSocketRequest.acceptKey(TestWebSocket.key) == "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=")
         let request = Self.right("GET /mqtt HTTP/1.1", ["Sec-WebSocket-Protocol": "x, mqttv3.1, mqtt"])
-        guard case .accept(let response, let length) = Self.judge(Array((request + "rest").utf8)) else {
+        let rest = String(repeating: "rest", count: WebSocketRequest.lengthMax / 4)
+        let result = try Self.read(Array((request + rest).utf8))
+        guard case .accept(let response)? = result.verdict else {
             Issue.record("the request was not accepted")
             return
         }
-        #expect(length == request.utf8.count)
+        #expect(result.rest == rest)
         #expect(
             response
                 == "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
@@ -242,7 +247,7 @@ struct WebSocketRequestTests {
     }
 
     @Test("a request with any bytes changed in it is judged", arguments: 1...100)
-    func fuzz(seed: UInt64) {
+    func fuzz(seed: UInt64) throws {
         var generator = SplitMix64(seed: seed)
         let right = Array(Self.right("GET /mqtt HTTP/1.1", [:]).utf8)
         for _ in 0..<50 {
@@ -255,7 +260,7 @@ struct WebSocketRequestTests {
                 default: bytes.insert(bytes[Int.random(in: 0..<bytes.count, using: &generator)], at: at)
                 }
             }
-            let status = Self.status(Self.judge(bytes))
+            let status = Self.status(try Self.read(bytes).verdict)
             #expect([0, 101, 400, 404, 405, 426].contains(status))
         }
     }

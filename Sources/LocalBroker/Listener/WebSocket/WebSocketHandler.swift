@@ -3,7 +3,7 @@ import NIOCore
 /// Carries MQTT over a WebSocket: answers the opening request, takes payloads out of frames, and sends each flush as
 /// one frame. [RFC 6455, MQTT 6]
 ///
-/// `Connection` sees only a stream of bytes. This handler keeps nothing but an incomplete request or control frame. So
+/// `Connection` sees only a stream of bytes. This handler keeps nothing but an incomplete control frame. So
 /// if the client is not read from, the socket slows it down.
 final class WebSocketHandler: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
@@ -12,7 +12,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
     typealias OutboundOut = ByteBuffer
 
     private enum Phase {
-        /// The opening request is incomplete.
+        /// A `WebSocketRequestReader` in front of this handler consumes all input.
         case opening
         case open
         /// The close frame or a refusal has been sent. With `isTimed` this handler ends the connection itself if the
@@ -31,7 +31,6 @@ final class WebSocketHandler: ChannelDuplexHandler {
     private let shard: Shard
     private var decoder: WebSocketDecoder
     private var phase = Phase.opening
-    private var request = ByteBuffer()
     private var closeCode = WebSocketCloseCode.normal
     /// The last ping that came while the socket took no more. [RFC 6455, 5.5.3]
     private var owedPong: ByteBuffer?
@@ -46,6 +45,17 @@ final class WebSocketHandler: ChannelDuplexHandler {
 
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
+        let reader: WebSocketRequestReader = WebSocketRequestReader(
+            path: self.path,
+            origins: self.origins,
+            mayBuffer: { bytes in self.mayBuffer(bytes) },
+            onVerdict: { verdict, rest in self.onRequest(verdict, rest: rest) }
+        )
+        do {
+            try context.pipeline.syncOperations.addHandler(reader, position: .before(self))
+        } catch {
+            context.close(promise: nil)
+        }
     }
 
     func handlerRemoved(context: ChannelHandlerContext) {
@@ -62,38 +72,28 @@ final class WebSocketHandler: ChannelDuplexHandler {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         let buffer = self.unwrapInboundIn(data)
         switch self.phase {
-        case .opening: self.readRequest(buffer, context)
         case .open: self.readFrames(buffer, context)
         case .closing: self.readClosing(buffer, context)
-        case .closed: break
+        case .opening, .closed: break
         }
     }
 
-    private func readRequest(_ buffer: ByteBuffer, _ context: ChannelHandlerContext) {
-        let from = self.request.readableBytes
-        self.request.writeImmutableBuffer(buffer)
-        var verdict = self.request.withUnsafeReadableBytes {
-            WebSocketRequest.judge($0, from: from, path: self.path, origins: self.origins)
-        }
-        // While memory is short, little is kept for a client that has not connected yet.
-        if verdict == .incomplete, self.request.readableBytes > Connection.maximumStrangerBytes,
-            self.shard.limits.refusesClients
-        {
-            self.shard.beginTick()
-            self.shard.note(.memory)
-            verdict = .refuse(status: 503, reason: "the broker is low on memory")
-        }
+    /// While memory is short, little is kept for a client that has not connected yet.
+    private func mayBuffer(_ bytes: Int) -> Bool {
+        guard bytes > Connection.maximumStrangerBytes, self.shard.limits.refusesClients else { return true }
+        self.shard.beginTick()
+        self.shard.note(.memory)
+        return false
+    }
+
+    private func onRequest(_ verdict: WebSocketRequest.Verdict, rest: ByteBuffer) {
+        guard case .opening = self.phase, let context = self.context else { return }
         switch verdict {
-        case .incomplete: break
-        case .accept(let response, let length):
+        case .accept(let response):
             self.phase = .open
-            self.request.moveReaderIndex(forwardBy: length)
-            let rest = self.request
-            self.request = ByteBuffer()
             context.writeAndFlush(self.wrapOutboundOut(ByteBuffer(string: response)), promise: nil)
             if rest.readableBytes > 0 { self.readFrames(rest, context) }
         case .refuse(let status, let reason):
-            self.request = ByteBuffer()
             let response = WebSocketRequest.refusal(status: status, reason: reason)
             context.writeAndFlush(self.wrapOutboundOut(ByteBuffer(string: response)), promise: nil)
             self.closeSlowly(context, promise: nil)
