@@ -30,9 +30,8 @@ public final class Console: Service {
         var tls: ConsoleTLS?
         var node: ClusterNode?
         var access: ConsoleAccess
-        /// Answers of this many requests below `/api` are under way, and so many go on for as long as somebody listens.
+        /// Answers of this many requests below `/api` are under way.
         var openAnswers = 0
-        var openStreams = 0
         /// For log lines about requests that were refused.
         var lines = Allowance(most: 10, in: .seconds(10))
         /// By the first digit of their status.
@@ -40,17 +39,17 @@ public final class Console: Service {
     }
 
     private static let answersMax = 8
-    private static let streamsMax = 32
 
     private let configuration: ConsoleConfiguration
     private let state: Mutex<State>
+    private let streams: StreamLimit = StreamLimit()
     private let watch = LoopWatch()
     private let startedAt = Date()
 
     /// - Parameter node: whose state is shown. Without one the probes answer that it is starting; see `attach`.
     public init(_ node: ClusterNode? = nil, configuration: ConsoleConfiguration = ConsoleConfiguration()) {
         self.configuration = configuration
-        var access = ConsoleAccess(anonymous: configuration.anonymous)
+        var access = ConsoleAccess(anonymous: configuration.anonymousPolicy(for: node?.broker))
         for user in configuration.viewers { access.users[user] = .view }
         for user in configuration.users { access.users[user] = .operate }
         self.state = Mutex(State(node: node, access: access))
@@ -61,7 +60,11 @@ public final class Console: Service {
 
     /// Shows this node from now on.
     public func attach(_ node: ClusterNode) {
-        self.state.withLock { $0.node = node }
+        let anonymous: ConsoleConfiguration.Anonymous = self.configuration.anonymousPolicy(for: node.broker)
+        self.state.withLock { state in
+            state.node = node
+            state.access.anonymous = anonymous
+        }
         if let address = HostPortText.of(self.address) { node.add(address: address, of: "console") }
         if let port = self.address.flatMap(Self.portForOthers) {
             // Nobody depends on it, so a failure does not matter.
@@ -138,7 +141,11 @@ public final class Console: Service {
             return
         }
         do throws(TLSFileError) {
-            let tls = try ConsoleTLS(certificateFile: file, privateKeyFile: keyFile)
+            let tls = try ConsoleTLS(
+                certificateFile: file,
+                privateKeyFile: keyFile,
+                minimumVersion: self.configuration.minimumTLSVersion
+            )
             self.state.withLock { $0.tls = tls }
         } catch {
             throw ConsoleError(error.description)
@@ -282,7 +289,11 @@ public final class Console: Service {
     }
 
     /// A connection to the broker for a page that speaks MQTT: whoever may read all payloads.
-    private func openWebSocket(_ request: ConsoleRequest) async throws(ConsoleProblem) -> CInt {
+    private func openWebSocket(
+        _ request: ConsoleRequest
+    ) async throws(ConsoleProblem) -> (socket: CInt, grant: AccessGrant) {
+        // Read before the access rules, which can become stricter when the node is attached.
+        let node: ClusterNode? = self.state.withLock(\.node)
         do throws(ConsoleProblem) {
             try ConsoleAccess.requireOwnOrigin(request)
             try self.state.withLock(\.access).require(.operate, request)
@@ -290,10 +301,19 @@ public final class Console: Service {
             self.log(error, request)
             throw error
         }
-        guard let node = self.state.withLock(\.node), let socket = await node.broker.connectWebSocket() else {
+        guard let node, let socket = await node.broker.connectWebSocket() else {
             throw ConsoleProblem(.starting, "Try again in a moment.")
         }
-        return socket
+        return (socket, self.grant(.operate, request))
+    }
+
+    private func grant(_ right: ConsoleRight, _ request: ConsoleRequest) -> AccessGrant {
+        AccessGrant(isValid: { [weak self] in
+            guard let self else { return false }
+            let access: ConsoleAccess = self.state.withLock { $0.access }
+            // The client learns the reason when it reconnects.
+            return (try? access.require(right, request)) != nil
+        })
     }
 
     private func log(_ problem: ConsoleProblem, _ request: ConsoleRequest) {
@@ -348,7 +368,10 @@ public final class Console: Service {
         guard let node else { throw ConsoleProblem(.starting, "Try again in a moment.") }
         return try await self.inTurn { () throws(ConsoleProblem) in
             let api = ConsoleAPI(node)
-            guard method != .get else { return self.counted(try await api.answer(route, parameters, request)) }
+            guard method != .get else {
+                let answer: ConsoleResponse = try await api.answer(route, parameters, request)
+                return try self.admitStream(answer, self.grant(right, request))
+            }
             let response = try await api.carryOut(route, parameters, by: visitor)
             self.log("\(request.method) \(route.rawValue) \(parameters.logged)", visitor, request)
             return response
@@ -357,6 +380,8 @@ public final class Console: Service {
 
     /// Sends other hosts on to HTTPS, so that nobody reads their tokens.
     private func redirection(_ request: ConsoleRequest) -> ConsoleResponse? {
+        // A proxy that terminates TLS would forward the redirected request over HTTP again, in a loop.
+        if let forwarding = request.forwarding, !forwarding.isPlaintext { return nil }
         guard !request.isSecure, self.state.withLock(\.tls) != nil,
             request.source?.withIPBytes({ AddressScope($0) }) != .loopback,
             let host = request.headers.first(name: "Host")
@@ -386,17 +411,18 @@ public final class Console: Service {
         return try await body()
     }
 
-    /// Lets only so many listen at a time.
-    private func counted(_ response: ConsoleResponse) -> ConsoleResponse {
+    /// Counts an event stream against the limit and ties it to its authorization. Other responses are returned unchanged.
+    private func admitStream(
+        _ response: ConsoleResponse,
+        _ grant: AccessGrant
+    ) throws(ConsoleProblem) -> ConsoleResponse {
         guard let stream = response.stream else { return response }
+        let slot: StreamLimit.Slot = try self.streams.reserve()
         var response = response
-        response.stream = { [weak self] write in
-            let isFree = self?.state.withLock { state in
-                state.openStreams += 1
-                return state.openStreams <= Self.streamsMax
-            }
-            defer { self?.state.withLock { $0.openStreams -= 1 } }
-            if isFree == true { await stream(write) } else { _ = await write("event: too-many\ndata: {}\n\n") }
+        response.grant = grant
+        response.stream = { write in
+            await stream(write)
+            withExtendedLifetime(slot) {}
         }
         return response
     }

@@ -174,7 +174,12 @@ struct ConsoleAPI: Sendable {
             return ConsoleResponse(json: ItemPage(items: part.items, next: part.cursor.text, nodes: part.missing))
         }
         var response = ConsoleResponse(type: "text/event-stream", "")
-        response.stream = reader.stream(after: cursor)
+        // nginx would otherwise hold events back until its buffer is full.
+        response.headers = [("X-Accel-Buffering", "no")]
+        response.stream = reader.stream(after: cursor) {
+            if let name = parameters["node"] { return [name] }
+            return await self.questions.names()
+        }
         return response
     }
 }

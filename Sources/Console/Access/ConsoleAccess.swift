@@ -12,9 +12,6 @@ struct ConsoleAccess: Sendable {
     var users: [String: ConsoleRight] = [:]
     var passwords: PasswordFile?
 
-    /// Headers by which a proxy says that a request is somebody else's.
-    private static let proxyHeaders = ["Forwarded", "X-Forwarded-For", "Via"]
-
     /// - Throws: `ConsoleProblem` if the request does not prove the right.
     @discardableResult
     func require(
@@ -48,7 +45,7 @@ struct ConsoleAccess: Sendable {
     }
 
     private func anonymousVisitor(_ request: ConsoleRequest) throws(ConsoleProblem) -> Visitor {
-        guard self.isTrusted(request.source), !Self.proxyHeaders.contains(where: request.headers.contains) else {
+        guard self.isTrusted(request.source), request.forwarding == nil else {
             throw ConsoleProblem(
                 .loginNeeded,
                 "Log in, or send a bearer token listed in console-token-file."
@@ -83,9 +80,30 @@ struct ConsoleAccess: Sendable {
     /// - Throws: `ConsoleProblem` if the request comes from such a page.
     static func requireOwnOrigin(_ request: ConsoleRequest) throws(ConsoleProblem) {
         guard let origin = request.headers.first(name: "Origin") else { return }
-        let host = request.headers.first(name: "Host")?.lowercased() ?? ""
-        guard !host.isEmpty, ["http://\(host)", "https://\(host)"].contains(origin.lowercased()) else {
-            throw ConsoleProblem(.notAllowed, "Cross-origin requests are not allowed.")
+        guard Self.isOwnOrigin(origin.lowercased(), request) else {
+            throw ConsoleProblem(
+                .notAllowed,
+                "Cross-origin requests are not allowed. A proxy must forward the Host header or set X-Forwarded-Host."
+            )
         }
+    }
+
+    private static func isOwnOrigin(_ origin: String, _ request: ConsoleRequest) -> Bool {
+        let defaultPorts: [String: Int] = ["http://": 80, "https://": 443]
+        guard let scheme = defaultPorts.first(where: { origin.hasPrefix($0.key) }),
+            let page = HostPort(argument: String(origin.dropFirst(scheme.key.count)))
+        else { return false }
+        let forwarding: Forwarding? = request.forwarding
+        // Browsers omit only a default port, so on any other port it was removed by a proxy, as nginx's `Host $host` does.
+        let mayLackPort: Bool = forwarding != nil || !defaultPorts.values.contains(request.localPort ?? 0)
+        let site: String = request.headers.first(name: "Sec-Fetch-Site") ?? "same-origin"
+        // A forged forwarding header gains nothing, because it rules out anonymous access.
+        let hosts: [String?] = [request.headers.first(name: "Host")?.lowercased(), forwarding?.host]
+        for case let text? in hosts {
+            guard let own = HostPort(argument: text), own.host == page.host else { continue }
+            if (own.port ?? scheme.value) == (page.port ?? scheme.value) { return true }
+            if own.port == nil, mayLackPort, site == "same-origin" { return true }
+        }
+        return false
     }
 }

@@ -20,31 +20,42 @@ final class ConsoleConnection: ChannelInboundHandler, RemovableChannelHandler {
     private static let bodyBytesMax = 64 * 1024
 
     private let connections: OpenConnections
+    private let http: HTTPHandlers
     private let times: Times
+    private let open: WebSocketTunnel.Open
     private let answer: @Sendable (ConsoleRequest) async -> ConsoleResponse
     private var context: ChannelHandlerContext?
     private var head: HTTPRequestHead?
     private var body = ByteBuffer()
     private var task: Task<Void, Never>?
     private var timer: Scheduled<Void>?
+    private var tunnel: WebSocketTunnel?
+    /// The authorization of the event stream, if this connection carries one.
+    private var grant: AccessGrant?
+    /// The last response has been written, and further input is discarded.
+    private var isClosing: Bool = false
     private(set) var isAnswering = false
     /// Where the client is.
     private(set) var host: String?
 
     init(
         _ connections: OpenConnections,
+        http: HTTPHandlers,
         times: Times,
+        open: @escaping WebSocketTunnel.Open,
         answer: @escaping @Sendable (ConsoleRequest) async -> ConsoleResponse
     ) {
         self.connections = connections
+        self.http = http
         self.times = times
+        self.open = open
         self.answer = answer
     }
 
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
         self.host = context.remoteAddress?.ipAddress
-        guard self.connections.enter(self) else { return self.close() }
+        self.connections.enter(self)
         self.close(after: self.times.request)
     }
 
@@ -56,6 +67,7 @@ final class ConsoleConnection: ChannelInboundHandler, RemovableChannelHandler {
     }
 
     func close() {
+        self.isClosing = true
         self.context?.close(promise: nil)
     }
 
@@ -68,29 +80,65 @@ final class ConsoleConnection: ChannelInboundHandler, RemovableChannelHandler {
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        guard !self.isClosing else { return }
         switch self.unwrapInboundIn(data) {
         case .head(let head):
             self.head = head
             self.body.clear()
             self.connections.onRequest(self)
             self.close(after: self.times.request)
+            self.prepareForBody(of: head, context)
         case .body(var part):
             self.body.writeBuffer(&part)
-            if self.body.readableBytes > Self.bodyBytesMax { self.close() }
+            if self.body.readableBytes > Self.bodyBytesMax { self.refuse(Self.bodyTooLarge) }
         case .end:
-            guard let head = self.head.take() else { return }
+            guard let head = self.head else { return }
             self.respond(to: head, context)
         }
     }
 
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        guard !self.isClosing else { return }
+        if let decoding = error as? ByteToMessageDecoderError, case .leftoverDataWhenDone(let bytes) = decoding {
+            self.tunnel?.append(bytes)
+            return
+        }
+        guard let syntax = error as? HTTPParserError, !self.isAnswering else { return self.close() }
+        if case .headerOverflow = syntax {
+            self.refuse(
+                ConsoleProblem(.headersTooLarge, "Send fewer or shorter headers, or clear this site's cookies.")
+            )
+        } else {
+            self.refuse(ConsoleProblem(.badRequest, "The request is not valid HTTP/1.1."))
+        }
+    }
+
+    private static var bodyTooLarge: ConsoleProblem {
+        ConsoleProblem(.bodyTooLarge, "The request body must not exceed \(Self.bodyBytesMax) bytes.")
+    }
+
+    /// Refuses an oversized body before it arrives, or tells a waiting client to send it. [RFC 9110, 10.1.1]
+    private func prepareForBody(of head: HTTPRequestHead, _ context: ChannelHandlerContext) {
+        if let text = head.headers[canonicalForm: "Content-Length"].first, (Int(text) ?? Int.max) > Self.bodyBytesMax {
+            return self.refuse(Self.bodyTooLarge)
+        }
+        let isWaiting: Bool = head.headers[canonicalForm: "Expect"].contains { $0.lowercased() == "100-continue" }
+        guard isWaiting, head.version == .http1_1 else { return }
+        let interim: HTTPResponseHead = HTTPResponseHead(version: .http1_1, status: .continue)
+        context.writeAndFlush(self.wrapOutboundOut(.head(interim)), promise: nil)
+    }
+
     private func respond(to head: HTTPRequestHead, _ context: ChannelHandlerContext) {
-        self.isAnswering = true
-        self.close(after: self.times.answer)
         let body = Array(buffer: self.body)
         guard var request = ConsoleRequest(head, from: context.remoteAddress, body: body) else {
-            return self.write(ConsoleResponse(ConsoleProblem(.badRequest, "The request URL is invalid.")), to: head)
+            return self.refuse(ConsoleProblem(.badRequest, "The request URL or Host header is invalid."))
         }
+        self.head = nil
+        self.isAnswering = true
+        self.close(after: self.times.answer)
         request.isSecure = (try? context.pipeline.syncOperations.handler(type: NIOSSLServerHandler.self)) != nil
+        request.localPort = context.localAddress?.port
+        if let upgrade = WebSocketUpgrade(request) { return self.authorize(upgrade, context.channel) }
         let bound = NIOLoopBound(self, eventLoop: context.eventLoop)
         let answer = self.answer
         let loop = context.eventLoop
@@ -103,39 +151,100 @@ final class ConsoleConnection: ChannelInboundHandler, RemovableChannelHandler {
             await stream { part in
                 (try? await loop.flatSubmit { bound.value.write(part: part) }.get()) ?? false
             }
-            loop.execute { bound.value.close() }
+            loop.execute { bound.value.endStream() }
         }
     }
 
     private func write(_ response: ConsoleResponse, to request: HTTPRequestHead) {
-        guard let context else { return }
-        let keepsAlive = request.isKeepAlive && context.channel.isActive
-        let head = response.head(request.version, keepsAlive: keepsAlive)
-        context.write(self.wrapOutboundOut(.head(head)), promise: nil)
-        if request.method != .HEAD {
-            context.write(self.wrapOutboundOut(.body(.byteBuffer(response.content))), promise: nil)
-        }
-        let written = context.writeAndFlush(self.wrapOutboundOut(.end(nil)))
-        written.assumeIsolated().whenComplete { _ in
+        guard let context, !self.isClosing else { return }
+        // NIO's decoder stops after a request for another protocol, such as h2c, even if the server declines it.
+        let stopsDecoder: Bool = request.headers.contains(name: "Upgrade") || request.method == .CONNECT
+        let keepsAlive: Bool = request.isKeepAlive && !stopsDecoder && response.stream == nil
+        let written = self.send(response, to: request, keepsAlive: keepsAlive, context)
+        written.assumeIsolated().whenComplete { result in
             self.isAnswering = false
-            if keepsAlive { self.close(after: self.times.idle) } else { self.close() }
+            guard keepsAlive, case .success = result else { return self.close() }
+            self.close(after: self.times.idle)
+            // This adds no bytes but releases the next pipelined request, so unread responses cannot pile up.
+            self.context?.writeAndFlush(self.wrapOutboundOut(.end(nil)), promise: nil)
         }
+    }
+
+    /// Sends an error and ends the connection. Input is still read for a while, because closing a socket with unread data resets
+    /// it, and the client could lose the response. [RFC 9112, 9.6]
+    private func refuse(_ problem: ConsoleProblem) {
+        guard let context, !self.isClosing else { return }
+        self.isClosing = true
+        self.isAnswering = false
+        self.close(after: self.times.request)
+        let written = self.send(ConsoleResponse(problem), to: self.head, keepsAlive: false, context)
+        written.assumeIsolated().whenComplete { _ in self.context?.close(mode: .output, promise: nil) }
+    }
+
+    /// Writes the head and the content of a response, but not its end.
+    private func send(
+        _ response: ConsoleResponse,
+        to request: HTTPRequestHead?,
+        keepsAlive: Bool,
+        _ context: ChannelHandlerContext
+    ) -> EventLoopFuture<Void> {
+        let head: HTTPResponseHead = response.head(request?.version ?? .http1_1, keepsAlive: keepsAlive)
+        let content: ByteBuffer = response.content
+        guard request?.method != HTTPMethod.HEAD, content.readableBytes > 0 else {
+            return context.writeAndFlush(self.wrapOutboundOut(.head(head)))
+        }
+        context.write(self.wrapOutboundOut(.head(head)), promise: nil)
+        return context.writeAndFlush(self.wrapOutboundOut(.body(.byteBuffer(content))))
     }
 }
 
 extension ConsoleConnection {
+    // MARK: WebSocket
+
+    private func authorize(_ upgrade: WebSocketUpgrade, _ channel: any Channel) {
+        let loop: any EventLoop = channel.eventLoop
+        let bound: NIOLoopBound<ConsoleConnection> = NIOLoopBound(self, eventLoop: loop)
+        let open: WebSocketTunnel.Open = self.open
+        Task {
+            do throws(ConsoleProblem) {
+                let (socket, grant) = try await open(upgrade.request)
+                loop.execute {
+                    let tunnel: WebSocketTunnel = WebSocketTunnel(client: channel, upgrade: upgrade, grant: grant)
+                    bound.value.tunnel = tunnel
+                    tunnel.connect(to: socket, replacing: bound.value, bound.value.http)
+                }
+            } catch {
+                loop.execute { bound.value.refuse(error) }
+            }
+        }
+    }
+
     // MARK: Streams
 
     /// Sends the head of an answer that goes on.
     private func begin(_ response: ConsoleResponse, to request: HTTPRequestHead) {
-        guard let context else { return }
-        context.write(self.wrapOutboundOut(.head(response.head(request.version, keepsAlive: false))), promise: nil)
-        context.writeAndFlush(self.wrapOutboundOut(.body(.byteBuffer(response.content))), promise: nil)
+        guard let context, !self.isClosing else { return }
+        self.connections.leave(self)
+        self.timer?.cancel()
+        self.grant = response.grant
+        self.grant?.watch(on: context.channel) { self.endStream() }
+        // A failure closes the channel, which cancels the stream.
+        _ = self.send(response, to: request, keepsAlive: false, context)
     }
 
-    /// - Returns: true when the client has taken the part, false if it is gone.
+    private func endStream() {
+        guard let context, !self.isClosing else { return }
+        self.isClosing = true
+        self.task?.cancel()
+        context.writeAndFlush(self.wrapOutboundOut(.end(nil)), promise: nil)
+        self.close()
+    }
+
+    /// - Returns: true when the client has taken the part, false if it is gone or no longer authorized.
     private func write(part: String) -> EventLoopFuture<Bool> {
-        guard let context else { return self.connections.loop.makeSucceededFuture(false) }
+        guard let context, !self.isClosing, self.grant?.isValid() != false else {
+            return self.connections.loop.makeSucceededFuture(false)
+        }
         self.close(after: self.times.answer)
         let body = HTTPServerResponsePart.body(.byteBuffer(ByteBuffer(string: part)))
         let written = context.writeAndFlush(self.wrapOutboundOut(body))

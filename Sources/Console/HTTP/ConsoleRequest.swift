@@ -19,12 +19,16 @@ struct ConsoleRequest: Sendable {
     var body: [UInt8]
     /// It has come by HTTPS.
     var isSecure = false
-    /// As it was asked for, with its query.
+    /// The port on which it arrived.
+    var localPort: Int?
+    /// The path as it was asked for, with its query.
     var uri: String
 
-    /// Nil if the address cannot be read.
-    init?(_ head: HTTPRequestHead, from source: SocketAddress?, body: [UInt8] = []) {
-        guard var parts = URLComponents(string: head.uri), parts.host == nil, parts.path.hasPrefix("/") else {
+    /// Nil if the address cannot be read, or the host is ambiguous.
+    init?(_ received: HTTPRequestHead, from source: SocketAddress?, body: [UInt8] = []) {
+        guard received.headers["Host"].count <= 1, let head = Self.inOriginForm(received),
+            var parts = URLComponents(string: head.uri), parts.host == nil, parts.path.hasPrefix("/")
+        else {
             return nil
         }
         // As forms and most libraries write a space.
@@ -37,6 +41,23 @@ struct ConsoleRequest: Sendable {
         self.body = body
         self.uri = head.uri
     }
+
+    /// Moves the host of an absolute URL into the `Host` header. Returns nil if that host is invalid. [RFC 9112, 3.2.2]
+    private static func inOriginForm(_ received: HTTPRequestHead) -> HTTPRequestHead? {
+        let schemes: [String] = ["http://", "https://"]
+        guard let scheme = schemes.first(where: { received.uri.lowercased().hasPrefix($0) }) else { return received }
+        let rest: Substring = received.uri.dropFirst(scheme.count)
+        let host: Substring = rest.prefix { $0 != "/" && $0 != "?" }
+        guard !host.isEmpty, !host.contains("@") else { return nil }
+        let target: Substring = rest[host.endIndex...]
+        var head: HTTPRequestHead = received
+        head.uri = target.hasPrefix("/") ? String(target) : "/\(target)"
+        head.headers.replaceOrAdd(name: "Host", value: String(host))
+        return head
+    }
+
+    /// Nil unless the request came through a proxy that says so.
+    var forwarding: Forwarding? { Forwarding(self.headers) }
 
     func has(_ name: String) -> Bool { self.query.contains { $0.name == name } }
 

@@ -20,6 +20,8 @@ struct ConsoleResponse: Sendable {
     var bytes: [UInt8]?
     /// What follows the body, for as long as the client listens; nil for nothing.
     var stream: Stream?
+    /// The stream ends when this is no longer valid.
+    var grant: AccessGrant?
     var headers: [(name: String, value: String)] = []
 
     private static let plainText = "text/plain; charset=utf-8"
@@ -61,11 +63,12 @@ struct ConsoleResponse: Sendable {
     var content: ByteBuffer { self.bytes.map { ByteBuffer(bytes: $0) } ?? ByteBuffer(string: self.body) }
 
     func head(_ version: HTTPVersion, keepsAlive: Bool) -> HTTPResponseHead {
-        var headers = HTTPHeaders([("Content-Type", self.type)])
+        var headers = HTTPHeaders([("Content-Type", self.type), ("Date", HTTPDate.text(of: Date()))])
         if self.stream == nil { headers.add(name: "Content-Length", value: "\(self.content.readableBytes)") }
         headers.add(contentsOf: Self.standardHeaders)
         for (name, value) in self.headers { headers.replaceOrAdd(name: name, value: value) }
         if !keepsAlive { headers.add(name: "Connection", value: "close") }
+        if keepsAlive, version == .http1_0 { headers.add(name: "Connection", value: "keep-alive") }
         return HTTPResponseHead(version: version, status: self.status, headers: headers)
     }
 }
@@ -83,6 +86,8 @@ struct ConsoleProblem: Error {
         case notFound = "not-found"
         case wrongMethod = "wrong-method"
         case wrongHost = "wrong-host"
+        case bodyTooLarge = "body-too-large"
+        case headersTooLarge = "headers-too-large"
         case starting
 
         var status: HTTPResponseStatus {
@@ -96,6 +101,8 @@ struct ConsoleProblem: Error {
             case .notFound: .notFound
             case .wrongMethod: .methodNotAllowed
             case .wrongHost: .misdirectedRequest
+            case .bodyTooLarge: .payloadTooLarge
+            case .headersTooLarge: .requestHeaderFieldsTooLarge
             case .starting: .serviceUnavailable
             }
         }
@@ -112,6 +119,8 @@ struct ConsoleProblem: Error {
             case .notFound: "Not found."
             case .wrongMethod: "Method not allowed."
             case .wrongHost: "Host name not allowed."
+            case .bodyTooLarge: "Request body too large."
+            case .headersTooLarge: "Request headers too large."
             case .starting: "The node is starting."
             }
         }

@@ -22,7 +22,7 @@ final class ConsoleServer: Sendable {
         tls: ConsoleTLS? = nil,
         times: ConsoleConnection.Times = .init(),
         logger: Logger,
-        open: @escaping WebSocketDoor.Open,
+        open: @escaping WebSocketTunnel.Open,
         answer: @escaping @Sendable (ConsoleRequest) async -> ConsoleResponse
     ) async throws -> ConsoleServer {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
@@ -39,9 +39,15 @@ final class ConsoleServer: Sendable {
                     channel.eventLoop.makeCompletedFuture {
                         let pipeline = channel.pipeline.syncOperations
                         if let tls { try pipeline.addHandler(TLSDetector(tls)) }
-                        let connection = ConsoleConnection(connections.value, times: times, answer: answer)
-                        try pipeline.addHandler(WebSocketDoor(connection, open: open))
-                        try pipeline.configureHTTPServerPipeline(withErrorHandling: true)
+                        let http: HTTPHandlers = HTTPHandlers()
+                        try http.add(to: pipeline)
+                        let connection = ConsoleConnection(
+                            connections.value,
+                            http: http,
+                            times: times,
+                            open: open,
+                            answer: answer
+                        )
                         try pipeline.addHandler(connection)
                     }
                 }
@@ -64,10 +70,10 @@ final class ConsoleServer: Sendable {
 
 /// The open connections of the port, the one that has been idle for longest first. Owned by its event loop.
 ///
-/// Many idle ones must not keep a probe out. So a new connection takes the place of an idle one if there are too many.
+/// Nothing may keep a health check out, so at the limit a new connection replaces one from the address that has the most. Event
+/// streams and WebSockets have their own limits and are not counted here.
 final class OpenConnections {
     static let countMax = 64
-    static let countOfAddressMax = 16
 
     let loop: any EventLoop
     private var open: [ConsoleConnection] = []
@@ -76,20 +82,19 @@ final class OpenConnections {
         self.loop = loop
     }
 
-    /// Returns false if there is no room: all are being answered.
-    func enter(_ connection: ConsoleConnection) -> Bool {
-        let neighbours = self.open.filter { $0.host == connection.host }
-        if neighbours.count >= Self.countOfAddressMax, !self.closeIdle(of: neighbours) { return false }
-        if self.open.count >= Self.countMax, !self.closeIdle(of: self.open) { return false }
+    func enter(_ connection: ConsoleConnection) {
+        if self.open.count >= Self.countMax { self.evict() }
         self.open.append(connection)
-        return true
     }
 
-    private func closeIdle(of connections: [ConsoleConnection]) -> Bool {
-        guard let idle = connections.first(where: { !$0.isAnswering }) else { return false }
-        self.leave(idle)
-        idle.close()
-        return true
+    private func evict() {
+        var counts: [String?: Int] = [:]
+        for connection in self.open { counts[connection.host, default: 0] += 1 }
+        let most: Int? = counts.values.max()
+        let candidates: [ConsoleConnection] = self.open.filter { counts[$0.host] == most }
+        guard let evicted = candidates.first(where: { !$0.isAnswering }) ?? candidates.first else { return }
+        self.leave(evicted)
+        evicted.close()
     }
 
     func leave(_ connection: ConsoleConnection) {

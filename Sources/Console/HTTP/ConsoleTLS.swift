@@ -7,18 +7,25 @@ import Synchronization
 final class ConsoleTLS: Sendable {
     private let certificateFile: String
     private let privateKeyFile: String
+    private let minimumVersion: TLSVersion
     private let context: Mutex<NIOSSLContext>
 
     /// - Throws: `TLSFileError` if a file cannot be used.
-    init(certificateFile: String, privateKeyFile: String) throws(TLSFileError) {
+    init(
+        certificateFile: String,
+        privateKeyFile: String,
+        minimumVersion: BrokerConfiguration.Listener.TLSOptions.Version
+    ) throws(TLSFileError) {
+        let version: TLSVersion = minimumVersion == .v13 ? .tlsv13 : .tlsv12
+        self.minimumVersion = version
         self.certificateFile = certificateFile
         self.privateKeyFile = privateKeyFile
-        self.context = Mutex(try Self.read(certificateFile, privateKeyFile))
+        self.context = Mutex(try Self.read(certificateFile, privateKeyFile, version))
     }
 
     /// Reads the files again. Puts their content in force, or throws and changes nothing.
     func reload() throws(TLSFileError) {
-        let new = try Self.read(self.certificateFile, self.privateKeyFile)
+        let new = try Self.read(self.certificateFile, self.privateKeyFile, self.minimumVersion)
         self.context.withLock { $0 = new }
     }
 
@@ -26,8 +33,11 @@ final class ConsoleTLS: Sendable {
 
     func makeHandler() -> NIOSSLServerHandler { NIOSSLServerHandler(context: self.context.withLock { $0 }) }
 
-    private static func read(_ certificateFile: String, _ privateKeyFile: String) throws(TLSFileError) -> NIOSSLContext
-    {
+    private static func read(
+        _ certificateFile: String,
+        _ privateKeyFile: String,
+        _ minimumVersion: TLSVersion
+    ) throws(TLSFileError) -> NIOSSLContext {
         let (chain, key) = try TLSFiles.identity(
             certificateFile: certificateFile,
             privateKeyFile: privateKeyFile,
@@ -37,7 +47,7 @@ final class ConsoleTLS: Sendable {
             certificateChain: chain.map { .certificate($0) },
             privateKey: .privateKey(key)
         )
-        configuration.minimumTLSVersion = .tlsv12
+        configuration.minimumTLSVersion = minimumVersion
         configuration.applicationProtocols = ["http/1.1"]
         return try TLSFiles.makeContext(configuration, certificateFile: certificateFile)
     }

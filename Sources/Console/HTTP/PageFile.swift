@@ -32,7 +32,9 @@ struct PageFile: Sendable {
         + "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
     func response(to request: ConsoleRequest) -> ConsoleResponse {
-        let isKnown = request.headers.first(name: "If-None-Match") == self.tag
+        // A proxy that compresses the file makes its tag weak. [RFC 9110, 13.1.2]
+        let matching: [String] = [self.tag, "W/\(self.tag)", "*"]
+        let isKnown = request.headers[canonicalForm: "If-None-Match"].contains { matching.contains(String($0)) }
         var response = ConsoleResponse(status: isKnown ? .notModified : .ok, type: self.type, "")
         if !isKnown { response.bytes = self.bytes }
         // A browser keeps the files and asks each time whether they are still right.

@@ -40,7 +40,7 @@ struct LiveReader<Question: ControlQuestion>: Sendable where Question.Answer: Li
     private static var pause: Duration { .milliseconds(500) }
     private static var pausesOfSilence: Int { 30 }
 
-    let names: [String]
+    var names: [String]
     /// - Parameter after: what the node has said as `next`.
     let question: @Sendable (_ after: UInt64?) -> Question
     let ask: @Sendable (Question, String) async throws(ConsoleProblem) -> Question.Answer
@@ -77,16 +77,24 @@ struct LiveReader<Question: ControlQuestion>: Sendable where Question.Answer: Li
     }
 
     /// Server-sent events, each with the number to go on from.
-    func stream(after cursor: LiveCursor) -> ConsoleResponse.Stream {
+    ///
+    /// - Parameter currentNames: the nodes to poll next, which change as nodes join and leave.
+    func stream(
+        after cursor: LiveCursor,
+        currentNames: @escaping @Sendable () async -> [String]
+    ) -> ConsoleResponse.Stream {
         { write in
+            var reader = self
             var cursor = cursor
             var silence = 0
             while !Task.isCancelled {
+                reader.names = await currentNames()
+                silence += 1
                 // Who does not answer now may do so next time.
-                if let part = try? await self.part(after: cursor) {
+                if let part = try? await reader.part(after: cursor) {
                     cursor = part.cursor
-                    silence = part.items.isEmpty ? silence + 1 : 0
                     if !part.items.isEmpty {
+                        silence = 0
                         guard await write(Self.text(part)) else { return }
                     }
                 }

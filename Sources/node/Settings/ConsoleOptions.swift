@@ -28,7 +28,7 @@ struct ConsoleOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Clients allowed to use the web console, API and metrics without credentials. (default: nobody with MQTT authentication, an ACL or mount points, otherwise loopback)",
+            "Clients allowed to use the web console, API and metrics without credentials. (default: loopback if all local users have unrestricted MQTT access, otherwise nobody)",
             valueName: "who"
         )
     )
@@ -72,6 +72,7 @@ extension NodeOptions {
         configuration.tokenFile = self.console.consoleTokenFile?.path
         configuration.certificateFile = self.tls.tlsCert?.path
         configuration.privateKeyFile = self.tls.tlsKey?.path
+        configuration.minimumTLSVersion = self.tls.tlsMinVersion.version
         configuration.passwordFile = self.access.passwordFile?.path
         configuration.users = self.console.consoleUser
         configuration.viewers = self.console.consoleViewer
@@ -99,8 +100,10 @@ extension NodeOptions {
     var consoleAnonymous: ConsoleConfiguration.Anonymous {
         if let anonymous = self.console.consoleAnonymous { return anonymous }
         let isOpen = self.access.standingAnonymous(certificatesAreRequired: self.requiresCertificates) != .nobody
-        return isOpen && self.access.aclFile == nil && self.listed.allSatisfy { $0.mountPoint == nil }
-            ? .loopback : .nobody
+        var broker: BrokerConfiguration = BrokerConfiguration()
+        broker.listeners = self.brokerListeners(anyAddress: "0.0.0.0")
+        self.access.apply(to: &broker)
+        return isOpen && broker.isOpenToLocalUsers ? .loopback : .nobody
     }
 
     /// Earlier releases had no such port, so another one that is set must not collide with it.

@@ -49,7 +49,9 @@ struct ConsoleValueTests {
         let strict = try #require(request("/readyz?strict&a=b%2Fc"))
         #expect(strict.path == "/readyz" && strict.has("strict") && !strict.has("b"))
         #expect(strict.query.last?.value == "b/c")
-        for wrong in ["readyz", "http://example.org/readyz", "//example.org/readyz", "*", ""] {
+        for wrong in [
+            "readyz", "ftp://example.org/readyz", "http:///readyz", "http://a@b/", "//example.org/readyz", "*", "",
+        ] {
             #expect(request(wrong) == nil, "\(wrong)")
         }
     }
@@ -82,16 +84,16 @@ struct ConsoleValueTests {
 
     @Test("a page's WebSocket comes to the broker with the browser's address, and without what is for the console")
     func webSocket() throws {
-        let lines = [
-            "GET /mqtt HTTP/1.1", "Host: a:7948", "Origin: http://a:7948", "Upgrade: websocket",
-            "Sec-WebSocket-Protocol: mqtt, dunlin.secret", "", "rest",
-        ]
-        let text = lines.joined(separator: "\r\n")
-        #expect(WebSocketHead(ByteBuffer(string: String(text.dropLast(5))).readableBytesView) == nil)
-        let head = try #require(WebSocketHead(ByteBuffer(string: text).readableBytesView))
-        #expect(head.length == text.utf8.count - 4)
-        #expect(ConsoleRequest(head.head, from: nil)?.bearerToken == "secret")
-        let proxied = head.proxied(from: try SocketAddress(ipAddress: "::1", port: 99))
+        let headers = HTTPHeaders([
+            ("Host", "a:7948"), ("Origin", "http://a:7948"), ("Upgrade", "websocket"),
+            ("Sec-WebSocket-Protocol", "mqtt, dunlin.secret"),
+        ])
+        let head = HTTPRequestHead(version: .http1_1, method: .GET, uri: "/mqtt", headers: headers)
+        let source = try SocketAddress(ipAddress: "::1", port: 99)
+        let request = try #require(ConsoleRequest(head, from: source))
+        let upgrade = try #require(WebSocketUpgrade(request))
+        #expect(upgrade.request.bearerToken == "secret")
+        let proxied = upgrade.proxied
         #expect(
             proxied == "PROXY TCP6 ::1 ::1 99 99\r\nGET /mqtt HTTP/1.1\r\nHost: a:7948\r\nUpgrade: websocket\r\n"
                 + "Sec-WebSocket-Protocol: mqtt\r\n\r\n"

@@ -1,0 +1,28 @@
+extension BrokerConfiguration {
+    /// Whether every user of this host can connect without credentials, and no topic is restricted. Only then may another
+    /// interface, such as the web console, admit those users by default.
+    package var isOpenToLocalUsers: Bool {
+        guard self.access.aclFile == nil, self.access.authorizer == nil else { return false }
+        for listener in self.listeners {
+            guard listener.mountPoint == nil else { return false }
+            if case .path = listener.passwordFile { return false }
+            if case .path = listener.aclFile { return false }
+        }
+        return self.listeners.contains { self.admitsLocalUsers($0) }
+    }
+
+    private func admitsLocalUsers(_ listener: Listener) -> Bool {
+        // File permissions decide who can use a Unix socket.
+        guard listener.socketPath == nil, listener.tls?.clientCertificates != .required else { return false }
+        // Such a listener demands a user name, which is then authenticated.
+        if listener.usesUserNameAsClientID, self.access.authenticates { return false }
+        if let policy = listener.anonymous { return policy != .nobody }
+        let requiresCertificates: Bool = self.listeners.contains { $0.tls?.clientCertificates == .required }
+        return !self.access.authenticates && !requiresCertificates
+    }
+}
+
+extension Broker {
+    /// See `BrokerConfiguration.isOpenToLocalUsers`.
+    package var isOpenToLocalUsers: Bool { self.shared.configuration.isOpenToLocalUsers }
+}
