@@ -54,6 +54,8 @@ final class ClientAccess {
     @exclusivity(unchecked) private var heldAnswers: [TopicQuestion: Bool] = [:]
     /// The authorizer or a hook is being asked, and the client's packets wait.
     var isAsking = false
+    /// The authorizer timed out or was overloaded, so a denial among the held answers is not its decision.
+    var isUndecided: Bool = false
     /// The client has closed, but its last packets wait for answers: until then at most.
     var endDeadline = NIODeadline.distantFuture
     /// Until this second no denied message of the client is logged again.
@@ -193,7 +195,9 @@ final class ClientAccess {
     /// The packet that waited has been handled.
     @inline(__always)
     func releaseHeld() {
-        if !self.heldAnswers.isEmpty { self.heldAnswers = [:] }
+        guard !self.heldAnswers.isEmpty else { return }
+        self.heldAnswers = [:]
+        self.isUndecided = false
     }
 }
 

@@ -46,18 +46,29 @@ extension Connection {
             self.askAndHold([TopicQuestion(kind: kind, topic: Array(message.topic))], access)
             return .waits
         }
+        let isUndecided: Bool = access.isUndecided
         access.releaseHeld()
-        self.onDeniedPublish(message.topic, access)
-        self.refuse(packet, .notAuthorized)
+        self.onDeniedPublish(message.topic, access, isUndecided: isUndecided)
+        if isUndecided, self.version != .v5, packet.qos != .atMostOnce {
+            // MQTT 3 has no negative acknowledgement. The client retransmits the message when it reconnects.
+            self.disconnect(.serverBusy)
+        } else {
+            self.refuse(packet, .notAuthorized)
+        }
         return .isTaken
     }
 
     /// Counts a denied message. Logs it at most once a minute.
-    private func onDeniedPublish(_ topic: UnsafeRawBufferPointer, _ access: ClientAccess) {
+    private func onDeniedPublish(_ topic: UnsafeRawBufferPointer, _ access: ClientAccess, isUndecided: Bool) {
         self.shard.statistics.publishesDenied += 1
         guard self.shard.now.seconds >= access.nextDenialLog else { return }
         access.nextDenialLog = self.shard.now.seconds + 60
-        self.log(.warning, "client is not authorized to publish to '\(String(decoding: topic, as: UTF8.self).logged)'")
+        let name: String = String(decoding: topic, as: UTF8.self).logged
+        if isUndecided {
+            self.log(.warning, "authorizer timed out or is overloaded; not accepting a message to '\(name)'")
+        } else {
+            self.log(.warning, "client is not authorized to publish to '\(name)'")
+        }
     }
 
     /// Whether a SUBSCRIBE must wait until the authorizer has answered.
@@ -148,6 +159,7 @@ extension Connection {
                 let held = Dictionary(questions.map { ($0, answers[$0]) }) { first, _ in first }
                 // Such a denial is for the current packet only. The next one asks again.
                 access.hold(held, until: isComplete ? connection.shard.now + time : connection.shard.now)
+                access.isUndecided = !isComplete
                 then(connection, held, isComplete)
             }
         )

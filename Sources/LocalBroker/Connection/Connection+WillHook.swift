@@ -17,6 +17,10 @@ extension Connection {
         }
         guard ruling == .unknown else { return self.askHook(about: will, question, access, then) }
         self.askAuthorizer([question], access) { connection, answers, isComplete in
+            if !isComplete, connection.isOpen {
+                // Many clients do not retry after "not authorized".
+                return connection.refuse(.serverBusy, "client refused: authorization of its will timed out")
+            }
             guard answers[question] == true, connection.isOpen else { return then(connection, answers, isComplete) }
             connection.askHook(about: will, question, access, then)
         }

@@ -188,6 +188,42 @@ struct AuthorizerTests {
         }
     }
 
+    @Test(
+        "after a timeout an MQTT 3 publisher is disconnected unacknowledged, and its retransmission is delivered",
+        arguments: [QoS.atLeastOnce, .exactlyOnce]
+    )
+    func timeoutInMQTT3(qos: QoS) async throws {
+        let clock = DecisionClock()
+        try await self.run(\.access.decisionTimer, clock.timer) { broker, judge in
+            let subscriber = try await broker.connect("s")
+            try await subscriber.subscribe("ok/#", .atMostOnce)
+            let client = try await broker.connect("p", .v311, keeps: true)
+            judge.block("ok/1")
+            let before = clock.count
+            try await client.send(.message("ok/1", "x", qos, id: 1), .message("ok/2", "later", qos, id: 2))
+            #expect(try await eventually { clock.count > before })
+            _ = clock.end()
+            try await client.expectClosed()
+            judge.unblock()
+            let back = try await broker.reconnect("p", .v311)
+            try await back.send(.message("ok/1", "x", qos, id: 1))
+            try await subscriber.expectMessage("ok/1", "x", .atMostOnce)
+            try await subscriber.expectNothing()
+        }
+    }
+
+    @Test("overload disconnects an MQTT 3 publisher that expects an acknowledgement, and refuses a will as busy")
+    func overloadInMQTT3() async throws {
+        try await self.run(\.access.maximumPendingDecisions, 0) { broker, _ in
+            let client = try await broker.connect("p", .v311)
+            try await client.send(.message("ok/1", "x"), .pingReq)
+            try await client.expect(.pingResp)
+            try await client.send(.message("ok/1", "x", .atLeastOnce, id: 1))
+            try await client.expectClosed()
+            try await broker.expectRefused(.test("w", will: Will(topic: "ok", payload: [])), .serverBusy)
+        }
+    }
+
     @Test("it is not asked about what the rules deny")
     func rulesFirst() async throws {
         try await TestFiles.run { files in
