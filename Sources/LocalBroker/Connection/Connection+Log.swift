@@ -2,6 +2,7 @@ import Logging
 import NIOCore
 import Protocol
 import Support
+import Synchronization
 
 /// Log lines about a client. None is composed before it is certain that it will be written.
 extension Connection {
@@ -11,12 +12,14 @@ extension Connection {
     func log(
         _ level: Logger.Level,
         _ text: @autoclosure () -> String,
-        in allowance: WritableKeyPath<ShardLimits, Allowance> = \.clientLines
+        in allowance: WritableKeyPath<ShardLimits, Allowance> = \.clientLines,
+        times: Int = 1
     ) {
         guard self.shard.logger.logLevel <= level,
             let unsaid = self.shard.limits[keyPath: allowance].takeLine(self.shard.now)
         else { return }
         var metadata = self.metadata
+        if times > 1 { metadata["times"] = "\(times)" }
         if unsaid > 0 { metadata["unsaid"] = "\(unsaid)" }
         self.shard.logger.log(level: level, "\(text())", metadata: metadata)
     }
@@ -49,6 +52,29 @@ extension Connection {
             self.core.phase == .awaitingConnect && configuration.maximumConnectSize < configuration.maximumPacketSize
         let setting = isConnect ? "--max-connect-size" : "--max-packet-size"
         self.log(.warning, "disconnecting client: \(error.message) (setting: \(setting))")
+    }
+
+    func logTakeover(of session: Session, by newcomer: Newcomer) {
+        switch self.report(.takenOver, of: session) {
+        case .event:
+            self.log(.info, "session taken over: the same client ID connected \(newcomer)", in: \.takeoverLines)
+        case .summary(let times):
+            let advice: String = "two clients probably share this client ID, and each needs its own"
+            self.log(.warning, "session taken over repeatedly: \(advice); last connected \(newcomer)", times: times)
+        case .nothing: break
+        }
+    }
+
+    /// Refuses a client whose session another node did not release. Most repetitions are logged at `debug` only.
+    func refuseTakeover(of session: Session, _ reason: ReasonCode) {
+        let level: Logger.Level = self.report(.refused, of: session) == .nothing ? .debug : .warning
+        self.refuse(reason, "client refused: its session on another node cannot be taken over", level)
+    }
+
+    private func report(_ event: TakeoverHistory.Event, of session: Session) -> TakeoverHistory.Report {
+        let clientID: ClientID = session.clientID
+        let now: NIODeadline = self.shard.now
+        return self.shard.shared.directory.takeovers.withLock { $0.record(event, of: clientID, now: now) }
     }
 
     func logConnected() {

@@ -97,8 +97,7 @@ extension Connection {
     func canSendAtOnce(_ message: MessageView, _ header: PublishHeader, of session: Session) -> Bool {
         (header.qos == .atLeastOnce || header.qos == .exactlyOnce && session.state.storedNumber == 0)
             && message.expiry == 0 && !self.changesTopics && self.isTaking && self.queueFilter == nil
-            && session.state.ledger == nil
-            && session.state.retained.isEmpty && session.state.log.canSendAtOnce(window: session.window)
+            && session.state.ledger == nil && session.state.log.canSendAtOnce(window: session.window)
             && header.encodedLength(of: message) <= self.maximumPacketSize
     }
 
@@ -130,7 +129,7 @@ extension Connection {
     /// Spares most acknowledgements the call.
     @inline(__always)
     func pumpIfNeeded(_ session: Session) {
-        if session.state.log.hasUnsent || session.state.log.hasChanges || !session.state.retained.isEmpty
+        if session.state.log.hasUnsent || session.state.log.hasChanges || session.mayBeReplaying
             || self.queueFilter != nil
         {
             self.pump()
@@ -149,7 +148,7 @@ extension Connection {
         if self.queueFilter != nil, !session.state.log.hasUnsent { self.queueFilter = nil }
         self.shard.storeChanges(of: session)
         self.shard.readTail(of: session)
-        if !session.state.retained.isEmpty { self.pumpRetained() }
+        if session.mayBeReplaying { self.pumpRetained() }
     }
 
     /// Frees the packet identifiers that only another session of the client had in use. They stay owed until PUBCOMP.

@@ -64,7 +64,11 @@ extension Connection {
             self.answer(packet, change)
             return self.shard.recycle(change)
         }
-        self.shard.apply(change.operations, of: session, for: self, waitsForPeers: true) { self.answer(packet, change) }
+        let visibility: RouteVisibility? = self.beginPending(change, of: session)
+        self.shard.apply(change.operations, of: session, for: self, waitsForPeers: true, visibility: visibility) {
+            self.endPending(change, of: session)
+            self.answer(packet, change)
+        }
     }
 
     private func answer(_ packet: SubscribePacket, _ change: SubscriptionChange) {

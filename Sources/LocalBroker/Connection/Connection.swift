@@ -125,6 +125,10 @@ final class Connection: ChannelInboundHandler {
     var ending = ConnectionEnding.lost
     /// The client has been told that it is connected.
     var isAnnounced = false
+    /// Retained or held messages are being delivered. Each delivery calls `pump`, which must not start another.
+    var isReplaying: Bool = false
+    /// Nil unless live messages may have to wait for retained ones.
+    var retainedGate: RetainedGate?
 
     init(shard: Shard, listener: ListenerContext) {
         self.shard = shard
@@ -351,6 +355,7 @@ final class Connection: ChannelInboundHandler {
         self.scheduleSilenceCheck()
         self.rate = ClientRate(self.shard.shared.configuration, now: self.shard.now)
         session.state.log.onReconnect()
+        self.restoreGate(of: session)
         self.judgeMessages()
         if self.version == .v5 {
             self.receivedLimit = session.state.received.count + Int(self.shard.shared.configuration.receiveMaximum)
@@ -365,7 +370,7 @@ final class Connection: ChannelInboundHandler {
     /// - Parameter continues: the session outlives this connection, so a will with a delay is never published.
     ///   [MQTT-3.1.3-9]
     func onTakenOver(_ session: Session, continues: Bool, by newcomer: Newcomer) {
-        self.log(.info, "session taken over: the same client ID connected \(newcomer)", in: \.takeoverLines)
+        self.logTakeover(of: session, by: newcomer)
         self.giveUp(session, continues: continues, Farewell(.sessionTakenOver))
     }
 
@@ -456,6 +461,7 @@ final class Connection: ChannelInboundHandler {
         self.outbound = ByteBuffer()
         if let session = self.session { self.noteOpenReceipts(of: session) }
         self.held = nil
+        self.retainedGate = nil
         let will = self.will.take()
         if let session = self.session.take() { self.shard.onDisconnected(session, will: will) }
     }

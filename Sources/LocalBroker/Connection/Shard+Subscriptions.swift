@@ -181,6 +181,7 @@ extension Shard {
             guard case .subscribe(let filter, let route) = change.operations[index] else { continue }
             // The client may have unsubscribed while the SUBACK waited for the peers. [MQTT-3.10.4-2]
             guard session.state.subscriptions[FilterKey(filter)] != nil else { continue }
+            session.mayBeReplaying = true
             session.state.retained.append(
                 RetainedDelivery(
                     filter: filter,
@@ -229,11 +230,15 @@ extension Shard {
         of session: Session,
         for connection: Connection?,
         waitsForPeers: Bool = false,
+        visibility: RouteVisibility? = nil,
         then body: @escaping () -> Void
     ) {
         // Also if nothing changes, since the packet before may have made that change.
         let promise = session.state.storedNumber == 0 ? nil : self.awaitStorage(for: connection)
-        if self.changeRoutesAtOnce(operations, of: session) { return self.goOn(after: promise, for: connection, body) }
+        if self.changeRoutesAtOnce(operations, of: session) {
+            visibility?.onPublished()
+            return self.goOn(after: promise, for: connection, body)
+        }
         let hasSubscribed = Self.hasSubscribed(operations)
         self.awaitedRouteChanges += 1
         let waiting = (session: session, connection: connection, promise: promise, body: body)
@@ -253,6 +258,7 @@ extension Shard {
         shared.routes.apply(
             operations,
             published: {
+                visibility?.onPublished()
                 guard waitsForPeers, shared.peerCount.load(ordering: .relaxed) > 0,
                     let observer = shared.observer.withLock({ $0 })
                 else { return goOn() }

@@ -20,6 +20,7 @@ extension Delivery {
         if message.isSentAgain, receiver.share == 0, self.hasHad(message, session) { return }
         if let hook, !hook.allows(message, to: session, nowMilliseconds: self.shard.nowMilliseconds) { return }
         let retain = receiver.retainAsPublished && message.retain
+        if session.mayBeReplaying, self.putBehindRetained(message, for: session, receiver, retain: retain) { return }
         guard receiver.qos == .atMostOnce, !self.queuesAtMostOnce(session) else {
             self.enqueue(
                 message,
@@ -51,9 +52,34 @@ extension Delivery {
         self.slowPublishers(connection, backlog: connection.backlog)
     }
 
+    /// Ensures that a live message does not overtake the retained messages of a new subscription.
+    ///
+    /// - Returns: true if the connection holds the message and will deliver it later.
+    @inline(never)
+    private func putBehindRetained(
+        _ message: MessageView,
+        for session: Session,
+        _ receiver: Outbox.Receiver,
+        retain: Bool
+    ) -> Bool {
+        guard let connection = session.connection, session.phase == .present else {
+            if receiver.qos != .atMostOnce || self.queuesAtMostOnce(session) { self.shard.queueRetained(for: session) }
+            if session.phase == .present, session.state.retained.isEmpty { session.mayBeReplaying = false }
+            return false
+        }
+        // A shared subscription has no retained messages, and only the queue can pass a message on to another member.
+        guard receiver.share == 0 else { return false }
+        let isPersistent: Bool = session.state.expirySeconds > 0 || session.state.storedNumber != 0
+        guard isPersistent, receiver.qos != .atMostOnce else {
+            return connection.holdAtGate(message, receiver, retain: retain, session)
+        }
+        connection.queueRetained(before: message, for: session)
+        return false
+    }
+
     /// Whether a QoS 0 message must be queued: the client is away, or earlier messages still wait.
     @inline(__always)
-    private func queuesAtMostOnce(_ session: Session) -> Bool {
+    func queuesAtMostOnce(_ session: Session) -> Bool {
         guard self.shard.limits.queuesAtMostOnce else { return false }
         guard session.connection != nil, session.phase == .present else {
             return session.feed == nil && (session.phase != .present || session.state.expirySeconds > 0)

@@ -20,80 +20,104 @@ extension Connection {
     ///
     /// If the client goes away the rest stays with its session.
     func pumpRetained() {
-        guard let session = self.session else { return }
-        // Taken out meanwhile: delivering a message calls this method again.
-        var deliveries = session.state.retained
-        session.state.retained = []
-        // The client has asked for these messages, so no publisher is slowed down for them.
-        let stallRequest = self.delivery.stallRequest
-        defer {
-            session.state.retained = deliveries
-            self.delivery.stallRequest = stallRequest
+        guard let session = self.session, !self.isReplaying, self.retainedGate?.pausesQueue != true else { return }
+        self.whileReplaying {
+            self.sendRetainedChunks(to: session)
+            self.updateGate(of: session)
         }
-        var chunks = 0
-        while self.isTaking, var delivery = deliveries.first {
+    }
+
+    /// Runs `body`, which delivers messages that have no publisher to slow down.
+    func whileReplaying(_ body: () -> Void) {
+        let stallRequest: StallReason? = self.delivery.stallRequest
+        self.isReplaying = true
+        body()
+        self.isReplaying = false
+        self.delivery.stallRequest = stallRequest
+    }
+
+    private func sendRetainedChunks(to session: Session) {
+        var chunks: Int = 0
+        while self.isTaking, let replay = session.state.retained.first {
             guard chunks < RetainedDelivery.chunksPerTick else {
                 if !self.isDirty { self.shard.markDirty(self) }
                 return
             }
             chunks += 1
-            guard session.state.log.waitingCount < RetainedDelivery.chunkCount else { return }
-            let chunk = self.shard.shared.retainedMessages(
-                filter: delivery.filter,
-                from: delivery.cursor,
-                limit: RetainedDelivery.chunkCount,
-                nowMilliseconds: self.shard.nowMilliseconds
-            )
-            for entry in chunk.entries {
-                entry.withRecord {
-                    self.deliverRetained($0, expiry: entry.expiryMilliseconds, to: session, delivery)
+            guard session.state.log.waitingCount < self.shard.retainedChunkCount else { return }
+            let chunk: RetainedChunk<RetainedCursor> = self.shard.nextChunk(of: replay)
+            let identifier: UInt32 = replay.subscriptionIdentifier
+            self.shard.forEachMessage(in: chunk, of: replay, for: session) { message, qos in
+                guard qos != .atMostOnce else {
+                    return self.send(message, retain: true, subscriptionIdentifier: identifier)
                 }
+                self.delivery.enqueue(message, for: session, qos: qos, retain: true, subscriptionIdentifier: identifier)
+                self.closeGateBehindQueue(of: session)
             }
-            if let next = chunk.next {
-                delivery.cursor = next
-                deliveries[0] = delivery
-            } else {
-                deliveries.removeFirst()
-            }
-            if delivery.isStored { self.storeProgress(of: delivery, deliveries, session) }
+            self.shard.advanceReplay(of: session, to: chunk.next)
         }
     }
+}
 
-    /// Stores how far retained messages were sent or queued, in one step with the queued ones.
-    private func storeProgress(of delivery: RetainedDelivery, _ remaining: [RetainedDelivery], _ session: Session) {
-        guard let held = session.state.subscriptions[FilterKey(delivery.filter)] else { return }
-        // The client may have subscribed again meanwhile.
-        let next = remaining.first { $0.filter == delivery.filter }
-        self.shard.storeSubscription(delivery.filter, held, of: session, retainedFrom: next?.cursor)
+extension Shard {
+    /// Up to two chunks wait in a queue, and must leave room for live messages even if its limit is low.
+    var retainedChunkCount: Int {
+        max(1, min(RetainedDelivery.chunkCount, self.shared.configuration.maximumQueuedMessages / 8))
     }
 
-    private func deliverRetained(
-        _ record: UnsafeRawBufferPointer,
-        expiry: UInt64?,
-        to session: Session,
-        _ delivery: RetainedDelivery
-    ) {
-        guard var message = MessageRecord.read(record) else {
-            preconditionFailure("the store holds only records that were readable when they came")
-        }
-        guard self.shard.mayRead(message.topic, session), self.shard.isSourceAllowed(message) else { return }
-        message.expiry = expiry ?? 0
-        self.delivery.storedMessage = 0
-        if let hook = self.delivery.hook {
-            hook.beginMessage()
-            guard hook.allows(message, to: session, nowMilliseconds: self.shard.nowMilliseconds) else { return }
-        }
-        let qos = min(message.qos, QoS(rawValue: delivery.options.qos) ?? .atMostOnce)
-        if qos == .atMostOnce {
-            self.send(message, retain: true, subscriptionIdentifier: delivery.subscriptionIdentifier)
+    func nextChunk(of replay: RetainedDelivery) -> RetainedChunk<RetainedCursor> {
+        self.shared.retainedMessages(
+            filter: replay.filter,
+            from: replay.cursor,
+            limit: self.retainedChunkCount,
+            nowMilliseconds: self.nowMilliseconds
+        )
+    }
+
+    /// Records how far the first subscription's retained messages were sent or queued. This is stored in one step with
+    /// the queued ones.
+    func advanceReplay(of session: Session, to cursor: RetainedCursor?) {
+        guard let replay = session.state.retained.first else { return }
+        if let cursor {
+            session.state.retained[0].cursor = cursor
         } else {
-            self.delivery.enqueue(
-                message,
-                for: session,
-                qos: qos,
-                retain: true,
-                subscriptionIdentifier: delivery.subscriptionIdentifier
-            )
+            session.state.retained.removeFirst()
+        }
+        guard replay.isStored, let held = session.state.subscriptions[FilterKey(replay.filter)] else { return }
+        // The client may have subscribed again meanwhile.
+        let next: RetainedDelivery? = session.state.retained.first { $0.filter == replay.filter }
+        self.storeSubscription(replay.filter, held, of: session, retainedFrom: next?.cursor)
+    }
+
+    /// Calls `body` with each message that the session may receive, and the QoS to send it with.
+    func forEachMessage(
+        in chunk: RetainedChunk<RetainedCursor>,
+        of replay: RetainedDelivery,
+        for session: Session,
+        _ body: (MessageView, QoS) -> Void
+    ) {
+        let maximumQoS: QoS = QoS(rawValue: replay.options.qos) ?? .atMostOnce
+        for entry in chunk.entries {
+            self.withMessage(of: entry, for: session) { message in
+                self.delivery.beginMessage()
+                guard self.delivery.hook?.allows(message, to: session, nowMilliseconds: self.nowMilliseconds) != false
+                else { return }
+                body(message, min(message.qos, maximumQoS))
+            }
+        }
+        // This may have interrupted a publish, whose other receivers must not get what was cached for these messages.
+        self.delivery.beginMessage()
+    }
+
+    private func withMessage(of entry: RetainedEntry, for session: Session, _ body: (MessageView) -> Void) {
+        entry.withRecord { (record: UnsafeRawBufferPointer) -> Void in
+            guard var message = MessageRecord.read(record) else {
+                preconditionFailure("the store holds only records that were readable when they came")
+            }
+            guard self.mayRead(message.topic, session), self.isSourceAllowed(message) else { return }
+            message.expiry = entry.expiryMilliseconds ?? 0
+            guard let gate = session.connection?.retainedGate else { return body(message) }
+            gate.withOldestValue(of: message, body)
         }
     }
 }

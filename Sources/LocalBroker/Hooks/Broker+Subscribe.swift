@@ -14,7 +14,9 @@ extension Broker {
         let requests = subscriptions.map { SubscriptionRequest($0) }
         return await self.changeSession(of: id, count: requests.count) { shard, session, done in
             let change = shard.subscribe(session, to: requests)
-            shard.apply(change.operations, of: session, for: nil, waitsForPeers: true) {
+            let visibility: RouteVisibility? = session.connection?.beginPending(change, of: session)
+            shard.apply(change.operations, of: session, for: nil, waitsForPeers: true, visibility: visibility) {
+                session.connection?.endPending(change, of: session)
                 // If the session has moved to another shard meanwhile, retained messages are not sent.
                 if session.phase == .present {
                     shard.expectRetained(change, of: session)

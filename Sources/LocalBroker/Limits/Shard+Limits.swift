@@ -75,8 +75,9 @@ extension Shard {
         let configuration = self.shared.configuration
         guard configuration.queueFullPolicy == .dropOldest else { return }
         self.dropOldest(of: session) {
-            session.state.log.waitingCount > configuration.maximumQueuedMessages
-                || session.state.log.byteCount > configuration.maximumQueuedBytes
+            let credit: RetainedCredit = session.state.retainedCredit
+            return session.state.log.waitingCount - Int(credit.count) > configuration.maximumQueuedMessages
+                || session.state.log.byteCount - credit.bytes > configuration.maximumQueuedBytes
         }
     }
 
@@ -99,6 +100,15 @@ extension Shard {
         session.state.log.waitingCount < self.shared.configuration.maximumQueuedMessages
             && (session.state.log.byteCount + size < self.limits.queuedBytesMax
                 || self.hasRoomInTail(for: size, in: session))
+            || self.hasRoomOnCredit(for: size, in: session)
+    }
+
+    @inline(never)
+    private func hasRoomOnCredit(for size: Int, in session: Session) -> Bool {
+        let credit: RetainedCredit = session.state.retainedCredit
+        let count: Int = session.state.log.waitingCount - Int(credit.count)
+        let bytes: Int = session.state.log.byteCount - credit.bytes + size
+        return count < self.shared.configuration.maximumQueuedMessages && bytes < self.limits.queuedBytesMax
     }
 
     /// Messages of the tail take no memory, so a shortage of it is no reason to drop them.

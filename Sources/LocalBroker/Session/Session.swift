@@ -109,6 +109,7 @@ struct SessionState: Sendable {
     var log = OutboundLog()
     /// Retained messages still to be sent for new subscriptions.
     var retained: [RetainedDelivery] = []
+    var retainedCredit: RetainedCredit = RetainedCredit()
     /// The user that the session belongs to. No other user gets it.
     var userName: UserName?
     /// By filter; of shared ones the whole filter.
@@ -165,6 +166,9 @@ final class Session {
     // What each message for the client needs, close together: see `Connection`.
 
     var phase: Phase
+    /// False once it is known that no retained messages are waiting to be sent. Live messages check only this flag. It
+    /// needs no exclusivity check, because every access is a single load or store.
+    @exclusivity(unchecked) var mayBeReplaying: Bool = true
     /// The client's connection; nil while it is away.
     var connection: Connection?
     /// The last publish that reached this session, and the index of its receiver: joins overlapping subscriptions.

@@ -25,6 +25,8 @@ final class SessionDirectory: Sendable {
     }
 
     private let state = Mutex(State())
+    /// Shared by all shards, because successive connections of a client use different ones.
+    let takeovers: Mutex<TakeoverHistory> = Mutex(TakeoverHistory())
 
     func reserveCapacity(_ count: Int) {
         self.state.withLock { $0.entries.reserveCapacity(count) }

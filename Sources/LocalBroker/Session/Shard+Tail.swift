@@ -166,12 +166,18 @@ extension Shard {
     /// brought.
     func appendEarly(_ early: OutboundLog, to session: Session) {
         let early = early.withoutRepeated(session.state.former)
+        if early.waitingCount > 0 { self.queueRetained(for: session) }
+        self.appendAndStore(early, to: session)
+    }
+
+    /// Appends the waiting messages of another log to a session's queue, regardless of its limits.
+    func appendAndStore(_ messages: OutboundLog, to session: Session) {
         guard session.state.log.tail.count > 0 else {
-            session.state.log.appendWaiting(of: early)
+            session.state.log.appendWaiting(of: messages)
             // Store them before the next message comes, as numbers must tell the order.
             return self.storeEarly(session)
         }
-        early.forEachWaiting { entry, record in
+        messages.forEachWaiting { entry, record in
             var entry = entry
             session.state.log.appendToTail(&entry, storedAs: self.nextMessage(behind: session.state.log.lastMessage))
             self.store(.enqueue(Stored.Delivery(entry, session), record: [UInt8](record)))

@@ -63,6 +63,7 @@ final class Shard {
     var retainedOrigin = ByteBuffer()
     /// The publisher of the retained message that was judged last, and its rules: the next one is often of the same.
     var lastRetainedSource: (bytes: [UInt8], rules: TopicRules?)?
+    var retainedQueueBudget: RetainedQueueBudget = RetainedQueueBudget()
 
     private var lastConnection: UInt64 = 0
     @exclusivity(unchecked) private var dirtyConnections: [Connection] = []

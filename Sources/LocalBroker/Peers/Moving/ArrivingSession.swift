@@ -55,7 +55,8 @@ package final class ArrivingSession {
         self.image = ByteBuffer()
         self.isWhole = true
         self.session.state = state
-        self.movedCount = state.log.waitingCount
+        if early.log.waitingCount > 0 { self.shard.queueRetained(for: self.session) }
+        self.movedCount = self.session.state.log.waitingCount
         self.session.lacksEarlier(self.shard.shared)
         self.session.state.log.appendWaiting(of: early.log.withoutRepeated(state.former))
         return true
@@ -69,6 +70,10 @@ package final class ArrivingSession {
     /// - Returns: false if it cannot be read.
     package func addRest(_ image: ByteBuffer, shift: Int64 = 0) -> Bool {
         guard let rest = SessionImage.decodeMessages(image, shift: shift) else { return false }
+        if rest.waitingCount > 0, self.movedCount == self.session.state.log.waitingCount {
+            self.shard.queueRetained(for: self.session)
+            self.movedCount = self.session.state.log.waitingCount
+        }
         self.session.state.log.insertWaiting(of: rest, after: self.movedCount)
         self.movedCount += rest.waitingCount
         return true

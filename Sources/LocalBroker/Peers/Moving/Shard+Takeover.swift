@@ -403,7 +403,7 @@ extension Shard {
         if let reason = reply.refusal, connection.isOpen {
             // The session here, if there is one, stays as it was.
             request.expirySeconds = isFound ? session.state.expirySeconds : 0
-            connection.refuse(reason, "client refused: its session on another node cannot be taken over")
+            connection.refuseTakeover(of: session, reason)
         }
         self.authorize(session, connection, request, isPresent: isFound, onTaken: reply.onTaken)
     }
@@ -452,6 +452,7 @@ extension Shard {
     /// Adds to a session what the same client had at another node.
     func unite(_ state: SessionState, into session: Session, tail: NumberRuns = NumberRuns()) {
         let messages = session.state.unite(state, tail: tail)
+        session.mayBeReplaying = true
         session.connection?.sendOwedReleases()
         if session.state.log.tail.count > 0 {
             // They come after what is in the storage only.

@@ -1,0 +1,140 @@
+import NIOCore
+import Protocol
+
+/// Keeps live messages behind the retained messages of a new subscription.
+extension Connection {
+    private func requireGate(for session: Session) -> RetainedGate {
+        let gate: RetainedGate = self.retainedGate ?? RetainedGate()
+        self.retainedGate = gate
+        session.mayBeReplaying = true
+        return gate
+    }
+
+    /// Makes live messages wait for everything that is in the session's queue now.
+    func closeGateBehindQueue(of session: Session) {
+        guard session.state.log.hasUnsent else { return }
+        let count: Int = session.state.log.waitingCount + session.state.log.unfinishedCount
+        self.requireGate(for: session).opensAt = self.messagesTaken + UInt64(count)
+    }
+
+    /// Closes the gate if a resumed session has retained messages in its queue.
+    func restoreGate(of session: Session) {
+        if session.state.retainedCredit.count > 0 || session.state.log.entries.contains(where: { $0.retain }) {
+            self.closeGateBehindQueue(of: session)
+        }
+    }
+
+    // MARK: Before SUBACK
+
+    /// Registers subscriptions whose SUBACK must wait. `endPending` must follow.
+    ///
+    /// - Returns: nil if they have no retained messages to wait for.
+    func beginPending(_ change: SubscriptionChange, of session: Session) -> RouteVisibility? {
+        guard !change.retained.isEmpty, change.wantsStatus || !self.shard.shared.retained.isEmpty else { return nil }
+        let routes: RouteVisibility = RouteVisibility()
+        self.requireGate(for: session).pending.append(RetainedGate.Pending(change: change, routes: routes))
+        return routes
+    }
+
+    func endPending(_ change: SubscriptionChange, of session: Session) {
+        guard let gate = self.retainedGate, let index = gate.pending.firstIndex(where: { $0.change === change }) else {
+            return
+        }
+        if gate.pending.remove(at: index).pausesQueue, !gate.pausesQueue { session.window = self.connect.window }
+    }
+
+    /// Queues the retained messages that must precede a live message that is about to be queued.
+    func queueRetained(before message: MessageView, for session: Session) {
+        self.shard.queueRetained(for: session)
+        guard let gate = self.retainedGate else { return }
+        // Reading the store before publishers see the routes could miss an update.
+        for index in gate.pending.indices
+        where gate.pending[index].routes.isPublished && gate.pending[index].matches(message) {
+            let change: SubscriptionChange = gate.pending[index].change
+            let waiting: Int = session.state.log.waitingCount
+            self.shard.expectRetained(change, of: session)
+            change.retained.removeAll()
+            self.shard.queueRetained(for: session)
+            guard session.state.log.waitingCount > waiting || !session.state.retained.isEmpty else { continue }
+            // Some clients install their message handler only when SUBACK arrives.
+            gate.pending[index].pausesQueue = true
+            session.window = 0
+        }
+    }
+
+    // MARK: Holding and releasing
+
+    private func isClosed(_ gate: RetainedGate, _ session: Session) -> Bool {
+        !session.state.retained.isEmpty || (self.messagesTaken < gate.opensAt && session.state.log.hasUnsent)
+            || gate.awaitsSubAck
+    }
+
+    /// - Returns: false if the caller must deliver the message now.
+    func holdAtGate(_ message: MessageView, _ receiver: Outbox.Receiver, retain: Bool, _ session: Session) -> Bool {
+        guard let gate = self.retainedGate, !gate.hasOverflowed else { return false }
+        for index in gate.pending.indices where !gate.pending[index].holdsMessages {
+            if gate.pending[index].matches(message) { gate.pending[index].holdsMessages = true }
+        }
+        guard !gate.isEmpty || self.isClosed(gate, session) else { return false }
+        let countMax: Int = self.shard.shared.configuration.maximumQueuedMessages
+        let bytesMax: Int = self.shard.limits.queuedBytesMax
+        // Half of each limit, so that the queue has room for the held messages when they are released.
+        guard gate.reliableCount < countMax / 2, gate.byteCount + message.payload.count < bytesMax / 2 else {
+            gate.hasOverflowed = true
+            self.whileReplaying { self.releaseMessages(of: gate, to: session) }
+            return false
+        }
+        gate.hold(message, qos: receiver.qos, retain: retain, subscriptionIdentifier: receiver.subscriptionIdentifier)
+        self.delivery.slowPublishers(
+            &gate.byteCongestion,
+            backlog: gate.byteCount,
+            limit: bytesMax,
+            taken: self.bytesTaken,
+            lastTaken: self.lastTaken
+        )
+        self.delivery.slowPublishers(
+            &gate.messageCongestion,
+            backlog: gate.reliableCount,
+            limit: countMax,
+            taken: self.messagesTaken,
+            lastTaken: self.lastTaken
+        )
+        return true
+    }
+
+    /// Closes the gate while retained messages remain, and releases its messages after the last one.
+    func updateGate(of session: Session) {
+        guard session.state.retained.isEmpty else {
+            _ = self.requireGate(for: session)
+            return
+        }
+        if let gate = self.retainedGate {
+            guard !self.isClosed(gate, session) else { return }
+            self.releaseMessages(of: gate, to: session)
+            guard gate.pending.isEmpty else { return }
+        }
+        self.retainedGate = nil
+        session.state.retainedCredit = RetainedCredit()
+        session.mayBeReplaying = false
+    }
+
+    private func releaseMessages(of gate: RetainedGate, to session: Session) {
+        guard !gate.isEmpty else { return }
+        let filter: ReadFilter? = gate.filter.take()
+        gate.takeMessages().forEachWaiting { entry, record in
+            guard let message = MessageRecord.read(record), filter?.allows(message.topic) != false else { return }
+            if entry.qos == .atMostOnce, !self.delivery.queuesAtMostOnce(session) {
+                return self.send(message, retain: entry.retain, subscriptionIdentifier: entry.subscriptionIdentifier)
+            }
+            self.delivery.beginMessage()
+            self.delivery.enqueue(
+                message,
+                for: session,
+                qos: entry.qos,
+                retain: entry.retain,
+                subscriptionIdentifier: entry.subscriptionIdentifier
+            )
+        }
+        self.delivery.beginMessage()
+    }
+}
