@@ -216,7 +216,7 @@ ENDINGS = [
 # Refused by the header, before anything is awaited or allocated.
 LENGTHS = [
     both("a PUBLISH of 256 MiB", TOO_LARGE, b"\x30\xff\xff\xff\x7f"),
-    both("a PUBLISH one byte beyond the limit", TOO_LARGE, b"\x30\xfd\xff\x3f"),
+    both("a PUBLISH one byte beyond the limit", TOO_LARGE, b"\x30\xfc\xff\xff\x01"),
     both("a SUBSCRIBE of 200 MB", TOO_LARGE, b"\x82\x80\x84\xaf\x5f"),
     both("a length of five bytes", MALFORMED, b"\x30\xff\xff\xff\xff\x01"),
     both("a length of five bytes that are mostly zero", MALFORMED, b"\xc0\x80\x80\x80\x80\x00"),

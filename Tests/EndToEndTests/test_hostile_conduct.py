@@ -294,7 +294,7 @@ def test_random_bytes_after_connect_do_no_harm(node, seed):
     with Raw(node.mqtt) as raw:
         raw.connect(unique("noise"))
         # Type 0 in the end: whatever the noise began, it ends in a malformed packet or in a packet that never ends.
-        raw.try_send(generator.randbytes(generator.randrange(1, 3000)) + bytes(MEBIBYTE))
+        raw.try_send(generator.randbytes(generator.randrange(1, 3000)) + bytes(4 * MEBIBYTE))
         first, body = raw.packet()
         while first not in (DISCONNECT, None):
             first, body = raw.packet()

@@ -11,7 +11,7 @@ public struct BrokerConfiguration: Sendable {
     /// carries a million messages a second, and the other cores have the network's and the clients' work to do.
     public var shards: Int?
     /// The largest packet accepted from a client, in bytes. [MQTT-3.2.2-15]
-    public var maximumPacketSize = 1024 * 1024
+    public var maximumPacketSize = 4 * 1024 * 1024
     /// The largest CONNECT, in bytes; never more than `maximumPacketSize`. Anybody who opens a connection can make the
     /// broker hold so much.
     public var maximumConnectSize = 256 * 1024

@@ -39,7 +39,7 @@ struct ConnectTests {
         try await TestBroker.run { broker in
             let answer = try await broker.connected(.test("a")).1.properties
             #expect(answer.receiveMaximum == 1000)
-            #expect(answer.maximumPacketSize == 1_048_576)
+            #expect(answer.maximumPacketSize == 4_194_304)
             // Absent is available. (MQTT 5, section 3.2.2.3)
             #expect(answer.subscriptionIdentifierAvailable == nil)
             #expect(answer.sharedSubscriptionAvailable == nil)
