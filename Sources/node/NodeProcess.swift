@@ -39,6 +39,7 @@ struct NodeProcess {
         signal(SIGPIPE, SIG_IGN)
         if let file = self.logFile { try self.log.continueIn(file) }
         ClusterNode.prepareProcess(shards: self.options.limits.shards)
+        if self.settings.lacksListeners { self.logger.warning("\(NodeError.noListeners.description)") }
         // A SIGHUP during the start is kept. The files are then read again after it.
         let hangups = await UnixSignalsSequence(trapping: .sighup)
         // Before anything is read, so that probes are answered.
@@ -158,6 +159,7 @@ struct NodeProcess {
 enum NodeError: Error, CustomStringConvertible {
     case noControlSocket(reason: String)
     case noTokens(reason: String)
+    case noListeners
     case noConsolePort(reason: String)
     case noLogFile(path: String, reason: String)
 
@@ -166,6 +168,11 @@ enum NodeError: Error, CustomStringConvertible {
         switch self {
         case .noControlSocket(let reason): "cannot open the control socket: \(reason)"
         case .noTokens(let reason): reason
+        case .noListeners:
+            """
+            no MQTT listener is enabled, so clients cannot connect; enable one under listeners (a converted file \
+            explains in comments why each is disabled), or set mqtt-port to off if this is intended
+            """
         case .noConsolePort(let reason): "\(reason); change console-port or console-bind"
         case .noLogFile(let path, let reason):
             "cannot open the log file \(path): \(reason); check that its directory exists and is writable by the node's user"

@@ -234,7 +234,7 @@ def test_flags_in_the_documentation_are_real():
         (["--join", "127.0.0.1:99999"], "127.0.0.1:99999"),
         (["--log-level", "chatty"], "--log-level: 'chatty' is not valid; expected trace, debug"),
         (["--mqtt-bind", "127.0.0.1:1883"], "an address of this host without a port"),
-        (["--join", "n1,n2"], "repeat the flag for multiple values"),
+        (["--join", "n1;n2"], "repeat the flag for multiple values"),
         (["config", "--client-byte-rate", "fast"], "such as 64K"),
         (["--max-queued-bytes", "9223372036854775807"], "from 1024 to 1099511627776"),
         (["--tls-client-certificates", "required"], "set tls-cert and tls-key"),

@@ -13,6 +13,7 @@ OPEN = "listener 1883\nallow_anonymous true\n"
 # For the options of the example that have no value there. All others take a path or a name.
 VALUES = {
     "listener": "1884",
+    "bind_interface": "lo",
     "socket_domain": "ipv4",
     "mount_point": "hall/",
     "persistent_client_expiration": "14d",
@@ -63,7 +64,7 @@ def test_debians_configuration_serves_its_own_host_only(translate, tmp_path):
         "max-packet-size": "268435455",
         "listeners.mqtt.transport": "mqtt",
         "listeners.mqtt.port": "1883",
-        "listeners.mqtt.bind": "127.0.0.1",
+        "listeners.mqtt.bind": "localhost",
         "listeners.mqtt.anonymous": "everyone",
     }
     assert "line 1, pid_file: not needed" in yaml
@@ -83,7 +84,8 @@ def test_debians_configuration_serves_its_own_host_only(translate, tmp_path):
         ("enable_proxy_protocol 2", "listeners.mqtt.proxy-protocol", "true"),
         ("listener_auto_id_prefix a-\nauto_id_prefix b-", "listeners.mqtt.client-id-prefix", "a-"),
         ("password_file /p\nlistener_allow_anonymous false", "listeners.mqtt.anonymous", "nobody"),
-        ("listener 1884 localhost # for scripts", "listeners.mqtt2.bind", "127.0.0.1"),
+        ("listener 1884 localhost # for scripts", "listeners.mqtt2.bind", "localhost"),
+        ("certfile /c\nkeyfile /k\ncafile /chain", "listeners.mqtts.tls-ca", "/chain"),
         ("listener 1884 ::1", "listeners.mqtt2.bind", "::1"),
         ("protocol websockets\nwebsockets_origin https://a.example", "listeners.ws.ws-origin", "https://a.example"),
     ],
@@ -110,9 +112,9 @@ def test_included_files_count_in_mosquittos_order(translate, tmp_path):
         "plugin /usr/lib/mosquitto_dynamic_security.so",
         "auth_plugin /usr/lib/go-auth.so",
         "psk_hint plant",
-        "bind_interface eth1",
+        "plugin /usr/lib/mosquitto_password_file.so",
         "mount_point hall",
-        "acl_file /another",
+        "acl_file /one\nplugin /usr/lib/mosquitto_acl_file.so\nplugin_opt_acl_file /another",
         "certfile /c",
         "certfile /c\nkeyfile /k\nrequire_certificate true\ncapath /authorities",
         "protocol http_api",

@@ -31,9 +31,13 @@ public struct AccessConfiguration: Sendable {
     /// The defaults.
     public init() {}
 
-    /// Whether anything is set up that authenticates clients.
-    var authenticates: Bool {
-        self.passwordFile != nil || self.jwt != nil || self.authenticator != nil || !self.enhancedAuthenticators.isEmpty
+    /// Whether anything authenticates the clients of a listener that inherits the password file.
+    var authenticates: Bool { self.checksCredentials(with: .inherited) }
+
+    /// Whether anything authenticates the clients of a listener with this password file.
+    func checksCredentials(with passwords: AccessFile) -> Bool {
+        if passwords.resolved(self.passwordFile) != nil { return true }
+        return self.jwt != nil || self.authenticator != nil || !self.enhancedAuthenticators.isEmpty
     }
 }
 

@@ -10,19 +10,21 @@ import Synchronization
 /// Shared by all shards. Its lock is taken by CONNECT and when rules are compiled, never for a message.
 final class AccessControl: Sendable {
     private struct State {
-        var passwords: PasswordBook?
-        var rules: ACLFile?
+        /// The contents of the files, by path.
+        var passwords: [String: PasswordBook] = [:]
+        var rules: [String: ACLFile] = [:]
         var tokens: JWTKeySet?
     }
 
     let configuration: AccessConfiguration
+    let listeners: ListenerAccess
     /// Whether clients from public addresses are served although nothing authenticates clients.
     private let allowsPublicAddresses: Bool
     private let state: Mutex<State>
     private let passwordKey: [UInt8]
     private let logger: Logger
-    /// Whether a listener serves only clients with a certificate. Then this node counts as one that authenticates.
-    private let demandsCertificates: Bool
+    /// Whether any listener requires certificates or has a password file. Then the others are not open by default.
+    private let authenticatesSomeClients: Bool
     /// Checks passwords, on threads of its own.
     private let pool: NIOThreadPool?
     private let turns: FairTurns
@@ -40,13 +42,14 @@ final class AccessControl: Sendable {
         let key = (0..<32).map { _ in UInt8.random(in: .min ... .max, using: &generator) }
         let access = configuration.access
         var state = State()
-        if let path = access.passwordFile {
-            state.passwords = try Self.read("password file", path) { path throws(AccessFileError) in
+        let listeners: ListenerAccess = ListenerAccess(configuration)
+        for path in listeners.passwordPaths {
+            state.passwords[path] = try Self.read("password file", path) { path throws(AccessFileError) in
                 PasswordBook(try Self.readPasswords(path, configuration.logger), key: key)
             }
         }
-        if let path = access.aclFile {
-            state.rules = try Self.read("ACL file", path) { path throws(AccessFileError) in
+        for path in listeners.aclPaths {
+            state.rules[path] = try Self.read("ACL file", path) { path throws(AccessFileError) in
                 try ACLFile(FileContents.readText(path))
             }
         }
@@ -60,11 +63,13 @@ final class AccessControl: Sendable {
         self.configuration = access
         self.allowsPublicAddresses = configuration.allowsPublicAddresses
         self.passwordKey = key
-        self.demandsCertificates = configuration.listeners.contains { $0.tls?.clientCertificates == .required }
+        self.listeners = listeners
+        let demandsCertificates: Bool = configuration.listeners.contains { $0.tls?.clientCertificates == .required }
+        self.authenticatesSomeClients = demandsCertificates || !listeners.passwordPaths.isEmpty
         self.logger = configuration.logger
         let threads = Self.passwordThreads(cores: ProcessorCores.available)
         self.turns = FairTurns(count: threads)
-        self.pool = state.passwords == nil ? nil : NIOThreadPool(numberOfThreads: threads)
+        self.pool = state.passwords.isEmpty ? nil : NIOThreadPool(numberOfThreads: threads)
         self.state = Mutex(state)
         self.pool?.start()
         let timeout = TimeAmount.seconds(Int64(max(1, access.decisionTimeoutSeconds)))
@@ -104,18 +109,18 @@ final class AccessControl: Sendable {
     ///
     /// - Parameter onChange: called after a file's new content is in force, on any thread.
     func watchFiles(_ reloader: FileReloader, onChange: @escaping @Sendable () -> Void) {
-        if let path = self.configuration.passwordFile {
+        for path in self.listeners.passwordPaths {
             reloader.add("password file", files: [path]) { [key = self.passwordKey] in
-                let earlier = self.state.withLock { $0.passwords }
+                let earlier = self.state.withLock { $0.passwords[path] }
                 let book = PasswordBook(try Self.readPasswords(path, self.logger), key: key, earlier: earlier)
-                self.state.withLock { $0.passwords = book }
+                self.state.withLock { $0.passwords[path] = book }
                 onChange()
             }
         }
-        if let path = self.configuration.aclFile {
+        for path in self.listeners.aclPaths {
             reloader.add("ACL file", files: [path]) {
                 let rules = try ACLFile(FileContents.readText(path))
-                self.state.withLock { $0.rules = rules }
+                self.state.withLock { $0.rules[path] = rules }
                 onChange()
             }
         }
@@ -146,20 +151,31 @@ final class AccessControl: Sendable {
     }
 
     /// The rules for one client; nil if nothing restricts it.
-    func rules(clientID: String, userName: String?, grant: TopicGrant?) -> TopicRules? {
-        let file = self.state.withLock { $0.rules }
+    func rules(clientID: String, userName: String?, grant: TopicGrant?, acl: AccessFile) -> TopicRules? {
+        var file: ACLFile?
+        if let path: String = acl.resolved(self.configuration.aclFile) {
+            file = self.state.withLock { $0.rules[path] } ?? ACLFile()
+        }
         guard file != nil || grant != nil else { return nil }
         return (file ?? ACLFile()).rules(clientID: clientID, userName: userName, grant: grant)
     }
 
     /// Whether the proof that a client gave still holds.
-    func isInForce(_ proof: ClientProof, userName: String?) -> Bool {
+    func isInForce(_ proof: ClientProof, userName: String?, passwords: AccessFile) -> Bool {
         switch proof.means {
         case .none: true
-        case .password(let hash):
-            self.state.withLock { state in userName.map { state.passwords?.hashes[UserName($0)] == hash } ?? false }
+        case .password(let hash): userName.map { self.passwordHash(of: $0, in: passwords) == hash } ?? false
         case .token(let keyID): self.state.withLock { $0.tokens?.keys.contains { $0.id == keyID } ?? false }
         }
+    }
+
+    private func passwordHash(of user: String, in passwords: AccessFile) -> PasswordHash? {
+        guard let path: String = self.passwordPath(passwords) else { return nil }
+        return self.state.withLock { $0.passwords[path]?.hashes[UserName(user)] }
+    }
+
+    private func passwordPath(_ passwords: AccessFile) -> String? {
+        passwords.resolved(self.configuration.passwordFile)
     }
 
     // MARK: Who is it
@@ -173,27 +189,29 @@ final class AccessControl: Sendable {
     /// Authenticates a client if that takes no time; nil if `verdict` must be called.
     func immediateVerdict(
         _ request: AuthenticationRequest,
-        policy: BrokerConfiguration.AnonymousPolicy?
+        policy: BrokerConfiguration.AnonymousPolicy?,
+        passwords: AccessFile = .inherited
     ) -> LoginVerdict? {
         if self.configuration.authenticator != nil { return nil }
         if let user = request.certificateUser { return .accepted(AcceptedClient(userName: user), .none) }
-        guard self.configuration.authenticates else { return self.openVerdict(request, policy) }
+        guard self.configuration.checksCredentials(with: passwords) else { return self.openVerdict(request, policy) }
         if request.isAnonymous { return Self.anonymousVerdict(request, policy ?? .nobody) }
-        guard let user = request.userName, let password = request.password else { return nil }
+        guard let user = request.userName, let password = request.password, let path = self.passwordPath(passwords)
+        else { return nil }
         return self.state.withLock { state in
-            state.passwords?.known(user: user, password: password).map {
+            state.passwords[path]?.known(user: user, password: password).map {
                 .accepted(AcceptedClient(userName: user), .password($0))
             }
         }
     }
 
-    /// Nothing authenticates clients. So names and passwords are ignored, and no rule for a user applies: anybody could
-    /// claim to be that user.
+    /// Nothing authenticates the listener's clients. So names and passwords are ignored, and no rule for a user
+    /// applies: anybody could claim to be that user.
     private func openVerdict(
         _ request: AuthenticationRequest,
         _ policy: BrokerConfiguration.AnonymousPolicy?
     ) -> LoginVerdict {
-        if let policy = policy ?? (self.demandsCertificates ? .nobody : nil) {
+        if let policy = policy ?? (self.authenticatesSomeClients ? .nobody : nil) {
             return Self.anonymousVerdict(request, policy)
         }
         guard !self.allowsPublicAddresses, !request.isFromPrivateAddress else { return .anonymous }
@@ -229,16 +247,18 @@ final class AccessControl: Sendable {
     func verdict(
         _ request: AuthenticationRequest,
         policy: BrokerConfiguration.AnonymousPolicy?,
+        passwords: AccessFile,
         now: UInt64
     ) async -> LoginVerdict {
         if let verdict = await self.authenticatorVerdict(request) { return verdict }
-        return await self.explained(self.ownVerdict(request, policy, now: now), request)
+        return await self.explained(self.ownVerdict(request, policy, passwords, now: now), request)
     }
 
     /// Authenticates a client by the broker's own means.
     private func ownVerdict(
         _ request: AuthenticationRequest,
         _ policy: BrokerConfiguration.AnonymousPolicy?,
+        _ passwords: AccessFile,
         now: UInt64
     ) async -> LoginVerdict {
         if let user = request.certificateUser { return .accepted(AcceptedClient(userName: user), .none) }
@@ -249,7 +269,7 @@ final class AccessControl: Sendable {
         if let jwt = self.configuration.jwt, JWTKeySet.looksLikeToken(password) {
             return await self.tokenVerdict(jwt, password, request, now: now)
         }
-        return await self.passwordVerdict(request, password)
+        return await self.passwordVerdict(request, password, passwords)
     }
 
     /// The decision of the embedder's authenticator; nil if there is none or it leaves the decision to others.
@@ -308,18 +328,23 @@ final class AccessControl: Sendable {
             return .refused(.badUserNameOrPassword, "client refused: \(explanation)\(owner)")
         case .accepted(let client):
             // The keys may have been read again meanwhile.
-            guard self.isInForce(.token(keyID: keyID), userName: client.userName) else {
+            guard self.isInForce(.token(keyID: keyID), userName: client.userName, passwords: .off) else {
                 return .refused(.badUserNameOrPassword, "client refused: the token's signing key was removed")
             }
             return .accepted(client, .token(keyID: keyID))
         }
     }
 
-    private func passwordVerdict(_ request: AuthenticationRequest, _ password: [UInt8]) async -> LoginVerdict {
+    private func passwordVerdict(
+        _ request: AuthenticationRequest,
+        _ password: [UInt8],
+        _ passwords: AccessFile
+    ) async -> LoginVerdict {
         let user = request.userName ?? ""
         let refused = LoginVerdict.refused(.badUserNameOrPassword, "client refused: wrong user name or password")
+        guard let path: String = self.passwordPath(passwords) else { return refused }
         let found = self.state.withLock { state in
-            state.passwords.map { (hash: $0.hashes[UserName(user)], effort: $0.effort) }
+            state.passwords[path].map { (hash: $0.hashes[UserName(user)], effort: $0.effort) }
         }
         guard let (hash, effort) = found, let pool = self.pool else { return refused }
         let isRight = await self.turns.run(for: request.origin) {
@@ -335,8 +360,8 @@ final class AccessControl: Sendable {
         guard let hash, isRight == true else { return refused }
         return self.state.withLock { state in
             // The file may have been read again meanwhile.
-            guard state.passwords?.hashes[UserName(user)] == hash else { return refused }
-            state.passwords?.remember(user: user, password: password, hash: hash)
+            guard state.passwords[path]?.hashes[UserName(user)] == hash else { return refused }
+            state.passwords[path]?.remember(user: user, password: password, hash: hash)
             return .accepted(AcceptedClient(userName: user), .password(hash))
         }
     }
@@ -344,29 +369,30 @@ final class AccessControl: Sendable {
     // MARK: Enhanced authentication
 
     /// Begins an exchange; nil if the method is not offered.
-    func beginExchange(_ method: String, _ request: AuthenticationRequest) -> EnhancedExchange? {
+    func beginExchange(_ method: String, _ request: AuthenticationRequest, passwords: AccessFile) -> EnhancedExchange? {
         if let own = self.configuration.enhancedAuthenticators.first(where: { $0.method == method }) {
             return EnhancedExchange(method: method, form: .own(own.begin(request)))
         }
         guard method == SCRAMServer.method, self.configuration.allowsSCRAM,
-            self.state.withLock({ $0.passwords != nil })
+            self.passwordPath(passwords) != nil
         else { return nil }
         var generator = SystemRandomNumberGenerator()
         let nonce = Base64.encode((0..<18).map { _ in UInt8.random(in: .min ... .max, using: &generator) })
-        return EnhancedExchange(method: method, form: .scram(SCRAMServer(nonce: nonce)))
+        return EnhancedExchange(method: method, form: .scram(SCRAMServer(nonce: nonce), passwords))
     }
 
     /// What SCRAM needs for a user.
-    func scramVerifier(for user: String) -> SCRAMVerifier {
-        self.state.withLock { state in
-            state.passwords?.scramVerifier(for: user)
-                ?? SCRAMVerifier(salt: self.passwordKey, iterations: PasswordHash.defaultIterations)
+    func scramVerifier(for user: String, passwords: AccessFile) -> SCRAMVerifier {
+        var verifier: SCRAMVerifier?
+        if let path: String = self.passwordPath(passwords) {
+            verifier = self.state.withLock { $0.passwords[path]?.scramVerifier(for: user) }
         }
+        return verifier ?? SCRAMVerifier(salt: self.passwordKey, iterations: PasswordHash.defaultIterations)
     }
 
     /// The client proved its password by SCRAM with this verifier.
-    func verdict(provedBy verifier: SCRAMVerifier, user: String) -> LoginVerdict {
-        let hash = self.state.withLock { $0.passwords?.hashes[UserName(user)] }
+    func verdict(provedBy verifier: SCRAMVerifier, user: String, passwords: AccessFile) -> LoginVerdict {
+        let hash: PasswordHash? = self.passwordHash(of: user, in: passwords)
         guard let hash, hash.scram == verifier else {
             return .refused(.notAuthorized, "client refused: the password has changed")
         }

@@ -29,7 +29,7 @@ extension Login: Sendable {}
 /// An exchange of AUTH packets with one client (MQTT 5, section 4.12). Owned by the connection's event loop.
 final class EnhancedExchange {
     enum Form {
-        case scram(SCRAMServer)
+        case scram(SCRAMServer, AccessFile)
         case own(any EnhancedAuthentication)
     }
 
@@ -66,9 +66,9 @@ final class EnhancedExchange {
         self.isAwaitingClient = false
         defer { self.isFirst = false }
         switch self.form {
-        case .scram(var server):
-            let outcome = self.step(&server, data, access)
-            self.form = .scram(server)
+        case .scram(var server, let passwords):
+            let outcome = self.step(&server, data, access, passwords)
+            self.form = .scram(server, passwords)
             if case .challenge = outcome { self.isAwaitingClient = true }
             then(outcome)
             return nil
@@ -106,11 +106,16 @@ final class EnhancedExchange {
         }
     }
 
-    private func step(_ server: inout SCRAMServer, _ data: [UInt8]?, _ access: AccessControl) -> Outcome {
+    private func step(
+        _ server: inout SCRAMServer,
+        _ data: [UInt8]?,
+        _ access: AccessControl,
+        _ passwords: AccessFile
+    ) -> Outcome {
         // A client may leave its first message to the AUTH that follows.
         if self.isFirst, (data ?? []).isEmpty { return .challenge(nil) }
         let step = server.onMessage(data ?? []) { user in
-            let verifier = access.scramVerifier(for: user)
+            let verifier = access.scramVerifier(for: user, passwords: passwords)
             self.verifier = verifier
             self.userName = user
             return verifier
@@ -121,7 +126,7 @@ final class EnhancedExchange {
             return .decided(.refused(.notAuthorized, "client refused: \(explanation)"), data: nil)
         case .success(let user, let serverFinal):
             guard let verifier = self.verifier else { preconditionFailure("SCRAM succeeded without a verifier") }
-            return .decided(access.verdict(provedBy: verifier, user: user), data: serverFinal)
+            return .decided(access.verdict(provedBy: verifier, user: user, passwords: passwords), data: serverFinal)
         }
     }
 }

@@ -28,7 +28,10 @@ public final class Broker: Sendable {
 
     private struct BoundListener: Sendable {
         let context: ListenerContext
-        let channel: any Channel
+        /// One for each of its addresses.
+        let channels: [any Channel]
+
+        var address: SocketAddress? { self.channels.first?.localAddress }
     }
 
     /// - Parameters:
@@ -142,27 +145,20 @@ public final class Broker: Sendable {
     package func bindListeners() async throws {
         for listener in self.shared.configuration.listeners {
             let context = try await self.makeContext(listener)
-            let channel = try await self.bind(context)
-            self.listeners.withLockedValue { $0.append(BoundListener(context: context, channel: channel)) }
+            let channels: [any Channel] = try await self.bind(context)
+            self.listeners.withLockedValue { $0.append(BoundListener(context: context, channels: channels)) }
         }
     }
 
-    private func bind(_ context: ListenerContext) async throws -> any Channel {
+    private func bind(_ context: ListenerContext) async throws -> [any Channel] {
         let listener = context.configuration
-        if let path = listener.socketPath { return try await ListenerSocket.bind(self.bootstrap(context), to: path) }
-        do {
+        if let path = listener.socketPath { return [try await ListenerSocket.bind(self.bootstrap(context), to: path)] }
+        return try await ListenerAddresses.open(listener, port: listener.port) {
             // Connections inherit these options. Setting them for each would take a tenth of the time that a new
             // connection costs.
-            return try await self.bootstrap(context)
+            self.bootstrap(context)
                 .serverChannelOption(.tcpOption(.tcp_nodelay), value: 1)
                 .serverChannelOption(.tcpOption(DirectSocket.unsentLimit), value: DirectSocket.unsentBytesMax)
-                .bind(host: listener.host, port: listener.port).get()
-        } catch {
-            throw BrokerError.cannotListen(
-                host: listener.host,
-                port: listener.port,
-                reason: ListenFailure.reason(error)
-            )
         }
     }
 
@@ -201,7 +197,7 @@ public final class Broker: Sendable {
     }
 
     /// Checks the files and the data directory of a configuration, as a start would. The directory may be in use by a
-    /// running broker; that is only logged. `ListenFailure` checks the addresses.
+    /// running broker; that is only logged. `ListenerAddresses` checks the addresses.
     ///
     /// - Throws: `BrokerError` for the first thing that cannot be used.
     package static func check(_ configuration: BrokerConfiguration) async throws {
@@ -223,9 +219,9 @@ public final class Broker: Sendable {
                 shard.delivery.releaseWithheldShares()
             }
         }
-        for listener in self.listeners.withLockedValue({ $0 }) {
+        for channel in self.listeners.withLockedValue({ $0 }).flatMap({ $0.channels }) {
             // This fails only if the channel is closed already.
-            try? await listener.channel.setOption(.autoRead, value: true).get()
+            try? await channel.setOption(.autoRead, value: true).get()
         }
         self.isAccepting.store(true, ordering: .relaxed)
     }
@@ -236,14 +232,14 @@ public final class Broker: Sendable {
     }
 
     /// The addresses that the broker listens on, in the order of the configuration. In place of port 0 they have the
-    /// one that was found.
+    /// one that was found. A listener with several addresses is represented by its first.
     public var addresses: [SocketAddress] {
-        self.listeners.withLockedValue { $0.compactMap(\.channel.localAddress) }
+        self.listeners.withLockedValue { $0.compactMap(\.address) }
     }
 
     /// The address of the first listener with this name; nil if there is none.
     public func address(ofListener name: String) -> SocketAddress? {
-        self.listeners.withLockedValue { $0.first { $0.context.configuration.name == name }?.channel.localAddress }
+        self.listeners.withLockedValue { $0.first { $0.context.configuration.name == name }?.address }
     }
 
     /// When each listener's certificate expires, by the listener's name, in seconds since the Unix epoch.
@@ -324,10 +320,7 @@ public final class Broker: Sendable {
             defer { listeners = [] }
             return listeners
         }
-        for listener in listeners {
-            // This fails only if the channel is closed already.
-            try? await listener.channel.close().get()
-        }
+        for listener in listeners { await ListenerAddresses.closeAll(listener.channels) }
     }
 
     /// Closes everything and frees the event loops. May be called more than once: all calls return when that is done.

@@ -7,6 +7,8 @@ import Synchronization
 /// Authentication, from CONNECT to the session, and AUTH.
 extension Connection {
     private var access: AccessControl { self.shard.shared.access }
+    var passwordFile: AccessFile { self.listener.configuration.passwordFile }
+    var aclFile: AccessFile { self.listener.configuration.aclFile }
 
     /// Authenticates the client. Its packets wait meanwhile. Calls `onVerdict`, now or later.
     func authenticate(_ login: Login, method: String?, data: [UInt8]?) {
@@ -19,7 +21,7 @@ extension Connection {
         }
         if let method {
             // This method is not offered. [MQTT-4.12.0-1]
-            guard let exchange = self.access.beginExchange(method, login.request) else {
+            guard let exchange = self.access.beginExchange(method, login.request, passwords: self.passwordFile) else {
                 self.refuse(
                     .badAuthenticationMethod,
                     "client refused: unsupported authentication method"
@@ -31,14 +33,15 @@ extension Connection {
             return
         }
         let policy = self.anonymousPolicy
-        if let verdict = self.access.immediateVerdict(login.request, policy: policy) {
+        let passwords: AccessFile = self.passwordFile
+        if let verdict = self.access.immediateVerdict(login.request, policy: policy, passwords: passwords) {
             self.onVerdict(verdict)
             return
         }
         let (access, request) = (self.access, login.request)
         let now = self.shard.shared.wallClock() / 1000
         self.decide(login) {
-            await access.verdict(request, policy: policy, now: now)
+            await access.verdict(request, policy: policy, passwords: passwords, now: now)
         } then: { connection, verdict in
             if let verdict { connection.onVerdict(verdict) }
         }
@@ -82,7 +85,7 @@ extension Connection {
     private var anonymousPolicy: BrokerConfiguration.AnonymousPolicy? {
         let listener = self.listener.configuration
         if listener.anonymous == nil, listener.tls?.clientCertificates == .required,
-            !self.access.configuration.authenticates
+            !self.access.configuration.checksCredentials(with: listener.passwordFile)
         {
             return .everyone
         }
@@ -122,14 +125,19 @@ extension Connection {
 
     private func onAccepted(_ client: AcceptedClient, _ proof: ClientProof, _ login: Login) {
         // The files may have been read again in the meantime.
-        guard self.access.isInForce(proof, userName: client.userName) else {
+        guard self.access.isInForce(proof, userName: client.userName, passwords: self.passwordFile) else {
             self.refuse(.notAuthorized, "client refused: its credentials are no longer valid")
             return
         }
         if self.listener.configuration.usesUserNameAsClientID, !self.takeUserNameAsClientID(client, login) { return }
         let configuration = self.access.configuration
         let clientID = login.request.clientID
-        let rules = self.access.rules(clientID: clientID, userName: client.userName, grant: client.grant)
+        let rules = self.access.rules(
+            clientID: clientID,
+            userName: client.userName,
+            grant: client.grant,
+            acl: self.aclFile
+        )
         var proof = proof
         if client.attachment != nil || self.access.keepsClientInfo.load(ordering: .relaxed) {
             proof.info = self.makeClientInfo(userName: client.userName, attachment: client.attachment)
@@ -284,7 +292,7 @@ extension Connection {
                 authenticationMethod: method,
                 connect: access.proof.info?.connect
             )
-            guard let begun = self.access.beginExchange(method, request) else {
+            guard let begun = self.access.beginExchange(method, request, passwords: self.passwordFile) else {
                 self.endForAccess(.notAuthorized, "its authentication method is no longer available")
                 return
             }
@@ -326,7 +334,12 @@ extension Connection {
                 proof: proof,
                 grant: client.grant,
                 expiry: self.expiry(client.expiresAt),
-                rules: self.access.rules(clientID: access.clientID, userName: client.userName, grant: client.grant)
+                rules: self.access.rules(
+                    clientID: access.clientID,
+                    userName: client.userName,
+                    grant: client.grant,
+                    acl: self.aclFile
+                )
             )
             self.scheduleSilenceCheck()
             self.reauthorizeTopics()

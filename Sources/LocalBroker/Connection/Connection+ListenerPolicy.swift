@@ -66,7 +66,8 @@ extension Connection {
     /// - Returns: false if the client was refused.
     func takeUserNameAsClientID(_ client: AcceptedClient, _ login: Login) -> Bool {
         // Where nothing authenticates clients they choose their identifiers freely anyway.
-        let claimed = self.shard.shared.access.configuration.authenticates ? nil : login.request.userName
+        let isChecked: Bool = self.shard.shared.access.configuration.checksCredentials(with: self.passwordFile)
+        let claimed = isChecked ? nil : login.request.userName
         guard let name = client.userName ?? claimed, !name.isEmpty else {
             self.refuse(.notAuthorized, "client refused: a user name is required (setting: --user-name-as-client-id)")
             return false

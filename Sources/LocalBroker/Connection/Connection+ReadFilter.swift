@@ -15,6 +15,7 @@ extension Connection {
     /// that they forbid must have been removed.
     func judgeMessages() {
         guard let session = self.session else { return }
+        session.listener = self.listener
         guard let rules = self.clientAccess?.rules else {
             (session.readable, self.queueFilter) = (.all, nil)
             return
@@ -57,14 +58,24 @@ extension Shard {
     private func readableWhileAway(_ session: Session) -> ReadableTopics {
         let access = self.shared.access
         // Rights that come with credentials are known only when the client is back.
-        guard session.feed == nil, !access.mayGrant,
-            let rules = access.rules(
-                clientID: session.clientID.text,
-                userName: session.state.userName?.text,
-                grant: nil
-            ),
-            session.state.subscriptions.keys.contains(where: { rules.coverage(of: $0.bytes) != .whole })
-        else { return .all }
-        return .filtered(ReadFilter(rules))
+        guard session.feed == nil, !access.mayGrant else { return .all }
+        // The listener of a restored or migrated session is not known. It queues what any listener's ACL allows, and
+        // the queue is filtered when the client reconnects.
+        let acls: [AccessFile] = session.listener.map { [$0.configuration.aclFile] } ?? access.listeners.possibleACLs
+        var candidates: [TopicRules] = []
+        for acl in acls {
+            guard
+                let rules: TopicRules = access.rules(
+                    clientID: session.clientID.text,
+                    userName: session.state.userName?.text,
+                    grant: nil,
+                    acl: acl
+                ),
+                session.state.subscriptions.keys.contains(where: { rules.coverage(of: $0.bytes) != .whole })
+            else { return .all }
+            candidates.append(rules)
+        }
+        guard let rules: TopicRules = candidates.popLast() else { return .all }
+        return .filtered(ReadFilter(rules, alternatives: candidates))
     }
 }

@@ -19,13 +19,14 @@ extension Broker {
         #else
         let type = SOCK_STREAM
         #endif
-        let listener = BrokerConfiguration.Listener(
+        let console = BrokerConfiguration.Listener(
             name: "console",
             host: "",
             port: 0,
             webSocket: .init(path: "/mqtt"),
             acceptsProxyProtocol: true
         )
+        let listener: BrokerConfiguration.Listener = self.shared.configuration.withListenerAccess(console)
         // It reads files only for TLS.
         guard let context = try? ListenerContext(listener, of: self.shared.configuration, isPaced: true),
             let shard = self.shards.randomElement(), socketpair(AF_UNIX, type, 0, &ends) == 0

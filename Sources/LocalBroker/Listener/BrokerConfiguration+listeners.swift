@@ -5,19 +5,33 @@ extension BrokerConfiguration {
     ///
     /// `tls` and `webSocket` are independent of each other: each combination is possible.
     public struct Listener: Sendable {
+        /// A version of the Internet Protocol.
+        public enum IPVersion: Sendable {
+            case v4
+            case v6
+        }
+
         /// Names the listener in logs and metrics, and for `Broker.address(ofListener:)`.
         public var name: String
-        /// An IP address or host name; `0.0.0.0` or `::` for all addresses.
+        /// An IP address, a host name or the name of a network interface. `0.0.0.0` means all IPv4 addresses, and `::`
+        /// all addresses. A host name stands for all its addresses, and an interface for its first of each IP version.
         public var host: String
+        /// Restricts the listener to one IP version; nil for whichever `host` has.
+        public var ipVersion: IPVersion?
         /// 0 takes a free port.
         public var port: Int
         /// Which clients are served without credentials; nil for the default:
-        /// * nobody, if `BrokerConfiguration.access` sets up authentication or another listener requires certificates;
+        /// * nobody, if `BrokerConfiguration.access` sets up authentication or any listener has a password file,
+        ///   or if another listener requires certificates;
         /// * everybody, if this listener requires certificates and nothing else authenticates;
         /// * else clients from loopback and private addresses, or all with `allowsPublicAddresses`.
         ///
-        /// Wrong credentials are refused in any case.
+        /// Wrong credentials are refused, unless nothing authenticates this listener's clients; then they are ignored.
         public var anonymous: AnonymousPolicy?
+        /// The password file for this listener's clients. Tokens and authenticators apply to all listeners.
+        public var passwordFile: AccessFile = .inherited
+        /// The ACL file for this listener's clients.
+        public var aclFile: AccessFile = .inherited
         /// How connections are encrypted; nil for not at all.
         public var tls: TLSOptions?
         /// How MQTT is carried over WebSocket (RFC 6455); nil for MQTT directly on the connection.

@@ -14,7 +14,8 @@ struct ConfigCommand: AsyncParsableCommand {
         abstract: "Print or check settings, or convert a mosquitto.conf.",
         discussion: """
             Reads the same flags, environment variables and file as a starting node, and prints each setting with its \
-            value and source. Exit status: 64 if a setting is invalid, 1 if --check finds that the node could not start.
+            value and source. Exit status: 64 if a setting is invalid, 1 if --check finds that the node could not start \
+            or has no listener.
             """
     )
 
@@ -73,6 +74,7 @@ struct ConfigCommand: AsyncParsableCommand {
         signal(SIGPIPE, SIG_IGN)
         let process = NodeProcess(settings, stopping: StopSignals(log: log), log: log)
         try await Node.reporting(log) {
+            if settings.lacksListeners { throw NodeError.noListeners }
             try await process.check()
             // The unit of a service lets its user open ports below 1024, so check them as root.
             try account?.resign()

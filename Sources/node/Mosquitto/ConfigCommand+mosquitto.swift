@@ -15,12 +15,15 @@ import Darwin
 /// `node config --from`.
 extension ConfigCommand {
     func translate(_ path: String) throws {
-        let files = MosquittoFiles(text: { FileText.decode(try FileContents.read($0)) }, names: Self.names(in:))
+        let files = MosquittoFiles(
+            text: { FileText.decode(try FileContents.read($0, bytesMax: $1)) },
+            names: Self.names(in:)
+        )
         let translation: MosquittoTranslation
         do {
             translation = try MosquittoTranslation(path, files)
         } catch let failure as MosquittoFiles.Failure {
-            try NodeCommandOptions.fail(failure.description)
+            try NodeCommandOptions.fail(MosquittoNotes.shortened(failure.description))
         }
         var said: [String] = []
         if let target = self.write?.path {

@@ -24,11 +24,11 @@ struct MosquittoConfiguration {
         // The first is the default listener. Each file begins with it.
         var listeners = [Section()]
         var current: [String: Int] = [:]
-        for var line in lines {
+        for var line in MosquittoFilePlugins.rewrite(lines) {
             let option = MosquittoOption(MosquittoOption.renamed[line.option] ?? line.option)
-            let (scope, note) = Self.judge(line, option)
+            let (ownScope, note) = Self.judge(line, option)
             if let note { self.notes.append((line, note)) }
-            guard let scope else { continue }
+            guard let scope: MosquittoOption.Scope = line.pluginScope ?? ownScope else { continue }
             line.option = MosquittoOption.renamed[line.option] ?? line.option
             if line.option == "listener" {
                 current[line.path] = listeners.count
@@ -47,6 +47,12 @@ struct MosquittoConfiguration {
             self.notes += listeners.removeFirst().lines.map { ($0, "ignored: it does not follow a listener line") }
         }
         self.listeners = listeners.map { [broker] in Section(lines: broker.lines + $0.lines) }
+    }
+
+    /// For each file that a listener uses through this option, the first line that names it.
+    func distinctFiles(_ option: String) -> [MosquittoLine] {
+        var seen: Set<String> = []
+        return self.listeners.compactMap { $0[option] }.filter { seen.insert($0.value).inserted }
     }
 
     /// - Returns: what the line is about if it counts, and what there is to say of it.

@@ -8,6 +8,8 @@ struct MosquittoLine: Equatable {
     var option: String
     /// The rest of the line. Paths and other texts may have spaces.
     var value: String
+    /// Where the file applies, if the line stands for a password-file or ACL-file plugin.
+    var pluginScope: MosquittoOption.Scope?
 
     /// Numbers and switches end at a space, so a comment may follow them.
     var words: [String] {
@@ -26,7 +28,20 @@ struct MosquittoFiles {
         var description: String
     }
 
-    var text: (_ path: String) throws -> String
+    /// What a configuration and its included files may contain in total.
+    private struct Budget {
+        static let limits: String = "1 MiB, 10,000 options and 1,000 files, including those of include_dir"
+
+        var bytes: Int = ConfigurationFile.bytesMax
+        var options: Int = 10_000
+        var files: Int = 1000
+
+        var isExceeded: Bool { self.bytes < 0 || self.options < 0 || self.files < 0 }
+    }
+
+    private static let lineBytesMax: Int = 16 * 1024
+
+    var text: (_ path: String, _ bytesMax: Int) throws -> String
     var names: (_ folder: String) throws -> [String]
 
     /// The options of a configuration in the order in which mosquitto reads them.
@@ -34,22 +49,26 @@ struct MosquittoFiles {
     /// - Throws: if a part cannot be read. It may be the one that asks for passwords.
     func lines(of path: String) throws(Failure) -> [MosquittoLine] {
         var lines: [MosquittoLine] = []
-        for line in try self.ownLines(of: path) {
+        var budget: Budget = Budget()
+        var listings: [String: [String]] = [:]
+        let own: [MosquittoLine] = try self.ownLines(of: path, &budget)
+        for line in own {
             guard line.option == "include_dir", !line.value.isEmpty else {
                 lines.append(line)
                 continue
             }
             let names: [String]
             do {
-                names = try self.names(line.value)
+                names = try listings[line.value] ?? self.names(line.value).filter { $0.hasSuffix(".conf") }
+                listings[line.value] = names
             } catch {
                 throw Failure(
                     description:
                         "\(line.source): cannot read the directory \(line.value): \(plainDescription(of: error))"
                 )
             }
-            for name in names.filter({ $0.hasSuffix(".conf") }).sorted(by: Self.precedes) {
-                lines += try self.ownLines(of: line.value.appendingPath(name))
+            for name in names.sorted(by: Self.precedes) {
+                lines += try self.ownLines(of: line.value.appendingPath(name), &budget)
             }
         }
         return lines
@@ -60,23 +79,38 @@ struct MosquittoFiles {
         left.lexicographicallyPrecedes(right) { ($0.uppercased(), $0) < ($1.uppercased(), $1) }
     }
 
-    private func ownLines(of path: String) throws(Failure) -> [MosquittoLine] {
+    private func ownLines(of path: String, _ budget: inout Budget) throws(Failure) -> [MosquittoLine] {
         let text: String
         do {
-            text = try self.text(path)
+            text = try self.text(path, ConfigurationFile.bytesMax)
             try FileText.requireIntact(text, hasComments: true)
         } catch {
             throw Failure(description: "\(path): \(plainDescription(of: error))")
         }
-        let rows = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
-        return rows.enumerated().compactMap { index, row in
+        budget.files -= 1
+        budget.bytes -= text.utf8.count
+        var lines: [MosquittoLine] = []
+        var rest: Substring = text[...]
+        var number: Int = 0
+        while !rest.isEmpty, !budget.isExceeded {
+            let row: Substring = rest.prefix { !$0.isNewline }
+            rest = rest[row.endIndex...].dropFirst()
+            number += 1
             let line = row.drop(while: \.isWhitespace)
-            guard !line.isEmpty, !line.hasPrefix("#") else { return nil }
+            guard !line.isEmpty, !line.hasPrefix("#") else { continue }
+            guard line.utf8.count <= Self.lineBytesMax else {
+                throw Failure(description: "\(path) line \(number): the line is longer than \(Self.lineBytesMax) bytes")
+            }
             let option = line.prefix { !$0.isWhitespace }
             var value = line[option.endIndex...].drop(while: \.isWhitespace)
-            while value.last?.isWhitespace == true { value.removeLast() }
-            return MosquittoLine(path: path, number: index + 1, option: String(option), value: String(value))
+            while value.last?.isWhitespace == true { value = value.dropLast() }
+            lines.append(MosquittoLine(path: path, number: number, option: String(option), value: String(value)))
+            budget.options -= 1
         }
+        guard !budget.isExceeded else {
+            throw Failure(description: "\(path): the configuration is too large; the limits are \(Budget.limits)")
+        }
+        return lines
     }
 }
 

@@ -54,7 +54,7 @@ enum MosquittoOption {
         ("persistence_location persistent_client_expiration log_dest log_type", .translated(.broker, .text)),
         ("listener port max_connections max_qos enable_proxy_protocol", .translated(.listener, .number)),
         ("bind_address socket_domain protocol mount_point websockets_origin", .translated(.listener, .text)),
-        ("accept_protocol_versions listener_auto_id_prefix", .translated(.listener, .text)),
+        ("bind_interface accept_protocol_versions listener_auto_id_prefix", .translated(.listener, .text)),
         ("certfile keyfile cafile capath crlfile tls_version", .translated(.listener, .text)),
         ("require_certificate use_identity_as_username use_subject_as_username", .translated(.listener, .toggle)),
         ("use_username_as_clientid listener_allow_anonymous", .translated(.listener, .toggle)),
@@ -63,7 +63,7 @@ enum MosquittoOption {
     ]
 
     private static let plugins =
-        "plugins are not supported; use password-file and acl-file, or JSON Web Tokens"
+        "this plugin is not supported; use password-file and acl-file, or JSON Web Tokens"
 
     private static let others: [(String, MosquittoOption)] = [
         ("plugin", .guarding(.security, Self.plugins)),
@@ -72,10 +72,6 @@ enum MosquittoOption {
         ("plugin_load auth_plugin_deny_special_chars", .detail(of: "plugin")),
         ("psk_hint", .guarding(.listener, "TLS-PSK is not supported; use a certificate and passwords")),
         ("psk_file", .dropped("TLS-PSK is not supported; give these clients passwords")),
-        (
-            "bind_interface",
-            .guarding(.listener, "binding to an interface is not supported; set bind to the interface's address")
-        ),
         (
             "clientid_prefixes",
             .guarding(.broker, "access control by client ID prefix is not supported; use password-file")

@@ -6,6 +6,9 @@ import Support
 ///
 /// Comments name options but never their values: those of bridges and plugins may be passwords.
 struct MosquittoTranslation {
+    /// More than a node accepts, so that the surplus can be removed from the result.
+    private static let listenersMax: Int = 2 * ListedListener.countMax
+
     private let path: String
     private let broker: MosquittoConfiguration.Section
     private var node: TranslatedSettings
@@ -24,6 +27,11 @@ struct MosquittoTranslation {
                 description: "\(path) contains no mosquitto options; specify a mosquitto.conf file"
             )
         }
+        guard lines.count(where: { $0.option == "listener" }) <= Self.listenersMax else {
+            throw MosquittoFiles.Failure(
+                description: "\(path) has too many listeners; a node supports up to \(ListedListener.countMax)"
+            )
+        }
         let configuration = MosquittoConfiguration(lines)
         self.path = path
         self.broker = configuration.broker
@@ -40,22 +48,19 @@ struct MosquittoTranslation {
             )
         }
         self.node.set("gossip-port", "off", because: "to form a cluster, delete this line and set join")
-        self.translatePasswords(passwords, files)
-        self.translateRules(rules, files)
+        self.translatePasswords(passwords, configuration, files)
+        self.translateRules(rules, configuration, files)
         self.translateStorage()
         self.translateLimits()
         self.translateLog()
-        for line in lines
-        where ["certfile", "keyfile", "cafile", "crlfile"].contains(line.option) && !line.value.isEmpty {
-            self.check(line, files) { _ in [] }
+        for option in ["certfile", "keyfile", "cafile", "crlfile"] {
+            for line in configuration.distinctFiles(option) {
+                self.check(line, files, bytesMax: 16 * 1024 * 1024) { _ in [] }
+            }
         }
         let notes = configuration.notes + self.node.notes + self.listeners.flatMap(\.settings.notes)
-        var seen: Set<String> = []
-        self.notes = lines.flatMap { line in
-            notes.filter { $0.line.source == line.source }.map { "\(line.source), \(line.option): \($0.text)".escaped }
-        }.filter { seen.insert($0).inserted }
         let settings = try Settings(arguments: ["--config", "this file"], environment: [:]) { [yaml] _ in yaml }
-        self.notes += settings.problems.map { "Fix before starting the node: \($0)".escaped }
+        self.notes = MosquittoNotes.format(notes, lines: lines, problems: settings.problems)
     }
 
     /// How many listeners are written as comments.
@@ -83,6 +88,7 @@ struct MosquittoTranslation {
     private mutating func check(
         _ line: MosquittoLine?,
         _ files: MosquittoFiles,
+        bytesMax: Int = FileContents.bytesMax,
         _ warnings: (String) throws -> [String]
     ) {
         guard let line else { return }
@@ -90,27 +96,39 @@ struct MosquittoTranslation {
             self.node.note(line, "the path is relative to the node's working directory")
         }
         do {
-            for warning in try warnings(files.text(line.value)) { self.node.note(line, warning) }
+            for warning in try warnings(files.text(line.value, bytesMax)) { self.node.note(line, warning) }
         } catch {
             self.node.note(line, "cannot load \(line.value): \(plainDescription(of: error))")
         }
     }
 
-    private mutating func translatePasswords(_ line: MosquittoLine?, _ files: MosquittoFiles) {
-        self.node.set("password-file", from: line, \.value)
-        self.check(line, files) { try PasswordFile($0).warnings(line?.value ?? "") }
+    private mutating func translatePasswords(
+        _ nodeWide: MosquittoLine?,
+        _ configuration: MosquittoConfiguration,
+        _ files: MosquittoFiles
+    ) {
+        self.node.set("password-file", from: nodeWide, \.value)
+        for line in configuration.distinctFiles("password_file") {
+            self.check(line, files) { try PasswordFile($0).warnings(line.value) }
+        }
     }
 
-    private mutating func translateRules(_ line: MosquittoLine?, _ files: MosquittoFiles) {
+    private mutating func translateRules(
+        _ nodeWide: MosquittoLine?,
+        _ configuration: MosquittoConfiguration,
+        _ files: MosquittoFiles
+    ) {
         let source = self.broker["check_retain_source"]
-        guard line != nil else { return self.node.note(source, "not needed without an ACL file") }
-        self.node.set("acl-file", from: line, \.value)
+        guard nodeWide != nil else { return self.node.note(source, "not needed without an ACL file") }
+        self.node.set("acl-file", from: nodeWide, \.value)
         // Its manual says that it is on by default, but it is not.
         self.node.setToggle("check-retain-source", from: source)
-        let authenticates = self.listeners.contains(where: \.authenticates)
-        self.check(line, files) { text in
-            guard try ACLFile(text).namesUsers, !authenticates else { return [] }
-            return ["per-user ACL rules apply only to authenticated clients; set password-file"]
+        for line in configuration.distinctFiles("acl_file") {
+            let hasOpenListener: Bool = self.listeners.contains { $0.aclPath == line.value && !$0.authenticates }
+            self.check(line, files) { text in
+                guard try ACLFile(text).namesUsers, hasOpenListener else { return [] }
+                return ["per-user ACL rules apply only to authenticated clients; set password-file"]
+            }
         }
     }
 
@@ -158,7 +176,7 @@ struct MosquittoTranslation {
         } else {
             self.node.note(broker["max_keepalive"], "without max-keep-alive there is no limit")
         }
-        self.node.note(broker["per_listener_settings"], "not needed: anonymous access is always set per listener")
+        self.node.note(broker["per_listener_settings"], "not needed: each listener can have its own access settings")
     }
 
     private static let packetBytesMax = 268_435_455

@@ -1,3 +1,5 @@
+import Support
+
 /// A listener of mosquitto in the form of an item of `listeners:`.
 struct TranslatedListener {
     private(set) var settings: TranslatedSettings
@@ -19,7 +21,8 @@ struct TranslatedListener {
         self.translateAccess(isLocalOnly: isLocalOnly, files: files)
         self.translateTLS()
         self.translateClients()
-        for line in section.lines {
+        var seen: Set<String> = []
+        for line in section.lines where seen.insert(line.option).inserted {
             if case .guarding? = MosquittoOption(line.option) {
                 self.obstacles.append("\(line.option) is not supported")
             }
@@ -37,6 +40,7 @@ struct TranslatedListener {
     }
 
     var authenticates: Bool { self.section["password_file"] != nil || self.naming != nil }
+    var aclPath: String? { self.section["acl_file"]?.value }
 
     private mutating func translateTransport() {
         let kind = self.section["protocol"]?.word ?? "mqtt"
@@ -52,7 +56,7 @@ struct TranslatedListener {
         } else {
             self.settings.note(origins.first, "ignored: this is not a WebSocket listener")
             if kind != "mqtt" {
-                self.obstacles.append("the protocol \(kind) is not supported; the HTTP API is on console-port")
+                self.obstacles.append("the protocol \(kind.logged) is not supported; the HTTP API is on console-port")
             }
         }
         self.settings.set("proxy-protocol", from: self.section["enable_proxy_protocol"]) { _ in "true" }
@@ -67,23 +71,28 @@ struct TranslatedListener {
         } else {
             self.settings.set("port", "1883")
         }
-        let domain = self.section["socket_domain"]
-        if let host = place ?? self.section["bind_address"]?.word {
-            // A listener has one address, and clients that try ::1 first go on to this one.
-            let loopback = domain?.word == "ipv6" ? "::1" : "127.0.0.1"
-            self.settings.set("bind", from: listener ?? self.section["bind_address"]) { _ in
-                host == "localhost" ? loopback : host
-            }
-        } else if isLocalOnly {
-            self.settings.set(
+        let domain: MosquittoLine? = self.section["socket_domain"]
+        let host: String? = place ?? self.section["bind_address"]?.word
+        let versions: [String: ListenerIPVersion] = ["ipv4": .v4, "ipv6": .v6]
+        // mosquitto's IPv6 sockets never accept IPv4 clients, even on the address "::".
+        let version: ListenerIPVersion? =
+            host.flatMap { ListenerIPVersion.ofAddress($0) } ?? versions[domain?.word ?? ""]
+        let interface: MosquittoLine? = self.section["bind_interface"]
+        if isLocalOnly {
+            self.settings.note(interface, "ignored: it does not follow a listener line")
+            return self.settings.set(
                 "bind",
-                "127.0.0.1",
+                "localhost",
                 because: "without a listener, mosquitto 2 accepts only local connections"
             )
-        } else if domain?.word == "ipv6" {
-            self.obstacles.append("socket_domain ipv6 requires an IPv6 address in bind; otherwise IPv4 is accepted too")
-        } else {
-            self.settings.set("bind", from: domain) { _ in "0.0.0.0" }
+        }
+        if let domain, versions[domain.word] == nil { self.obstacles.append("socket_domain must be ipv4 or ipv6") }
+        let named: String? = interface?.word ?? host
+        guard let bind: String = named ?? version?.wildcard else { return }
+        let hostLine: MosquittoLine? = host == nil ? domain : listener ?? self.section["bind_address"]
+        self.settings.set("bind", from: interface ?? hostLine) { _ in bind }
+        if let version, bind == "::" || ListenerIPVersion.ofAddress(bind) == nil {
+            self.settings.set("ip-version", from: domain ?? hostLine) { _ in version.rawValue }
         }
     }
 
@@ -100,23 +109,23 @@ struct TranslatedListener {
                 "it has no password file and refuses anonymous clients; set password-file or anonymous"
             )
         }
-        let name = (self.section["listener"] ?? self.section["port"])?.words.joined(separator: " ") ?? "1883"
-        for file in files where self.section[file.option]?.value != file.value {
-            if let own = self.section[file.option] {
-                self.settings.note(
-                    own,
-                    "all listeners share one file; merge this file into \(file.value)"
-                )
-                self.obstacles.append("it uses a different \(file.option)")
-            } else if file.option == "acl_file" {
-                self.settings.note(file, "this ACL also applies to listener \(name); add rules for its clients")
-            } else if self.naming == nil {
-                self.settings.note(
-                    file,
-                    "clients of listener \(name) that send a user name must now also send a valid password"
-                )
-            }
+        for file in files { self.translateFile(nodeWide: file) }
+    }
+
+    /// Overrides the node's password file or ACL file if this listener has another one, or none.
+    private mutating func translateFile(nodeWide: MosquittoLine) {
+        let key: String = nodeWide.option == "acl_file" ? "acl-file" : "password-file"
+        let lines: [MosquittoLine] = self.section.all(nodeWide.option)
+        guard let own: MosquittoLine = lines.last else {
+            return self.settings.set(key, "off", because: "this listener has no \(nodeWide.option)")
         }
+        if lines.contains(where: { $0.pluginScope != nil }), lines.contains(where: { $0.value != own.value }) {
+            self.obstacles.append("plugins give it more than one \(own.option); merge the files and set \(key)")
+        }
+        guard own.value != nodeWide.value else { return }
+        // A file that is named "off" must not be taken for the keyword.
+        let isKeyword: Bool = ListenerFile.keywords.contains(own.value.lowercased())
+        self.settings.set(key, [isKeyword ? "./\(own.value)" : own.value], from: own)
     }
 
     private mutating func translateTLS() {
@@ -144,26 +153,19 @@ struct TranslatedListener {
                 self.settings.note(line, "clients need TLS 1.2 or later")
             }
         }
-        // OpenSSL completes the chain that it sends from this file, and many installations rely on that.
-        self.settings.note(
-            self.section["cafile"],
-            """
-            if this file contains intermediate CA certificates for the server, append them to tls-cert (certbot: \
-            fullchain.pem)
-            """
-        )
-        guard asksForCertificates else {
-            for option in clientOptions.dropFirst() {
-                self.settings.note(self.section[option], "not needed: client certificates are not requested")
-            }
-            return
-        }
-        self.settings.set("tls-client-certificates", from: self.section["require_certificate"]) { _ in "required" }
+        // Needed without client certificates too, because it completes the server's certificate chain.
         self.settings.set("tls-ca", from: self.section["cafile"], \.value)
         self.settings.note(
             self.section["capath"],
             "concatenate the directory's certificates into one file and set tls-ca to that file"
         )
+        guard asksForCertificates else {
+            for option in clientOptions.dropFirst(2) {
+                self.settings.note(self.section[option], "not needed: client certificates are not requested")
+            }
+            return
+        }
+        self.settings.set("tls-client-certificates", from: self.section["require_certificate"]) { _ in "required" }
         if self.section["cafile"] == nil { self.obstacles.append("client certificates require tls-ca") }
         self.settings.set("tls-crl", from: self.section["crlfile"], \.value)
         self.settings.setToggle("tls-user-name", from: self.naming)

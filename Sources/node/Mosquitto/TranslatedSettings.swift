@@ -1,5 +1,7 @@
 /// Settings of the node or of one listener that come from lines of mosquitto, and their YAML.
 struct TranslatedSettings {
+    private static let valuesMax: Int = 100
+
     private let catalogue: SettingCatalogue
     private var rows: [(key: String, text: String)] = []
     /// Lines that could not be carried over as they are, with the reason.
@@ -31,6 +33,10 @@ struct TranslatedSettings {
 
     mutating func set(_ key: String, _ values: [String], from line: MosquittoLine) {
         guard let setting = self.catalogue[key] else { preconditionFailure("there is no setting \(key)") }
+        guard values.count <= Self.valuesMax else {
+            self.hasGap = true
+            return self.note(line, "ignored: it has more than \(Self.valuesMax) values")
+        }
         if let problem = SettingEntry(key: key, values: values, source: .variable(key)).problem(setting) {
             self.hasGap = true
             return self.note(line, "ignored: \(problem)")

@@ -76,14 +76,14 @@ struct AccessOptions: ParsableArguments {
     /// Settings that contradict each other.
     ///
     /// - Parameter given: the settings that have a value from any source.
-    func conflicts(given: Set<String>) -> [String] {
+    func conflicts(given: Set<String>, hasACLFiles: Bool) -> [String] {
         var conflicts: [String] = []
         if !self.hasTokens {
             conflicts += ["jwt-user-claim", "jwt-audience", "jwt-issuer"].filter(given.contains).map {
                 "\($0) has no effect without JWT authentication: set jwt-secret-file or jwt-key-file too"
             }
         }
-        if self.checkRetainSource, self.aclFile == nil {
+        if self.checkRetainSource, !hasACLFiles {
             conflicts.append("check-retain-source needs acl-file")
         }
         if self.allowPublic, let anonymous = self.anonymous, anonymous != .everyone {
@@ -107,7 +107,7 @@ struct AccessOptions: ParsableArguments {
         return self.allowPublic ? .everyone : .private
     }
 
-    private var hasTokens: Bool { self.jwtSecretFile != nil || !self.jwtKeyFile.isEmpty }
+    var hasTokens: Bool { self.jwtSecretFile != nil || !self.jwtKeyFile.isEmpty }
 }
 
 /// The value of `--anonymous`: which clients are served without credentials.

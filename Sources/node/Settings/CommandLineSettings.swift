@@ -5,7 +5,7 @@ enum CommandLineSettings {
     /// Reads the flags of settings, and ignores all other words.
     static func read(_ arguments: [String], _ catalogue: SettingCatalogue) -> SettingLayer {
         var values: [String: [String]] = [:]
-        var words = arguments[...]
+        var words = CommaLists.expand(arguments)[...]
         while let word = words.popFirst(), word != "--" {
             guard word.hasPrefix("--") else { continue }
             let parts = word.dropFirst(2).split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)

@@ -24,7 +24,7 @@ enum ControlSocket: SettingValue, Equatable {
         + "such as /run/dunlin/n1.sock"
 
     init?(argument: String) {
-        if argument == "off" {
+        if argument.lowercased() == "off" {
             self = .off
         } else if argument.hasPrefix("/"), argument.utf8.count <= ControlDirectory.pathBytesMax {
             let folder = argument.last == "/" ? String(argument.dropLast()) : nil

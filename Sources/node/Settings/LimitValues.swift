@@ -9,7 +9,7 @@ enum Maximum: SettingValue, Equatable {
     static let valid = "a positive number, or unlimited, such as 1000"
 
     init?(argument: String) {
-        if argument == "unlimited" {
+        if argument.lowercased() == "unlimited" {
             self = .unlimited
         } else if let count = Int(argument), count > 0 {
             self = .count(count)
@@ -43,7 +43,7 @@ enum RateLimit: SettingValue, Equatable {
 
     /// - Parameter number: reads each of the two numbers.
     fileprivate init?(_ argument: String, number: (String) -> Int?) {
-        if argument == "unlimited" {
+        if argument.lowercased() == "unlimited" {
             self = .unlimited
             return
         }
@@ -117,7 +117,7 @@ struct MemoryLimit: SettingValue, Equatable {
     }
 
     init?(argument: String) {
-        if argument == "off" {
+        if argument.lowercased() == "off" {
             self.mark = .off
         } else if argument.hasSuffix("%") {
             guard let percent = Int(argument.dropLast()), (1...100).contains(percent) else { return nil }

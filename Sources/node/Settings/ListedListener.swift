@@ -28,8 +28,11 @@ struct ListedListener: ParsableArguments {
     @Option var transport = Transport.mqtt
     @Option var port: Port?
     @Option var bind: BindAddress?
+    @Option var ipVersion: ListenerIPVersion?
     @Option(transform: Self.checkSocket) var socket: String?
     @Option var anonymous: AnonymousClients?
+    @Option var passwordFile: ListenerFile?
+    @Option var aclFile: ListenerFile?
     @Option var maxConnections = Maximum.unlimited
     @Option var connectRate = RateLimit(BrokerConfiguration.Listener(host: "", port: 0).connectRate)
     @Flag(inversion: .prefixedNo) var proxyProtocol = false
@@ -59,7 +62,12 @@ struct ListedListener: ParsableArguments {
         let useless = own.compactMap { key -> String? in
             if key.hasPrefix("tls-"), !self.transport.isSecure { return "\(key) needs the transport mqtts or wss" }
             if key.hasPrefix("ws-"), !self.transport.isWebSocket { return "\(key) needs the transport ws or wss" }
-            guard self.socket != nil, key == "port" || key == "bind" else { return nil }
+            if key == "ip-version", self.socket == nil, let host: String = self.bind?.host,
+                let version: ListenerIPVersion = ListenerIPVersion.ofAddress(host), version != self.ipVersion
+            {
+                return "ip-version does not match the IPv\(version.rawValue) address in bind: change one of them"
+            }
+            guard self.socket != nil, ["port", "bind", "ip-version"].contains(key) else { return nil }
             return "\(key) cannot be combined with socket: define two separate listeners"
         }
         guard self.transport.isSecure else { return useless }

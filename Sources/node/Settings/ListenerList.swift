@@ -23,7 +23,7 @@ struct ListenerList {
         var names = Set(items.compactMap { $0["name"] })
         for transport in ListedListener.Transport.allCases {
             if let port = node["\(transport)-port"] {
-                if port.values != ["off"] { names.insert(transport.rawValue) }
+                if port.values.last?.lowercased() != "off" { names.insert(transport.rawValue) }
                 continue
             }
             let keys = ["bind", "anonymous", "max-connections", "proxy-protocol"].map { "\(transport)-\($0)" }
@@ -53,7 +53,9 @@ struct ListenerList {
         switch key {
         // For the node these mean something else.
         case "name", "max-connections": false
-        case "tls-ca", "tls-crl", "tls-user-name", "tls-whole-subject": item["tls-client-certificates"] != "none"
+        // The broker applies the node's files to listeners that have none of their own.
+        case "password-file", "acl-file": false
+        case "tls-crl", "tls-user-name", "tls-whole-subject": item["tls-client-certificates"]?.lowercased() != "none"
         default: true
         }
     }

@@ -18,9 +18,10 @@ extension NodeOptions {
             let listed = settings.listed
             let path = (listed?.wsPath ?? self.wsListener.wsPath).path
             let origins = listed?.wsOrigin ?? self.wsListener.wsOrigin
+            let wildcard: String = listed?.ipVersion?.wildcard ?? anyAddress
             var listener = BrokerConfiguration.Listener(
                 name: settings.name,
-                host: (settings.bind ?? self.addresses.bind)?.host ?? anyAddress,
+                host: (settings.bind ?? self.addresses.bind)?.host ?? wildcard,
                 port: port,
                 tls: self.tlsOptions(of: settings)?.listenerOptions,
                 webSocket: settings.transport.isWebSocket
@@ -28,6 +29,9 @@ extension NodeOptions {
                 acceptsProxyProtocol: settings.proxyProtocol
             )
             listener.anonymous = (settings.anonymous ?? self.access.anonymous)?.policy
+            listener.ipVersion = listed?.ipVersion?.version
+            listener.passwordFile = listed?.passwordFile?.file ?? .inherited
+            listener.aclFile = listed?.aclFile?.file ?? .inherited
             listener.maximumConnections = settings.maxConnections.count
             listener.connectRate = (listed?.connectRate ?? self.limits.connectRate).rate
             listener.socketPath = listed?.socket
@@ -79,26 +83,65 @@ extension NodeOptions {
 
     /// Listeners that cannot be open at the same time.
     var portConflicts: [String] {
-        let bind = self.addresses.bind
-        var all = self.listenerSettings.map { ($0.title(of: "port"), self.port($0), ($0.bind ?? bind)?.host) }
+        let host: String? = self.addresses.bind?.host
+        var all: [PortClaim] = self.listenerSettings.map { settings in
+            PortClaim(
+                key: settings.title(of: "port"),
+                port: self.port(settings),
+                host: settings.bind?.host ?? host,
+                ipVersion: settings.listed?.ipVersion
+            )
+        }
         if self.addresses.gossipPort != .off {
-            all.append(("gossip-port", self.addresses.gossipPort, bind?.host))
-            all.append(("link-port", self.addresses.linkPort, bind?.host))
+            all.append(PortClaim(key: "gossip-port", port: self.addresses.gossipPort, host: host))
+            all.append(PortClaim(key: "link-port", port: self.addresses.linkPort, host: host))
         }
-        all.append(("console-port", self.consolePort, self.consoleHost))
-        let fixed = all.filter { $0.1 != .off && $0.1 != .number(0) }
-        return fixed.indices.compactMap { index in
-            let (key, port, host) = fixed[index]
-            let earlier = fixed[..<index].first { $0.1 == port && BindAddress.overlap($0.2, host) }
-            guard let earlier else { return nil }
-            return "\(key) and \(earlier.0) are both \(port.defaultValueDescription): use different ports"
+        all.append(PortClaim(key: "console-port", port: self.consolePort, host: self.consoleHost))
+        let fixed: [PortClaim] = all.filter { $0.port != .off && $0.port != .number(0) }
+        return fixed.indices.compactMap { index -> String? in
+            let claim: PortClaim = fixed[index]
+            guard let earlier: PortClaim = fixed[..<index].first(where: { $0.conflicts(with: claim) }) else {
+                return nil
+            }
+            return "\(claim.key) and \(earlier.key) are both \(claim.port.defaultValueDescription): use different ports"
         }
+    }
+
+    /// The listeners that are not turned off.
+    var enabledListeners: [ListenerSettings] { self.listenerSettings.filter { self.port($0) != .off } }
+
+    /// Whether the node or any listener has a password file.
+    var hasPasswordFiles: Bool {
+        self.access.passwordFile != nil || self.enabledListeners.contains { self.hasPasswordFile($0) }
+    }
+
+    /// Whether the node or any listener has an ACL file.
+    var hasACLFiles: Bool {
+        if self.access.aclFile != nil { return true }
+        return self.enabledListeners.contains { $0.listed?.aclFile?.file.resolved(nil) != nil }
+    }
+
+    private func hasPasswordFile(_ settings: ListenerSettings) -> Bool {
+        let file: BrokerConfiguration.Listener.AccessFile = settings.listed?.passwordFile?.file ?? .inherited
+        return file.resolved(self.access.passwordFile?.path) != nil
     }
 
     /// Listeners that would refuse every client.
     var anonymousConflicts: [String] {
         let namesClients = self.listenerSettings.contains { self.tlsOptions(of: $0)?.namesClients == true }
-        guard !self.access.authenticates, !namesClients else { return [] }
+        guard !self.access.hasTokens, !namesClients else { return [] }
+        if self.hasPasswordFiles {
+            return self.enabledListeners.compactMap { settings -> String? in
+                let needsCertificate: Bool = self.tlsOptions(of: settings)?.tlsClientCertificates == .required
+                let standard: AnonymousClients = needsCertificate ? .everyone : .nobody
+                let anonymous: AnonymousClients = settings.anonymous ?? self.access.anonymous ?? standard
+                guard anonymous == .nobody, !self.hasPasswordFile(settings) else { return nil }
+                return """
+                    listener \(settings.name) has no password file and refuses anonymous clients: set password-file, \
+                    or set \(settings.title(of: "anonymous")) to private or everyone
+                    """
+            }
+        }
         let keys = self.listenerSettings.compactMap { settings -> String? in
             guard self.port(settings) != .off, (settings.anonymous ?? self.access.anonymous) == .nobody else {
                 return nil

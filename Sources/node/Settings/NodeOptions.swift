@@ -39,7 +39,8 @@ struct NodeOptions: ParsableArguments {
     func conflicts(given: Set<String>) -> [String] {
         [
             self.aloneConflicts, self.cluster.conflicts, self.tls.conflicts, self.listenerConflicts, self.nameConflicts,
-            self.portConflicts, self.access.conflicts(given: given), self.anonymousConflicts, self.mqtt.conflicts,
+            self.portConflicts, self.access.conflicts(given: given, hasACLFiles: self.hasACLFiles),
+            self.anonymousConflicts, self.mqtt.conflicts,
             self.limits.conflicts(given: given), self.storage.conflicts(given: given),
             self.replicas.conflicts(given: given), self.consoleConflicts,
         ].flatMap(\.self)
@@ -59,7 +60,8 @@ struct NodeOptions: ParsableArguments {
 
     /// Values of settings that follow from others.
     var standing: [String: String] {
-        let anonymous = self.access.standingAnonymous(certificatesAreRequired: self.requiresCertificates)
+        var anonymous = self.access.standingAnonymous(certificatesAreRequired: self.requiresCertificates)
+        if self.access.anonymous == nil, self.hasPasswordFiles { anonymous = .nobody }
         var standing = ["anonymous": anonymous.rawValue]
         for settings in self.flagListeners {
             standing["\(settings.name)-port"] = self.port(settings).defaultValueDescription

@@ -94,7 +94,7 @@ struct SettingLayer: Equatable {
 
     /// Adds the value of an existing setting, or the reason why it is invalid.
     mutating func add(_ setting: SettingCatalogue.Setting, _ values: [String], _ source: SettingEntry.Source) {
-        var values = values
+        var values: [String] = CommaLists.split(values, key: setting.key)
         if setting.kind == .toggle {
             guard let text = values.first, let isOn = Self.truth(text) else {
                 let place = SettingEntry(key: setting.key, values: [], source: source).place

@@ -28,6 +28,15 @@ extension SettingValue where Self: CaseIterable {
     }
 }
 
+extension SettingValue where Self: CaseIterable & RawRepresentable, Self.RawValue == String {
+    /// Keywords are case-insensitive.
+    init?(argument: String) {
+        let keyword: String = argument.lowercased()
+        guard let match: Self = Self.allCases.first(where: { $0.rawValue.lowercased() == keyword }) else { return nil }
+        self = match
+    }
+}
+
 /// A port flag's value.
 enum Port: SettingValue, Equatable {
     /// 0 for any free port.
@@ -40,7 +49,7 @@ enum Port: SettingValue, Equatable {
     var value: Int? { if case .number(let number) = self { number } else { nil } }
 
     init?(argument: String) {
-        if argument == "off" {
+        if argument.lowercased() == "off" {
             self = .off
         } else if let number = UInt16(argument) {
             self = .number(Int(number))
@@ -99,7 +108,7 @@ enum CompressionLevel: SettingValue, Equatable {
     var value: Int? { if case .level(let level) = self { level } else { nil } }
 
     init?(argument: String) {
-        if argument == "off" {
+        if argument.lowercased() == "off" {
             self = .off
         } else if let level = Int(argument), (1...19).contains(level) {
             self = .level(level)
@@ -128,6 +137,13 @@ enum LogLevel: String, SettingValue, CaseIterable {
     case error
     case critical
 
+    /// Also accepts the names that other programs use.
+    init?(argument: String) {
+        let aliases: [String: String] = ["information": "info", "warn": "warning", "fatal": "critical"]
+        let keyword: String = argument.lowercased()
+        self.init(rawValue: aliases[keyword] ?? keyword)
+    }
+
     var level: Logger.Level { Logger.Level(rawValue: self.rawValue) ?? .info }
 }
 
@@ -145,7 +161,7 @@ enum Duration: SettingValue, Equatable {
     static let valid = "a number of seconds from 0 to 4294967294, or unlimited, such as 3600"
 
     init?(argument: String) {
-        if argument == "unlimited" {
+        if argument.lowercased() == "unlimited" {
             self = .unlimited
         } else if let seconds = UInt32(argument), seconds < UInt32.max {
             self = .seconds(seconds)

@@ -57,6 +57,9 @@ struct Settings {
         self.problems += self.options.conflicts(given: Set(self.sources.keys))
     }
 
+    /// Whether a `listeners` list leaves clients nothing to connect to. `mqtt-port: off` declares that to be intended.
+    var lacksListeners: Bool { self.options.enabledListeners.isEmpty && self.sources["mqtt-port"] == nil }
+
     /// All settings with their values and sources.
     var items: [SettingsQuestion.Item] {
         let standing = self.options.standing

@@ -66,7 +66,7 @@ enum SyncTime: SettingValue, Equatable {
     static let valid = "always, os, or milliseconds from 1 to 60000, such as 100"
 
     init?(argument: String) {
-        switch argument {
+        switch argument.lowercased() {
         case "always": self = .always
         case "os": self = .os
         default:
