@@ -1,13 +1,21 @@
 # Prometheus alerting rules. Add this file to rule_files. The metrics are described in docs/operations/monitoring.md.
+# DunlinDown and DunlinFilesShort require the job label "dunlin", or "NAMESPACE/dunlin" as a PodMonitor sets by default.
 groups:
   - name: dunlin
     rules:
       - alert: DunlinDown
-        expr: up{job="dunlin"} == 0
+        expr: up{job=~"(.+/)?dunlin"} == 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is not responding."
+      # The surviving nodes report this, so it fires even if service discovery has dropped the dead node's target.
+      - alert: DunlinMemberDead
+        expr: max by (job, namespace) (dunlin_members{state="dead"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Dead cluster members: {{ $value }}; run node members, then restart them or run node forget."
       - alert: DunlinTakesNoClients
         expr: dunlin_ready == 0
         for: 5m
@@ -54,7 +62,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} exceeded its memory high-water mark."
       - alert: DunlinFilesShort
-        expr: process_open_fds{job="dunlin"} > 0.9 * process_max_fds{job="dunlin"}
+        expr: process_open_fds{job=~"(.+/)?dunlin"} > 0.9 * process_max_fds
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -1,0 +1,67 @@
+"""Prometheus evaluates the shipped alerting rules on series with the labels of the documented scrape configurations."""
+
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+import yaml
+
+ROOT = Path(__file__).resolve().parents[2]
+
+pytestmark = pytest.mark.skipif(not shutil.which("promtool"), reason="Prometheus is not installed")
+
+
+def documented(page, word):
+    blocks = re.findall(r"^```yaml\n(.*?)^```", (ROOT / "docs/operations" / page).read_text(), re.MULTILINE | re.DOTALL)
+    (block,) = [block for block in blocks if word in block]
+    return yaml.safe_load(block)
+
+
+def jobs():
+    monitor = documented("kubernetes.md", "PodMonitor")
+    return {
+        "static": documented("monitoring.md", "scrape_configs")["scrape_configs"][0]["job_name"],
+        "PodMonitor": monitor["spec"]["selector"]["matchLabels"][monitor["spec"]["jobLabel"]],
+        "PodMonitor without jobLabel": f"plant/{monitor['metadata']['name']}",
+    }
+
+
+def expect_alerts(folder, series, alerts):
+    """After ten minutes with one sample per minute, exactly these alerts fire, once each."""
+    check = {
+        "expr": 'count by (alertname) (ALERTS{alertstate="firing"})',
+        "eval_time": "10m",
+        "exp_samples": [{"labels": f'{{alertname="{alert}"}}', "value": 1} for alert in alerts],
+    }
+    inputs = [{"series": name, "values": values} for name, values in series.items()]
+    test = {
+        "rule_files": [str(ROOT / "deploy/prometheus/dunlin.rules.yml")],
+        "tests": [{"interval": "1m", "input_series": inputs, "promql_expr_test": [check]}],
+    }
+    path = folder / "test.yml"
+    path.write_text(yaml.safe_dump(test))
+    done = subprocess.run(["promtool", "test", "rules", path], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("setup", jobs())
+def test_rules_on_standard_metrics_match_only_the_documented_job(tmp_path, setup):
+    values = {"up": "0+0x10", "process_open_fds": "95+0x10", "process_max_fds": "100+0x10"}
+    series = {f'{name}{{job="{job}"}}': values[name] for name in values for job in [jobs()[setup], "postgres"]}
+    expect_alerts(tmp_path, series, ["DunlinDown", "DunlinFilesShort"])
+
+
+@pytest.mark.parametrize(
+    ("state", "values", "alerts"),
+    [
+        pytest.param("dead", "0+0x5 1+0x4", ["DunlinMemberDead"], id="dead"),
+        pytest.param("dead", "0+0x9 1", [], id="dead for less than a minute"),
+        pytest.param("dead", "1+0x5 0+0x4", [], id="returned"),
+        pytest.param("left", "1+0x10", [], id="left gracefully"),
+    ],
+)
+def test_the_survivors_raise_one_alert_for_a_dead_member(tmp_path, state, values, alerts):
+    series = {f'dunlin_members{{job="dunlin",instance="{node}",state="{state}"}}': values for node in ["n1", "n2"]}
+    expect_alerts(tmp_path, series, alerts)
