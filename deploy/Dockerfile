@@ -9,10 +9,13 @@ WORKDIR /src
 COPY Package.swift ./
 COPY Sources Sources
 COPY Tests Tests
+COPY scripts scripts
+COPY LICENSE /out/doc/copyright
 RUN --mount=type=cache,target=/src/.build \
     swift build --configuration release --product node --static-swift-stdlib -debug-info-format none \
         -Xlinker --no-export-dynamic \
-    && install -D --strip .build/release/node /out/node
+    && install -D --strip .build/release/node /out/node \
+    && scripts/licenses .build/release/node >/out/doc/third-party-licenses
 
 FROM debian:bookworm-slim
 RUN apt-get update \
@@ -21,6 +24,7 @@ RUN apt-get update \
     && useradd --system --uid 10001 --no-create-home --shell /usr/sbin/nologin dunlin \
     && install --directory --owner 10001 /var/lib/dunlin
 COPY --from=build /out/node /usr/local/bin/node
+COPY --from=build /out/doc /usr/share/doc/dunlin
 # A numeric ID lets an orchestrator verify that the user is not root.
 USER 10001
 # Sessions and retained messages. Mount a named volume here to keep them when the container is replaced.

@@ -90,6 +90,13 @@ build_packages=(libzstd-dev libsqlite3-dev libyaml-dev pkg-config)
 program_options=(--configuration release --product node --static-swift-stdlib -debug-info-format none
     -Xlinker --no-export-dynamic)
 
+# require_static_runtime BINARY: fails unless the binary runs on a host without Swift.
+require_static_runtime() {
+    local libraries
+    libraries=$(readelf --dynamic "$1") || fail "$1 is not a Linux executable"
+    [[ $libraries != *libswiftCore* ]] || fail "$1 needs the Swift runtime libraries; build it with scripts/run --version"
+}
+
 # use_unoptimized_build DIRECTORY: sets `build_options` for a quick, incremental build with assertions, whose products
 # are in DIRECTORY/release.
 #
