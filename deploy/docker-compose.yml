@@ -1,10 +1,12 @@
-# A three-node cluster:
+# A three-node cluster whose data survives "down" and "up". See docs/operations/installation.md#docker-compose.
 #
 #   docker build -f deploy/Dockerfile -t dunlin .
 #   docker compose -f deploy/docker-compose.yml up -d
-#   docker compose -f deploy/docker-compose.yml up -d --scale node=5
+#   docker compose -f deploy/docker-compose.yml exec node1 node console    # prints a login link for the web console
+#   docker compose -f deploy/docker-compose.yml up -d --scale node=2       # adds two nodes
 #
-# Nodes join by the service name, which resolves to all of its containers. Each node skips its own address.
+# If your running cluster has no service named node1, copy its data BEFORE you run "up" or "down" with this file:
+# docs/operations/installation.md#moving-data-into-the-named-volumes.
 #
 # To add settings, passwords, ACLs or certificates, put them in a directory named "dunlin" next to this file and enable
 # the lines that start with "#-". Mount the directory, not individual files, or the node will not see files that are
@@ -12,23 +14,81 @@
 #
 #   docker run --rm -it --user 0 -v "$PWD/deploy/dunlin:/etc/dunlin" dunlin passwd /etc/dunlin/passwords alice
 #   chown -R 10001 deploy/dunlin
+#
+# For remote access, configure authentication and then remove 127.0.0.1 from the ports. Docker can make every client
+# appear to have a private address, which would allow anonymous access.
+
+x-common: &common
+  image: dunlin
+  # The name "node" resolves to every node, for joining and for clients in other containers.
+  networks:
+    default:
+      aliases: [node]
+  command: ["--join", "node"]
+  #- environment: {DUNLIN_CONFIG: /etc/dunlin/dunlin.yaml}
+  healthcheck:
+    test: ["CMD", "node", "status", "--ready"]
+    interval: 5s
+    timeout: 5s
+    # Allows time to load a large data directory.
+    start_period: 5m
+  # Allows time for a graceful shutdown. If you raise --drain-time or --drain-notice, raise this by the same amount.
+  stop_grace_period: 30s
+  restart: unless-stopped
+
 services:
-  node:
-    image: dunlin
+  node1:
+    <<: *common
     build:
       context: ..
       dockerfile: deploy/Dockerfile
-    command: ["--join", "node"]
-    #- command: ["--join", "node", "--config", "/etc/dunlin/dunlin.yaml"]   # replaces the line above
-    #- volumes: ["./dunlin:/etc/dunlin:ro"]
-    # Each node is published on one of these host ports, and any of them reaches the whole cluster. For remote access,
-    # configure authentication and then remove the address. Docker can make every client appear to have a private
-    # address, which would allow anonymous access.
+    hostname: node1
     ports:
-      - "127.0.0.1:1883-1892:1883"
-      #- - "8883-8892:8883"   # TLS
+      - "127.0.0.1:1883:1883"
+      - "127.0.0.1:7948:7948"
+      #- - "8883:8883"   # TLS
+    volumes:
+      - node1:/var/lib/dunlin
+      #- - ./dunlin:/etc/dunlin:ro
+
+  node2:
+    <<: *common
+    hostname: node2
+    ports:
+      - "127.0.0.1:1884:1883"
+      - "127.0.0.1:7949:7948"
+      #- - "8884:8883"   # TLS
+    volumes:
+      - node2:/var/lib/dunlin
+      #- - ./dunlin:/etc/dunlin:ro
+
+  node3:
+    <<: *common
+    hostname: node3
+    ports:
+      - "127.0.0.1:1885:1883"
+      - "127.0.0.1:7950:7948"
+      #- - "8885:8883"   # TLS
+    volumes:
+      - node3:/var/lib/dunlin
+      #- - ./dunlin:/etc/dunlin:ro
+
+  # Additional nodes, started by --scale. They have no named volumes.
+  node:
+    <<: *common
     deploy:
-      replicas: 3
-    # Allows time for a graceful shutdown. If you raise --drain-time or --drain-notice, raise this by the same amount.
-    stop_grace_period: 30s
-    restart: unless-stopped
+      replicas: 0
+    # Compose stops these nodes first, so their sessions migrate to nodes with named volumes.
+    depends_on:
+      node1: {condition: service_healthy}
+      node2: {condition: service_healthy}
+      node3: {condition: service_healthy}
+    ports:
+      - "127.0.0.1:1886-1895:1883"
+      #- - "8886-8895:8883"   # TLS
+    #- volumes: ["./dunlin:/etc/dunlin:ro"]
+
+volumes:
+  node1:
+  node2:
+  node3:

@@ -14,7 +14,7 @@ struct DeploymentTests {
 
     @Test(
         "who stops a node from outside leaves it longer than a stop takes",
-        arguments: [("dunlin.service", "TimeoutStopSec="), ("docker-compose.yml", "    stop_grace_period: ")]
+        arguments: [("dunlin.service", "TimeoutStopSec="), ("docker-compose.yml", "  stop_grace_period: ")]
     )
     func stopTime(file: String, key: String) throws {
         let lines = try Self.text(file).split(separator: "\n").filter { $0.hasPrefix(key) }
