@@ -179,7 +179,8 @@
 
 # Storage -------------------------------------------------------------------------------------------------------------
 
-# Directory for persistent sessions and retained messages. Default: memory only.
+# Directory for persistent sessions and retained messages. Default: memory only. The systemd unit and the container
+# image set DUNLIN_DATA, which overrides this; see docs/operations/installation.md#data-directory.
 #data: /var/lib/dunlin
 
 # When to flush writes to disk: always (before acknowledging), an interval in milliseconds, or os (left to the operating
