@@ -51,6 +51,26 @@ extension MQTTClient {
         guard isStored else { throw .ended }
     }
 
+    /// Waits until all enqueued messages are acknowledged, the client ends, or none is acknowledged for `responseSeconds`.
+    package func drain() async throws {
+        var smallest: Int = .max
+        var deadline: NIODeadline = .distantFuture
+        while NIODeadline.now() < deadline {
+            let backlog: Int = await withCheckedContinuation { (continuation: CheckedContinuation<Int, Never>) in
+                let isPosted: Bool = self.mailbox.post(
+                    .call { shell in continuation.resume(returning: shell.queue.count + shell.session.inFlight.count) }
+                )
+                if !isPosted { continuation.resume(returning: 0) }
+            }
+            if backlog == 0 { return }
+            if backlog < smallest {
+                smallest = backlog
+                deadline = NIODeadline.now() + TimeAmount.seconds(Int64(self.configuration.responseSeconds))
+            }
+            try await Task.sleep(for: .milliseconds(10))
+        }
+    }
+
     private func post(_ message: OutgoingMessage) throws(MQTTError) {
         if message.message.qos == .atMostOnce, !self.isConnected, !self.configuration.queue.keepsQoS0 {
             throw .notConnected

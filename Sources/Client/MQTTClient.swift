@@ -156,18 +156,15 @@ public final class MQTTClient: Service, Sendable {
             // Another server may know it, or this one after a restart.
             version = preferred
             self.configuration.logger.info("\(server): \(ending.text)")
-            if let reason = ending.reason, ending.reference == nil, self.isFinal(reason) {
+            if let reason = ending.reason, ending.reference == nil, self.configuration.reconnect.ends(after: reason) {
                 throw MQTTError(.refused, "\(server): \(ending.text)", reason: reason)
             }
-            guard self.configuration.reconnect.isOn, !isFirst || !self.configuration.reconnect.endsWithoutFirst else {
+            let givesUp: Bool = isFirst && self.configuration.reconnect.endsWithoutFirst && plan.isRoundComplete
+            guard self.configuration.reconnect.isOn, !givesUp else {
                 throw MQTTError(.notConnected, "\(server): \(ending.text)", reason: ending.reason)
             }
             plan.onEnded(server, after: ending.servedSeconds, reference: ending.reference, members: ending.members)
         }
-    }
-
-    private func isFinal(_ reason: ReasonCode) -> Bool {
-        self.configuration.reconnect.isFinal?(reason) ?? reason.isFinalForClients
     }
 
     /// Returns earlier if the client is to end.

@@ -16,7 +16,7 @@ final class ClientConnection: ChannelInboundHandler {
         case checking(ConnAck)
         case accepted(since: NIODeadline)
         /// DISCONNECT is out, and nothing else is said or heard.
-        case leaving(since: NIODeadline, servedSeconds: Double)
+        case leaving(servedSeconds: Double)
         case closed
     }
 
@@ -30,14 +30,15 @@ final class ClientConnection: ChannelInboundHandler {
     private let login: (any EnhancedLogin)?
     private let configuration: MQTTClientConfiguration
     private let ended: EventLoopPromise<ConnectionEnding>
-    private let startedAt = NIODeadline.now()
     private var state = State.opening
     private var context: ChannelHandlerContext?
     /// What has come and is no whole packet yet.
     private var buffer = ByteBuffer()
     private var keepAlive = TimeAmount.seconds(0)
     private var lastSent = NIODeadline.now()
-    private var pingSent: NIODeadline?
+    private var lastReceived: NIODeadline = .now()
+    /// When the server must have responded to PINGREQ.
+    private var pingDeadline: NIODeadline?
     private var isReading = true
     /// Why the connection ends, if that is known before it is closed.
     private var ending: ConnectionEnding?
@@ -98,7 +99,8 @@ final class ClientConnection: ChannelInboundHandler {
     func setReading(_ isReading: Bool) {
         guard isReading != self.isReading, let context else { return }
         self.isReading = isReading
-        self.pingSent = nil
+        self.lastReceived = .now()
+        self.pingDeadline = nil
         context.channel.setOption(.autoRead, value: isReading).assumeIsolated().whenFailure { _ in }
     }
 
@@ -134,7 +136,7 @@ final class ClientConnection: ChannelInboundHandler {
             ending.servedSeconds = Double((NIODeadline.now() - since).nanoseconds) / 1e9
             ending.members = self.shell.members(of: self.server)
             self.shell.onDisconnected()
-        case .leaving(_, let seconds): ending.servedSeconds = seconds
+        case .leaving(let seconds): ending.servedSeconds = seconds
         case .waiting where self.ending == nil && self.connect.version == .v5:
             // Some old servers close without a word.
             ending.isVersionUnknown = true
@@ -149,8 +151,11 @@ final class ClientConnection: ChannelInboundHandler {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         var bytes = self.unwrapInboundIn(data)
         self.shell.statistics.update { $0.bytesReceived += UInt64(bytes.readableBytes) }
-        self.pingSent = nil
+        self.lastReceived = .now()
+        self.pingDeadline = nil
         if case .leaving = self.state { return }
+        // Closing TLS takes time, and a late CONNACK must not revive an attempt that has ended.
+        if case .waiting = self.state, self.ending != nil { return }
         if self.buffer.readableBytes == 0 {
             self.buffer = bytes
         } else {
@@ -300,26 +305,34 @@ final class ClientConnection: ChannelInboundHandler {
 
     // MARK: Time
 
-    /// Called each second or so.
-    func onTick(_ now: NIODeadline) {
-        let patience = TimeAmount.seconds(Int64(self.configuration.responseSeconds))
+    /// Closes the connection unless the server has accepted the client by now.
+    func onConnectDeadline() {
         switch self.state {
-        case .opening, .waiting, .checking:
-            if now - self.startedAt > patience { self.close(ConnectionEnding("timed out waiting for the server")) }
-        case .accepted:
-            if let pingSent, now - pingSent > patience {
-                self.close(ConnectionEnding("timed out waiting for PINGRESP"))
-            } else if self.keepAlive > .zero, self.pingSent == nil, now - self.lastSent + .seconds(1) >= self.keepAlive
-            {
-                var bytes = ByteBuffer()
-                ShortPackets.writePingReq(into: &bytes)
-                self.write(bytes)
-                if self.isReading { self.pingSent = now }
-            }
-        case .leaving(let since, _):
-            if now - since > patience { self.close(self.wantedEnding) }
-        case .closed: break
+        case .opening, .waiting, .checking: self.close(ConnectionEnding("timed out waiting for CONNACK"))
+        case .accepted, .leaving, .closed: break
         }
+    }
+
+    /// Sends PINGREQ when either direction has been idle, because successful writes do not show that the server is alive.
+    /// Called about once a second.
+    func onTick(_ now: NIODeadline) {
+        guard case .accepted = self.state else { return }
+        if let pingDeadline {
+            if now > pingDeadline { self.close(ConnectionEnding("timed out waiting for PINGRESP")) }
+            return
+        }
+        guard self.keepAlive > .zero else { return }
+        let interval: TimeAmount = self.keepAlive - .seconds(1)
+        let isClientIdle: Bool = now - self.lastSent >= interval
+        let isServerIdle: Bool = self.isReading && now - self.lastReceived >= interval
+        guard isClientIdle || isServerIdle else { return }
+        var bytes: ByteBuffer = ByteBuffer()
+        ShortPackets.writePingReq(into: &bytes)
+        self.write(bytes)
+        let patience: TimeAmount = .seconds(Int64(self.configuration.responseSeconds))
+        // On a slow link or under backpressure, PINGREQ has to wait for the messages written before it.
+        let timeout: TimeAmount = isClientIdle ? patience : max(patience, self.keepAlive)
+        if self.isReading { self.pingDeadline = now + timeout }
     }
 
     /// Says DISCONNECT, and waits for the server to close. A server that still writes to a closed connection gets an error, and then
@@ -327,30 +340,29 @@ final class ClientConnection: ChannelInboundHandler {
     ///
     /// - Parameter publishesWill: whether the server is to publish the will all the same. (MQTT 5)
     func sayGoodbye(publishesWill: Bool = false) {
-        guard let context, case .accepted(let since) = self.state else { return self.close(self.wantedEnding) }
+        guard let context, case .accepted(let since) = self.state else { return self.close(.wanted) }
         var bytes = ByteBuffer()
         ShortPackets.writeDisconnect(
             publishesWill ? .disconnectWithWillMessage : .success,
             version: self.connect.version,
             into: &bytes
         )
-        if self.ending == nil { self.ending = self.wantedEnding }
-        self.state = .leaving(since: .now(), servedSeconds: Double((NIODeadline.now() - since).nanoseconds) / 1e9)
+        if self.ending == nil { self.ending = .wanted }
+        self.state = .leaving(servedSeconds: Double((NIODeadline.now() - since).nanoseconds) / 1e9)
         self.shell.onDisconnected()
         self.setReading(true)
-        context.writeAndFlush(self.wrapOutboundOut(bytes)).assumeIsolated().whenComplete { _ in self.closeLater() }
+        // The write never completes if the server has stopped reading, but a slow link needs time for earlier messages.
+        let patience: TimeAmount = .seconds(Int64(self.configuration.responseSeconds))
+        self.closeLater(in: max(patience, self.keepAlive + self.keepAlive))
+        context.writeAndFlush(self.wrapOutboundOut(bytes)).assumeIsolated().whenComplete { _ in
+            self.closeLater(in: Self.linger)
+        }
     }
 
-    private func closeLater() {
+    private func closeLater(in delay: TimeAmount) {
         guard let context, case .leaving = self.state else { return }
-        let timer = context.eventLoop.assumeIsolated().scheduleTask(in: Self.linger) { self.close(self.wantedEnding) }
+        let timer = context.eventLoop.assumeIsolated().scheduleTask(in: delay) { self.close(.wanted) }
         self.ended.futureResult.whenComplete { _ in timer.cancel() }
-    }
-
-    private var wantedEnding: ConnectionEnding {
-        var ending = ConnectionEnding("the client disconnected")
-        ending.isWanted = true
-        return ending
     }
 }
 

@@ -1,3 +1,4 @@
+import NIOCore
 import Protocol
 
 /// How a connection has ended, or an attempt to make one.
@@ -16,6 +17,14 @@ struct ConnectionEnding: Sendable {
     var isWanted = false
     /// The server does not know this version of MQTT.
     var isVersionUnknown = false
+    /// The address that accepted the TCP connection, if any.
+    var address: SocketAddress?
+
+    static var wanted: ConnectionEnding {
+        var ending: ConnectionEnding = ConnectionEnding("the client disconnected")
+        ending.isWanted = true
+        return ending
+    }
 
     init(_ text: String, reason: ReasonCode? = nil) {
         self.text = text

@@ -1,13 +1,13 @@
 import NIOCore
-import NIOHTTP1
 import NIOPosix
 import NIOSSL
-import NIOWebSocket
 import Protocol
 import Support
 
 /// Makes connections to servers, with all that is spoken below MQTT.
 struct Connector: Sendable {
+    private struct Interrupted: Error {}
+
     private let configuration: MQTTClientConfiguration
     /// Nil if no address needs one.
     private let context: NIOSSLContext?
@@ -19,7 +19,7 @@ struct Connector: Sendable {
         self.eventLoop = eventLoop
     }
 
-    /// Connects the client.
+    /// Connects the client, trying each address of the server until one accepts, redirects or finally refuses it.
     ///
     /// - Returns: how the connection has ended, when it has.
     func connect(
@@ -28,24 +28,70 @@ struct Connector: Sendable {
         isFirst: Bool,
         _ shell: NIOLoopBoundBox<ClientShell>
     ) async -> ConnectionEnding {
+        var addresses: ResolvedAddresses
+        do {
+            addresses = try await self.interruptibly(shell) {
+                try await ResolvedAddresses.resolve(server, on: self.eventLoop)
+            }
+        } catch {
+            return error is Interrupted ? .wanted : ConnectionEnding("cannot connect: \(ConnectionFailure.text(error))")
+        }
+        var failure: ConnectionEnding?
+        while true {
+            let ending: ConnectionEnding = await self.attempt(server, addresses, version, isFirst: isFirst, shell)
+            if ending.isWanted || ending.servedSeconds != nil || ending.reference != nil { return ending }
+            if let reason = ending.reason, self.configuration.reconnect.ends(after: reason) { return ending }
+            // The first address that responded explains the failure best, unless another may accept MQTT 3.
+            let reported: ConnectionEnding = ending.isVersionUnknown ? ending : (failure ?? ending)
+            guard let address = ending.address, addresses.remove(address) else { return reported }
+            failure = reported
+        }
+    }
+
+    /// Uses the first of the addresses that accepts a TCP connection.
+    private func attempt(
+        _ server: ServerAddress,
+        _ addresses: ResolvedAddresses,
+        _ version: ProtocolVersion,
+        isFirst: Bool,
+        _ shell: NIOLoopBoundBox<ClientShell>
+    ) async -> ConnectionEnding {
         let connect: Connect
         let login: (any EnhancedLogin)?
         do {
-            (connect, login) = try await self.makeConnect(version, isFirst: isFirst)
+            (connect, login) = try await self.interruptibly(shell) {
+                try await self.makeConnect(version, isFirst: isFirst)
+            }
         } catch {
+            if error is Interrupted { return .wanted }
             return ConnectionEnding(
                 "cannot obtain credentials: \(plainDescription(of: error))",
                 reason: (error as? MQTTError)?.reason
             )
         }
-        let ended = self.eventLoop.makePromise(of: ConnectionEnding.self)
-        let opening = self.open(server) { [configuration] in
-            let connection = ClientConnection(shell.value, server, connect, login, configuration, ended: ended)
-            shell.value.setInterrupt { connection.sayGoodbye(publishesWill: shell.value.publishesWill) }
-            return connection
+        let context: NIOSSLContext? = server.isEncrypted ? self.context : nil
+        let ended: EventLoopFuture<ConnectionEnding> = self.eventLoop.flatSubmit {
+            ConnectionAttempt(shell.value, server, connect, login, tlsContext: context).run(
+                on: self.open(server, addresses)
+            )
         }
-        opening.whenFailure { ended.succeed(ConnectionEnding("cannot connect: \(ConnectionFailure.text($0))")) }
-        return (try? await ended.futureResult.get()) ?? ConnectionEnding("the event loop has shut down")
+        return (try? await ended.get()) ?? ConnectionEnding("the event loop has shut down")
+    }
+
+    /// Runs work that may ignore cancellation, and throws `Interrupted` as soon as the client is told to end.
+    private func interruptibly<Value: Sendable>(
+        _ shell: NIOLoopBoundBox<ClientShell>,
+        _ body: @escaping @Sendable () async throws -> Value
+    ) async throws -> Value {
+        let promise: EventLoopPromise<Value> = self.eventLoop.makePromise(of: Value.self)
+        let task: Task<Void, Never> = promise.completeWithTask { try await body() }
+        try await self.eventLoop.submit {
+            shell.value.setInterrupt {
+                promise.fail(Interrupted())
+                task.cancel()
+            }
+        }.get()
+        return try await promise.futureResult.get()
     }
 
     /// - Parameter isFirst: whether no server has accepted the client yet.
@@ -93,23 +139,9 @@ struct Connector: Sendable {
         }
     }
 
-    /// - Parameter handler: makes the last handler, on the event loop.
-    private func open(
-        _ server: ServerAddress,
-        _ handler: @escaping @Sendable () -> ClientConnection
-    ) -> EventLoopFuture<Void> {
+    private func open(_ server: ServerAddress, _ addresses: ResolvedAddresses) -> EventLoopFuture<any Channel> {
         var bootstrap = ClientBootstrap(group: self.eventLoop)
             .connectTimeout(.seconds(Int64(self.configuration.responseSeconds)))
-            .channelInitializer { channel in
-                channel.eventLoop.makeCompletedFuture {
-                    let pipeline = channel.pipeline.syncOperations
-                    if server.isEncrypted, let context { try self.addTLS(to: pipeline, context, server) }
-                    switch server.transport {
-                    case .tcp, .tls, .unixSocket: try pipeline.addHandler(handler())
-                    case .webSocket, .secureWebSocket: try self.addWebSocket(to: channel, server, handler)
-                    }
-                }
-            }
         if let address = self.configuration.localAddress {
             do {
                 bootstrap = bootstrap.bind(to: try SocketAddress(ipAddress: address, port: 0))
@@ -117,111 +149,8 @@ struct Connector: Sendable {
                 return self.eventLoop.makeFailedFuture(error)
             }
         }
-        if server.transport == .unixSocket { return bootstrap.connect(unixDomainSocketPath: server.path).map { _ in } }
-        return bootstrap.channelOption(.tcpOption(.tcp_nodelay), value: 1)
-            .connect(host: server.host, port: server.port).map { _ in }
-    }
-
-    private func addTLS(
-        to pipeline: ChannelPipeline.SynchronousOperations,
-        _ context: NIOSSLContext,
-        _ server: ServerAddress
-    ) throws {
-        let name = self.configuration.tls.serverName ?? server.certificateName ?? server.host
-        // The extension is for names only.
-        let isAddress = (try? SocketAddress(ipAddress: name, port: 0)) != nil
-        try pipeline.addHandler(try NIOSSLClientHandler(context: context, serverHostname: isAddress ? nil : name))
-        if !isAddress, self.configuration.tls.verification == .full { try pipeline.addHandler(ServerNameCheck(name)) }
-    }
-
-    /// The request, and the frames after it. (MQTT 5, section 6)
-    private func addWebSocket(
-        to channel: any Channel,
-        _ server: ServerAddress,
-        _ handler: @escaping @Sendable () -> ClientConnection
-    ) throws {
-        let upgrader = NIOWebSocketClientUpgrader(
-            maxFrameSize: 1 << 24,
-            upgradePipelineHandler: { channel, _ in
-                channel.eventLoop.makeCompletedFuture {
-                    try channel.pipeline.syncOperations.addHandler(WebSocketBytes())
-                    try channel.pipeline.syncOperations.addHandler(handler())
-                }
-            }
-        )
-        let upgrade: NIOHTTPClientUpgradeSendableConfiguration = (
-            upgraders: [upgrader],
-            // It has done its work.
-            completionHandler: { $0.pipeline.removeHandler(name: WebSocketRequest.name, promise: nil) }
-        )
-        let request = WebSocketRequest(host: server.host, port: server.port, path: server.path)
-        try channel.pipeline.syncOperations.addHTTPClientHandlers(withClientUpgrade: upgrade)
-        try channel.pipeline.syncOperations.addHandler(request, name: WebSocketRequest.name)
-    }
-}
-
-/// Asks for the change to WebSocket, and closes if the server does not agree.
-private final class WebSocketRequest: ChannelInboundHandler, RemovableChannelHandler {
-    typealias InboundIn = HTTPClientResponsePart
-    typealias OutboundOut = HTTPClientRequestPart
-
-    static let name = "WebSocketRequest"
-
-    private let host: String
-    private let path: String
-
-    init(host: String, port: Int, path: String) {
-        let host = host.contains(":") ? "[\(host)]" : host
-        self.host = port == 80 || port == 443 ? host : "\(host):\(port)"
-        self.path = path
-    }
-
-    func channelActive(context: ChannelHandlerContext) {
-        var head = HTTPRequestHead(version: .http1_1, method: .GET, uri: self.path)
-        head.headers.add(name: "Host", value: self.host)
-        head.headers.add(name: "Sec-WebSocket-Protocol", value: "mqtt")
-        context.write(self.wrapOutboundOut(.head(head)), promise: nil)
-        context.writeAndFlush(self.wrapOutboundOut(.end(nil)), promise: nil)
-        context.fireChannelActive()
-    }
-
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        if case .head(let head) = self.unwrapInboundIn(data) {
-            context.fireErrorCaught(WebSocketRefusal(status: head.status.code))
-            context.close(promise: nil)
-        }
-    }
-}
-
-struct WebSocketRefusal: Error, CustomStringConvertible {
-    let status: UInt
-    var description: String {
-        "the server refused the WebSocket upgrade with HTTP status \(self.status); check the path"
-    }
-}
-
-/// Puts bytes into binary frames, and takes them out.
-private final class WebSocketBytes: ChannelDuplexHandler {
-    typealias InboundIn = WebSocketFrame
-    typealias InboundOut = ByteBuffer
-    typealias OutboundIn = ByteBuffer
-    typealias OutboundOut = WebSocketFrame
-
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        let frame = self.unwrapInboundIn(data)
-        switch frame.opcode {
-        case .binary, .continuation, .text: context.fireChannelRead(self.wrapInboundOut(frame.unmaskedData))
-        case .ping:
-            let pong = WebSocketFrame(fin: true, opcode: .pong, maskKey: .random(), data: frame.unmaskedData)
-            context.writeAndFlush(self.wrapOutboundOut(pong), promise: nil)
-        case .connectionClose: context.close(promise: nil)
-        default: break
-        }
-    }
-
-    func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
-        let bytes = self.unwrapOutboundIn(data)
-        let frame = WebSocketFrame(fin: true, opcode: .binary, maskKey: .random(), data: bytes)
-        context.write(self.wrapOutboundOut(frame), promise: promise)
+        if server.transport == .unixSocket { return bootstrap.connect(unixDomainSocketPath: server.path) }
+        return bootstrap.channelOption(.tcpOption(.tcp_nodelay), value: 1).resolver(addresses)
+            .connect(host: server.host, port: server.port)
     }
 }

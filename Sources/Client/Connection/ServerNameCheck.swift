@@ -1,47 +1,55 @@
 import NIOCore
 import NIOSSL
-import NIOTLS
-import SwiftASN1
-import X509
+import Support
 
-/// Lets a connection begin when the server's certificate has the name that the client wants.
+/// Checks that a certificate, whose chain BoringSSL has verified, identifies the intended server.
 ///
-/// NIOSSL also takes a certificate for the address to which the name leads. Whoever can change where it leads would need no
-/// certificate for the name.
-final class ServerNameCheck: ChannelInboundHandler {
-    typealias InboundIn = NIOAny
-
+/// NIOSSL's own check rejects an IP address as common name and host names with underscores. It also accepts a
+/// certificate for the address to which a name resolves, which would make the result depend on DNS.
+struct ServerNameCheck {
     private let name: String
+    private let settings: ClientTLS
 
-    init(_ name: String) {
-        self.name = name
+    init(_ server: ServerAddress, _ settings: ClientTLS) {
+        self.name = settings.serverName ?? server.certificateName ?? server.host
+        self.settings = settings
     }
 
-    // What follows must say nothing before.
-    func channelActive(context: ChannelHandlerContext) {}
+    /// The name for Server Name Indication, which does not allow IP addresses.
+    var indicatedName: String? { Self.addressBytes(self.name) == nil ? self.name : nil }
 
-    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        if case .handshakeCompleted? = event as? TLSUserEvent {
-            guard let certificate = try? context.pipeline.syncOperations.nioSSL_peerCertificate(),
-                Self.names(of: certificate).map({ names in names.contains { Self.matches($0, self.name) } }) ?? true
-            else {
-                context.fireErrorCaught(WrongServerName(name: self.name))
-                context.close(promise: nil)
-                return
-            }
-            context.fireChannelActive()
-        }
-        context.fireUserInboundEventTriggered(event)
+    func verify(_ certificate: NIOSSLCertificate?, from peer: SocketAddress?) throws {
+        guard self.settings.verification == .full else { return }
+        guard let certificate, self.accepts(certificate, from: peer) else { throw WrongServerName(name: self.name) }
     }
 
-    /// - Returns: nil if there are no names for hosts or addresses at all: then NIOSSL has looked at the subject.
-    private static func names(of certificate: NIOSSLCertificate) -> [String]? {
-        // BoringSSL has read it already.
-        guard let bytes = try? certificate.toDERBytes(), let parsed = try? Certificate(derEncoded: bytes) else {
-            return []
+    private func accepts(_ certificate: NIOSSLCertificate, from peer: SocketAddress?) -> Bool {
+        var names: [String] = []
+        var addresses: [[UInt8]] = []
+        // Unlike swift-certificates, this accessor works with every key and signature algorithm.
+        let alternatives: _SubjectAlternativeNames = certificate._subjectAlternativeNames()
+        for entry in alternatives {
+            if entry.nameType == .dnsName { names.append(String(decoding: Array(entry.contents), as: UTF8.self)) }
+            if entry.nameType == .ipAddress { addresses.append(Array(entry.contents)) }
         }
-        guard let names = try? parsed.extensions.subjectAlternativeNames, !names.isEmpty else { return nil }
-        return names.compactMap { if case .dnsName(let name) = $0 { name } else { nil } }
+        // mosquitto uses the common name whenever there is no DNS name. Name constraints do not cover the common name
+        // of a certificate with alternative names, so that case is limited to CAs that the user has chosen.
+        if alternatives.isEmpty || (names.isEmpty && self.settings.trustFile != nil) {
+            names = certificate.subjectName.filter { $0.type == .commonName }.map { $0.value }
+        }
+        names.removeAll { name in name.utf8.contains { $0 == 0 || $0 >= 0x80 } }
+        guard let address = Self.addressBytes(self.name) else { return names.contains { Self.matches($0, self.name) } }
+        addresses.append(contentsOf: names.compactMap { Self.addressBytes($0) })
+        if addresses.contains(address) { return true }
+        // In a cluster that is addressed by IP, each member may have a certificate for its own address.
+        guard let peer else { return false }
+        return addresses.contains(peer.withIPBytes { [UInt8]($0) })
+    }
+
+    private static func addressBytes(_ text: String) -> [UInt8]? {
+        // An error means that the text is not an IP address.
+        guard let address = try? SocketAddress(ipAddress: text, port: 0) else { return nil }
+        return address.withIPBytes { [UInt8]($0) }
     }
 
     /// Whether a name of a certificate, whose first part may be `*`, is that of a host. (RFC 6125, section 6.4)

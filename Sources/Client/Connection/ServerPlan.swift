@@ -7,6 +7,9 @@ import Support
 struct ServerPlan {
     /// A connection that has lasted so long ends the row of failures, in seconds.
     static let lastingSeconds = 10.0
+    /// Server References are followed without a pause, so their number per round and their length are limited.
+    private static let referencesMax: Int = 5
+    private static let serversPerReferenceMax: Int = 16
 
     private let servers: [ServerAddress]
     /// Other members of their cluster. They come last, as not all may be in the client's reach.
@@ -17,7 +20,11 @@ struct ServerPlan {
     private var round: [ServerAddress] = []
     /// Where the last server has sent the client.
     private var named: [ServerAddress] = []
+    /// The Server References followed in this round.
+    private var references: Set<String> = []
     private var pause = 0.0
+
+    var isRoundComplete: Bool { self.round.isEmpty }
 
     init(_ servers: [ServerAddress], _ settings: Reconnect) {
         self.servers = servers
@@ -28,6 +35,7 @@ struct ServerPlan {
     mutating func next(using generator: inout some RandomNumberGenerator) -> (server: ServerAddress, pause: Double) {
         if let server = self.named.popLast() { return (server, 0) }
         if let server = self.round.popLast() { return (server, 0) }
+        self.references = []
         self.round = self.members.shuffled(using: &generator) + self.servers.shuffled(using: &generator)
         // There is at least one: the configuration was checked.
         let server = self.round.removeLast()
@@ -60,10 +68,12 @@ struct ServerPlan {
         if let seconds, seconds >= Self.lastingSeconds {
             // The others first: this one may be gone.
             self.round = []
+            self.references = []
             self.pause = 0
         }
-        guard let reference else { return }
-        self.named = server.others(in: reference).reversed()
+        guard let reference, self.references.count < Self.referencesMax else { return }
+        guard self.references.insert(reference).inserted else { return }
+        self.named = Array(server.others(in: reference).prefix(Self.serversPerReferenceMax).reversed())
     }
 }
 

@@ -107,8 +107,9 @@ extension ClientSession {
             return MQTTError(.invalidRequest, text, reason: .packetTooLarge)
         }
         self.sentCount += 1
+        let hasRoomForAlias: Bool = length + TopicAliases.overheadBytesMax <= agreement.maximumPacketSize
         Self.withBytes(of: outgoing.message.topic) { topic in
-            let alias = self.aliases.alias(of: topic)
+            let alias = hasRoomForAlias ? self.aliases.alias(of: topic) : nil
             header.topicAlias = alias?.number ?? 0
             properties.withUnsafeReadableBytes { properties in
                 outgoing.message.payload.withUnsafeReadableBytes { payload in

@@ -8,6 +8,8 @@ import Darwin
 
 /// Short numbers for topics that are sent again and again on one connection. (MQTT 5, section 3.3.2.3.4)
 struct TopicAliases {
+    /// The property takes three bytes, and can add one each to the Property Length and the Remaining Length.
+    static let overheadBytesMax: Int = 5
     /// A shorter topic takes hardly more than its alias.
     private static let topicBytesMin = 8
     /// What is remembered is bounded, whatever the server takes.

@@ -1,3 +1,4 @@
+import NIOCore
 import NIOSSL
 import Support
 
@@ -38,9 +39,16 @@ public struct ClientTLS: Hashable, Sendable {
         var configuration = TLSConfiguration.makeClientConfiguration()
         configuration.minimumTLSVersion = self.minimumVersion == .v13 ? .tlsv13 : .tlsv12
         configuration.applicationProtocols = self.applicationProtocols
+        // BoringSSL's default list lacks P-521 and Ed25519.
+        configuration.verifySignatureAlgorithms = [
+            .ecdsaSecp256R1Sha256, .rsaPssRsaeSha256, .rsaPkcs1Sha256, .ecdsaSecp384R1Sha384, .rsaPssRsaeSha384,
+            .rsaPkcs1Sha384, .ecdsaSecp521R1Sha512, .rsaPssRsaeSha512, .rsaPkcs1Sha512, .ed25519, .rsaPkcs1Sha1,
+        ]
+        // An unresponsive server never confirms the shutdown, and the next attempt waits for it.
+        configuration.shutdownTimeout = .seconds(1)
         switch self.verification {
-        case .full: configuration.certificateVerification = .fullVerification
-        case .anyHost: configuration.certificateVerification = .noHostnameVerification
+        // `ServerNameCheck` verifies the name.
+        case .full, .anyHost: configuration.certificateVerification = .noHostnameVerification
         case .none: configuration.certificateVerification = .none
         }
         if let trustFile {

@@ -56,6 +56,8 @@ public struct MQTTClientConfiguration: Sendable {
     public var filtersPerPacket = 100
     public var queue = OfflineQueue()
     public var logger = Logger(label: "mqtt.client")
+    /// Receives a line for each packet sent or received, on the client's event loop.
+    package var packetTrace: (@Sendable (String) -> Void)?
 
     public init(servers: [ServerAddress], clientID: String = "") {
         self.servers = servers
@@ -161,6 +163,10 @@ public struct Reconnect: Sendable {
     public var isFinal: (@Sendable (ReasonCode) -> Bool)?
 
     public init() {}
+
+    func ends(after reason: ReasonCode) -> Bool {
+        self.isFinal?(reason) ?? reason.isFinalForClients
+    }
 }
 
 /// What may wait for a connection, or for a server that is slow.
