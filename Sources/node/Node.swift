@@ -40,7 +40,7 @@ struct Node: AsyncParsableCommand {
     @OptionGroup var options: NodeOptions
 
     static func main() async {
-        if let command = MessageCommand(CommandLine.arguments.dropFirst().first) { return await command.main() }
+        if let command = MessageCommand(ProcessArguments.first) { return await command.main() }
         // From the first moment on, as a SIGHUP before the node is ready must not end it.
         signal(SIGHUP, SIG_IGN)
         // The first process of a container gets only signals that it has a handler for.

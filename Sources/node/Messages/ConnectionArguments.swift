@@ -127,7 +127,10 @@ struct ConnectionArguments: ParsableArguments {
     )
     var properties: [String] = []
 
-    @Flag(name: [.customShort("d"), .customLong("debug")], help: "Print debug messages to standard error.")
+    @Flag(
+        name: [.customShort("d"), .customLong("debug")],
+        help: "Print each packet to standard output and connection errors to standard error."
+    )
     var isDebugging = false
 
     @Flag(name: .customLong("quiet"), help: "Do not print runtime errors.")
@@ -173,12 +176,19 @@ struct ConnectionArguments: ParsableArguments {
             self.sessionExpiry?.seconds ?? properties.connect.sessionExpiryInterval ?? (self.keepsSession ? .max : 0)
         if seconds > 0 { configuration.session = .kept(seconds: seconds) }
         configuration.startsNewSession = !self.keepsSession
-        let (userName, password) = (self.userName ?? self.url?.userName, self.password ?? self.url?.password)
+        let userName: String? = self.userName ?? self.url?.userName
+        var password: [UInt8]? = self.password.map { ArgumentBytes.decode($0) }
+        if password == nil, let text = self.url?.password { password = Array(text.utf8) }
+        if password != nil, self.tls.isExpected, !self.isSecure {
+            let remedy: String =
+                self.unix == nil ? "add --cafile, --capath or --tls-use-os-certs" : "replace --unix with -h"
+            throw ValidationError("the password would be sent without TLS; \(remedy), or remove the TLS options")
+        }
         if password != nil, userName == nil, version != .v5 {
             throw ValidationError("-P requires -u, except with MQTT 5 (-V 5)")
         }
         if userName != nil || password != nil {
-            configuration.credentials = .userName(userName, password: password.map { Array($0.utf8) })
+            configuration.credentials = .userName(userName, password: password)
         }
         configuration.tls = try self.tls.settings
         configuration.will = try self.will.will(properties.will)
@@ -194,23 +204,31 @@ struct ConnectionArguments: ParsableArguments {
         configuration.logger = Logger(label: "node") { label -> any LogHandler in
             isDebugging ? StreamLogHandler.standardError(label: label) : SwiftLogNoOpLogHandler()
         }
-        if isDebugging { configuration.logger.logLevel = .trace }
+        if isDebugging {
+            configuration.logger.logLevel = .trace
+            configuration.packetTrace = { line in Output.write("\(line)\n", to: STDOUT_FILENO) }
+        }
         return configuration
+    }
+
+    private var isSecure: Bool {
+        guard self.unix == nil else { return false }
+        return self.tls.isWanted || (self.url?.isSecure ?? (self.port == 8883))
     }
 
     private var server: ServerAddress {
         if let unix { return ServerAddress(.unixSocket, path: unix) }
-        let isSecure = self.url?.isSecure ?? (self.tls.isWanted || self.port == 8883)
         let isWebSocket = self.ws || self.url?.isWebSocket == true
         let transport: ServerAddress.Transport =
-            switch (isWebSocket, isSecure) {
+            switch (isWebSocket, self.isSecure) {
             case (false, false): .tcp
             case (false, true): .tls
             case (true, false): .webSocket
             case (true, true): .secureWebSocket
             }
         // Also for WebSocket, as mosquitto has it.
-        let port = self.url?.port ?? self.port ?? (isSecure ? 8883 : 1883)
+        let defaultPort: Int = (self.url?.isSecure ?? self.isSecure) ? 8883 : 1883
+        let port = self.url?.port ?? self.port ?? defaultPort
         return ServerAddress(transport, host: self.url?.host ?? self.host, port: port)
     }
 }
@@ -256,7 +274,7 @@ struct WillArguments: ParsableArguments {
         }
         return Will(
             topic: topic,
-            payload: Array((self.payload ?? "").utf8),
+            payload: ArgumentBytes.decode(self.payload ?? ""),
             qos: self.qos.qos,
             retain: self.retain,
             properties: properties
@@ -319,6 +337,9 @@ struct MessageTLSArguments: ParsableArguments {
 
     /// Whether one of them says that the connection is to be encrypted.
     var isWanted: Bool { self.cafile != nil || self.capath != nil || self.tlsUseOsCerts }
+
+    /// Whether an option shows that the user expects TLS, even if it does not enable TLS.
+    var isExpected: Bool { self.isWanted || self.cert != nil || self.tlsVersion != nil || self.tlsAlpn != nil }
 
     func validate() throws {
         let refused = [

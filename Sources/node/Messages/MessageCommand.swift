@@ -1,4 +1,5 @@
 import ArgumentParser
+import Support
 
 #if canImport(Glibc)
 import Glibc
@@ -23,20 +24,28 @@ struct MessageCommand {
     }
 
     func main() async {
+        let file: OptionFile? = OptionFile(command: self.type.configuration.commandName ?? "")
         do {
-            let arguments = try ProcessArguments.read()
-            var command = try self.parse(Array(arguments.dropFirst()))
+            let options: [MessageOption] = MessageOption.group(Array(try ProcessArguments.readBytes().dropFirst()))
+            let defaults: [MessageOption] = try file?.defaults(for: options) ?? []
+            var command = try self.parse(options: defaults + options)
             try await command.run()
         } catch {
             guard self.type.exitCode(for: error) == .validationFailure else { self.type.exit(withError: error) }
             Output.write("\(self.type.fullMessage(for: error))\n", to: STDERR_FILENO)
+            if let file { Output.write("Default options are read from \(file.path.escaped).\n", to: STDERR_FILENO) }
             self.type.exit(withError: ExitCode.failure)
         }
     }
 
     /// - Throws: an error of the parser.
     func parse(_ arguments: [String]) throws -> any AsyncParsableCommand {
-        let command = try self.type.parseAsRoot(PropertyArguments.spread(arguments))
+        try self.parse(options: MessageOption.group(arguments.map { Array($0.utf8) }))
+    }
+
+    private func parse(options: [MessageOption]) throws -> any AsyncParsableCommand {
+        let arguments: [String] = try options.flatMap { try $0.parserArguments() }
+        let command = try self.type.parseAsRoot(arguments)
         // `--help` is a command, too, whose run throws the text.
         if let command = command as? any AsyncParsableCommand { return command }
         var other = command

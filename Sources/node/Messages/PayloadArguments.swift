@@ -48,7 +48,7 @@ struct PayloadArguments: ParsableArguments {
 
     /// - Throws: an error that says why it cannot be read.
     func read() throws -> ByteBuffer {
-        if let message { return ByteBuffer(string: message) }
+        if let message { return ByteBuffer(bytes: ArgumentBytes.decode(message)) }
         if let file {
             do {
                 return ByteBuffer(bytes: try Data(contentsOf: URL(fileURLWithPath: file.path)))

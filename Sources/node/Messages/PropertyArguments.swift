@@ -11,33 +11,6 @@ struct PropertyArguments: Equatable {
 
     var isEmpty: Bool { self.connect.isEmpty && self.publish.isEmpty && self.will.isEmpty }
 
-    /// Flags without a value. What follows another flag is its value, even if it looks like a flag.
-    private static let flags: Set<String> = [
-        "-c", "--disable-clean-session", "-d", "--debug", "-l", "--stdin-line", "-s", "--stdin-file", "-n",
-        "--null-message", "-r", "--retain", "-v", "--verbose", "-E", "-N", "-R", "--insecure", "--nodelay", "--pretty",
-        "--quiet", "--remove-retained", "--retain-as-published", "--retained-only", "--tls-use-os-certs",
-        "--will-retain",
-        "--ws", "--help",
-    ]
-
-    /// Repeats the flag before each of its words, as the parser of arguments takes a flag with one value only.
-    static func spread(_ arguments: [String]) -> [String] {
-        var spread: [String] = []
-        var rest = arguments[...]
-        while let flag = rest.popFirst() {
-            let isProperty = flag == "-D" || flag == "--property"
-            let count = isProperty ? (rest.dropFirst().first == "user-property" ? 4 : 3) : 1
-            guard flag.hasPrefix("-"), !flag.contains("="), !Self.flags.contains(flag) else {
-                spread.append(flag)
-                continue
-            }
-            for value in rest.prefix(count) { spread += [flag, value] }
-            if rest.isEmpty { spread.append(flag) }
-            rest = rest.dropFirst(count)
-        }
-        return spread
-    }
-
     /// - Parameter words: all that follow a `-D`.
     /// - Throws: an error that names what is wrong.
     init(_ words: [String]) throws {
@@ -90,10 +63,10 @@ struct PropertyArguments: Equatable {
             )
         }
         switch name {
-        case "authentication-data": properties.authenticationData = Array(value.utf8)
+        case "authentication-data": properties.authenticationData = ArgumentBytes.decode(value)
         case "authentication-method": properties.authenticationMethod = value
         case "content-type": properties.contentType = value
-        case "correlation-data": properties.correlationData = Array(value.utf8)
+        case "correlation-data": properties.correlationData = ArgumentBytes.decode(value)
         case "maximum-packet-size": properties.maximumPacketSize = try number(UInt32.self)
         case "message-expiry-interval": properties.messageExpiryInterval = try number(UInt32.self)
         case "payload-format-indicator": properties.payloadFormatIndicator = try number(UInt8.self)

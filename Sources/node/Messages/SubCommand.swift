@@ -111,6 +111,12 @@ struct SubCommand: AsyncParsableCommand {
         var configuration = try self.connection.configuration(standard: .v311)
         // What is not printed stays with the server.
         if let count { configuration.receiveMaximum = UInt16(min(count, Int(configuration.receiveMaximum))) }
+        if self.removeRetained {
+            // Acknowledgements may arrive only after all retained messages, so waiting for room would be a deadlock.
+            // The broker's retained messages bound the number of deletions.
+            configuration.queue.count = .max
+            configuration.queue.bytes = .max
+        }
         let run = MessageRun(
             configuration: configuration,
             isQuiet: self.connection.isQuiet,
@@ -127,6 +133,7 @@ struct SubCommand: AsyncParsableCommand {
             try await client.subscribe(to: self.subscriptions, options: options) { messages in
                 if !self.endsWhenGranted { try await self.print(messages, client, run) }
             }
+            if self.removeRetained { try await client.drain() }
         }
     }
 

@@ -27,6 +27,23 @@ enum ProcessArguments {
         return Array(words.dropFirst())
     }
 
+    /// The first word after the program's name, if it is known.
+    static var first: String? { Self.known?.dropFirst().first }
+
+    /// The same words as `read` returns, without replacing bytes that are not valid UTF-8.
+    static func readBytes() throws -> [[UInt8]] {
+        let count: Int = try Self.read().count
+        var words: [ArraySlice<UInt8>] = Self.kernelBytes().split(separator: 0, omittingEmptySubsequences: false)
+        if words.last?.isEmpty == true { words.removeLast() }
+        guard words.isEmpty else { return words.suffix(count).map { Array($0) } }
+        // Without /proc, only argv has the original bytes. The count then comes from argv, whose strings end with a
+        // zero byte and are never freed.
+        return (0..<count).map { (index: Int) -> [UInt8] in
+            guard let word = CommandLine.unsafeArgv[index + 1] else { return [] }
+            return [UInt8](UnsafeRawBufferPointer(start: word, count: strlen(word)))
+        }
+    }
+
     private static let kernel = Self.words(Self.kernelBytes())
     private static let known = Self.choose(runtime: CommandLine.arguments, kernel: Self.kernel)
 
