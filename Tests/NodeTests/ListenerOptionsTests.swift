@@ -105,10 +105,6 @@ struct ListenerOptionsTests {
                 "tls-client-certificates needs tls-ca, the CA certificates for verifying clients"
             ),
             (
-                Self.certificate + ["--tls-ca=a"],
-                "tls-ca has no effect alone: set tls-client-certificates to optional or required too"
-            ),
-            (
                 Self.certificate + ["--tls-user-name"],
                 "tls-user-name needs tls-client-certificates set to optional or required"
             ),

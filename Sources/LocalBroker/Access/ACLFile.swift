@@ -1,3 +1,5 @@
+import Support
+
 /// Rules that say which clients may publish and subscribe to what, in the form that mosquitto's users know.
 ///
 /// ```
@@ -28,16 +30,47 @@
 /// - A client gets only messages that it may read. A subscription is refused if it asks for no such topic, a shared one also
 ///   if it asks for others too. For a shared subscription the filter behind the group's name counts.
 public struct ACLFile: Sendable {
-    private enum Right: String, Sendable, CaseIterable {
+    private enum Right: UInt8, Sendable {
         case read
         case write
         case readwrite
         case deny
+
+        init?(word: String) {
+            switch word {
+            case "read": self = .read
+            case "write": self = .write
+            case "readwrite": self = .readwrite
+            case "deny": self = .deny
+            default: return nil
+            }
+        }
     }
 
     private struct Rule: Sendable {
         var right: Right
         var filter: [UInt8]
+    }
+
+    /// Rules packed into one array, so that they take less memory than their text. Each consists of its permission, its
+    /// filter and a line feed.
+    private struct RuleList: Sendable {
+        var bytes: [UInt8] = []
+
+        mutating func append(_ rule: Rule) {
+            self.bytes.append(rule.right.rawValue)
+            self.bytes.append(contentsOf: rule.filter)
+            self.bytes.append(0x0A)
+        }
+
+        func visit(_ body: (Rule) -> Void) {
+            var start: Int = 0
+            while let end: Int = self.bytes[start...].firstIndex(of: 0x0A) {
+                let right: Right = Right(rawValue: self.bytes[start]) ?? .deny
+                body(Rule(right: right, filter: Array(self.bytes[(start + 1)..<end])))
+                start = end + 1
+            }
+        }
     }
 
     private enum Section {
@@ -46,13 +79,15 @@ public struct ACLFile: Sendable {
         case client(UserName)
     }
 
-    private var anonymous: [Rule] = []
-    private var users: [UserName: [Rule]] = [:]
-    private var clients: [UserName: [Rule]] = [:]
-    private var patterns: [Rule] = []
+    private static let sectionsMax: Int = 1_000_000
+
+    private var anonymous: RuleList = RuleList()
+    private var users: [UserName: RuleList] = [:]
+    private var clients: [UserName: RuleList] = [:]
+    private var patterns: RuleList = RuleList()
 
     /// Whether rules depend on a client's user name.
-    package var namesUsers: Bool { !self.users.isEmpty || self.patterns.contains { $0.filter.contains("%u".utf8) } }
+    package var namesUsers: Bool { !self.users.isEmpty || self.patterns.bytes.contains("%u".utf8) }
 
     /// No rules: everything is denied.
     public init() {}
@@ -62,74 +97,81 @@ public struct ACLFile: Sendable {
     /// - Throws: `AccessFileError` with the number of the first line that is wrong.
     public init(_ text: String) throws(AccessFileError) {
         var section = Section.anonymous
-        for (index, row) in text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline).enumerated() {
-            let line = Self.trimmed(row)
-            if line.isEmpty || line.hasPrefix("#") { continue }
+        var pending: RuleList = RuleList()
+        for line in FileLines(text) {
+            try line.checkLength()
             do throws(AccessFileError) {
-                try self.read(line, &section)
+                try self.read(FileLines.trimmed(line.bytes), &section, &pending)
             } catch {
-                throw AccessFileError(line: index + 1, error.reason)
+                throw AccessFileError(line: line.number, error.reason)
             }
         }
+        try self.store(pending, in: section)
     }
 
-    private mutating func read(_ line: Substring, _ section: inout Section) throws(AccessFileError) {
-        let (keyword, rest) = Self.firstWord(line)
+    /// - Parameter pending: the current section's rules. They are stored together, so that its name is hashed only once.
+    private mutating func read(
+        _ line: ArraySlice<UInt8>,
+        _ section: inout Section,
+        _ pending: inout RuleList
+    ) throws(AccessFileError) {
+        let (keyword, rest) = FileLines.firstWord(line)
         switch keyword {
         case "user", "clientid":
             guard !rest.isEmpty else { throw AccessFileError("'\(keyword)' requires a name") }
-            section = keyword == "user" ? .user(UserName(String(rest))) : .client(UserName(String(rest)))
+            try self.store(pending, in: section)
+            pending.bytes.removeAll(keepingCapacity: true)
+            let name: UserName = UserName(String(decoding: rest, as: UTF8.self))
+            section = keyword == "user" ? .user(name) : .client(name)
         case "topic":
             let rule = try Self.rule(rest)
             guard TopicRules.isPlainFilter(rule.filter) else {
-                throw AccessFileError("invalid topic filter '\(String(decoding: rule.filter, as: UTF8.self))'")
+                throw AccessFileError("invalid topic filter '\(String(decoding: rule.filter, as: UTF8.self).logged)'")
             }
-            switch section {
-            case .anonymous: self.anonymous.append(rule)
-            case .user(let name): self.users[name, default: []].append(rule)
-            case .client(let name): self.clients[name, default: []].append(rule)
-            }
+            pending.append(rule)
         case "pattern":
             let rule = try Self.rule(rest)
             guard TopicPattern.isValid(rule.filter) else {
-                throw AccessFileError("invalid topic filter '\(String(decoding: rule.filter, as: UTF8.self))'")
+                throw AccessFileError("invalid topic filter '\(String(decoding: rule.filter, as: UTF8.self).logged)'")
             }
             self.patterns.append(rule)
         default:
-            throw AccessFileError("unknown keyword '\(keyword)'; expected 'user', 'clientid', 'topic' or 'pattern'")
+            throw AccessFileError(
+                "unknown keyword '\(keyword.logged)'; expected 'user', 'clientid', 'topic' or 'pattern'"
+            )
         }
     }
 
-    private static func rule(_ text: Substring) throws(AccessFileError) -> Rule {
-        let (word, rest) = Self.firstWord(text)
+    private mutating func store(_ rules: RuleList, in section: Section) throws(AccessFileError) {
+        guard !rules.bytes.isEmpty else { return }
+        switch section {
+        case .anonymous: self.anonymous = rules
+        case .user(let name): self.users[name, default: RuleList()].bytes.append(contentsOf: rules.bytes)
+        case .client(let name): self.clients[name, default: RuleList()].bytes.append(contentsOf: rules.bytes)
+        }
+        guard self.users.count + self.clients.count <= Self.sectionsMax else {
+            throw AccessFileError("too many sections; the maximum is \(Self.sectionsMax); use 'pattern' rules instead")
+        }
+    }
+
+    private static func rule(_ text: ArraySlice<UInt8>) throws(AccessFileError) -> Rule {
+        let (word, rest) = FileLines.firstWord(text)
         guard !text.isEmpty else { throw AccessFileError("the rule has no topic filter") }
-        if let right = Right(rawValue: String(word)) {
+        if let right = Right(word: word) {
             guard !rest.isEmpty else { throw AccessFileError("'\(word)' requires a topic filter") }
-            return Rule(right: right, filter: Array(rest.utf8))
+            return Rule(right: right, filter: Array(rest))
         }
         // A misspelt right must not become a part of the filter, and so allow what it should deny. Only these two
         // blanks are looked for: others may belong to the filter.
-        guard !text.contains(where: { $0 == " " || $0 == "\t" }) else {
-            let rights = Right.allCases.map { "'\($0.rawValue)'" }.joined(separator: ", ")
+        guard !text.contains(UInt8(ascii: " ")), !text.contains(UInt8(ascii: "\t")) else {
             throw AccessFileError(
                 """
-                unknown permission '\(word)'; expected one of \(rights); a filter that contains spaces requires an \
-                explicit permission
+                unknown permission '\(word.logged)'; expected one of 'read', 'write', 'readwrite', 'deny'; a filter \
+                that contains spaces requires an explicit permission
                 """
             )
         }
-        return Rule(right: .readwrite, filter: Array(text.utf8))
-    }
-
-    private static func trimmed(_ text: Substring) -> Substring {
-        var text = text.drop(while: \.isWhitespace)
-        while text.last?.isWhitespace == true { text.removeLast() }
-        return text
-    }
-
-    private static func firstWord(_ text: Substring) -> (Substring, rest: Substring) {
-        let word = text.prefix { !$0.isWhitespace }
-        return (word, text[word.endIndex...].drop(while: \.isWhitespace))
+        return Rule(right: .readwrite, filter: Array(text))
     }
 
     /// Compiles the rules for one client.
@@ -139,11 +181,12 @@ public struct ACLFile: Sendable {
     func rules(clientID: String, userName: String?, grant: TopicGrant?) -> TopicRules {
         var rules = TopicRules()
         let names = (client: Array(clientID.utf8), user: userName.map { Array($0.utf8) })
-        let topics =
-            (userName.map { self.users[UserName($0)] ?? [] } ?? self.anonymous)
-            + (self.clients[UserName(clientID)] ?? [])
-        for rule in topics { Self.add(rule.filter, rule.right, to: &rules, allows: grant == nil) }
-        for rule in self.patterns {
+        var own: RuleList? = self.anonymous
+        if let userName { own = self.users[UserName(userName)] }
+        for list in [own, self.clients[UserName(clientID)]] {
+            list?.visit { rule in Self.add(rule.filter, rule.right, to: &rules, allows: grant == nil) }
+        }
+        self.patterns.visit { rule in
             let filter = TopicPattern.filter(
                 rule.filter,
                 clientID: names.client,

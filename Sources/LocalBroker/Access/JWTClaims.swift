@@ -1,4 +1,5 @@
 import JWTKit
+import Support
 
 /// The claims of a token, whatever they are.
 struct JWTClaims: JWTPayload {
@@ -97,7 +98,7 @@ struct JWTClaims: JWTPayload {
                 grant.subscribe += try filters("sub", lists["sub"]) + all
             }
             if let wrong = grant.invalidFilter {
-                throw AccessFileError("the token contains the invalid topic filter '\(wrong)'")
+                throw AccessFileError("the token contains the invalid topic filter '\(wrong.logged)'")
             }
             return isThere ? grant : nil
         }

@@ -30,11 +30,13 @@ struct JWTKeySet: Sendable {
     private(set) var keys: [Key] = []
     /// Which keys of a set were left out, and why.
     private(set) var omissions: [String] = []
+    private let checksAudience: Bool
 
     /// Reads the files.
     ///
     /// - Throws: `AccessFileError` for the first that cannot be used.
     init(_ configuration: JWTConfiguration) throws(AccessFileError) {
+        self.checksAudience = configuration.audience != nil
         if let path = configuration.secretFile {
             do throws(AccessFileError) {
                 try self.add(secret: try FileContents.read(path, bytesMax: Self.fileBytesMax), path)
@@ -126,6 +128,9 @@ struct JWTKeySet: Sendable {
     /// Takes all public keys of a file, whatever else is in it.
     private mutating func add(pem file: PEMFile, _ path: String) throws(AccessFileError) {
         let blocks = file.blocks.filter { $0.label.hasSuffix("PUBLIC KEY") }
+        guard blocks.count <= Self.keysMax else {
+            throw AccessFileError("too many JWT keys; the maximum is \(Self.keysMax)")
+        }
         for block in blocks { try self.add(publicKey: block) }
         guard blocks.isEmpty else { return }
         guard !file.blocks.isEmpty else {
@@ -162,9 +167,16 @@ struct JWTKeySet: Sendable {
         }
     }
 
-    /// Logs which keys of a set are left out.
-    func logOmissions(_ logger: Logger) {
-        for omission in self.omissions { logger.warning("ignoring a JWT key: \(omission)") }
+    /// Logs which keys of a set are left out, and whether tokens for other services are accepted.
+    func logWarnings(_ logger: Logger) {
+        for warning in abridged(self.omissions.map { "ignoring a JWT key: \($0)" }) { logger.warning("\(warning)") }
+        guard !self.checksAudience else { return }
+        logger.warning(
+            """
+            JWTs are accepted without checking their audience; a token issued for another service with the same key \
+            can log in (setting: --jwt-audience)
+            """
+        )
     }
 
     /// A key set, or what some programs write instead: a list of keys, or a single one.
@@ -177,13 +189,26 @@ struct JWTKeySet: Sendable {
         }
 
         init(from decoder: any Decoder) throws {
-            if let list = try? [Member](from: decoder) {
-                self.keys = list
+            if let list = try? MemberList(from: decoder) {
+                self.keys = list.members
                 return
             }
             let set = try decoder.container(keyedBy: CodingKeys.self)
             // Anything else, such as a saved error message, counts as a set without keys.
-            self.keys = try set.contains(.kty) ? [Member(from: decoder)] : set.decode([Member].self, forKey: .keys)
+            self.keys =
+                try set.contains(.kty) ? [Member(from: decoder)] : set.decode(MemberList.self, forKey: .keys).members
+        }
+    }
+
+    /// An array of members, decoded only far enough to tell that it exceeds the limit.
+    private struct MemberList: Decodable {
+        var members: [Member] = []
+
+        init(from decoder: any Decoder) throws {
+            var container: any UnkeyedDecodingContainer = try decoder.unkeyedContainer()
+            while !container.isAtEnd, self.members.count <= JWTKeySet.keysMax {
+                self.members.append(try container.decode(Member.self))
+            }
         }
     }
 
@@ -234,7 +259,7 @@ struct JWTKeySet: Sendable {
                 guard let key = member.key else { throw AccessFileError("not a JSON Web Key") }
                 try self.add(key)
             } catch {
-                let name = member.key?.kid.map { " ('\($0)')" } ?? ""
+                let name = member.key?.kid.map { " ('\($0.logged)')" } ?? ""
                 let reason = (error as? AccessFileError)?.reason ?? "the key parameters are invalid or unsupported"
                 self.omissions.append("'\(path)', key \(index + 1)\(name): \(reason)")
             }
@@ -242,7 +267,7 @@ struct JWTKeySet: Sendable {
     }
 
     private mutating func add(_ jwk: WebKey) throws {
-        if let use = jwk.use, use != "sig" { throw AccessFileError("'use' is '\(use)', not 'sig'") }
+        if let use = jwk.use, use != "sig" { throw AccessFileError("'use' is '\(use.logged)', not 'sig'") }
         let count = self.keys.count
         switch (jwk.kty, jwk.crv) {
         case ("RSA", _):
@@ -259,10 +284,10 @@ struct JWTKeySet: Sendable {
             let key = try EdDSA.PublicKey(x: x, curve: .ed25519)
             let material = Array("Ed25519.\(x).\(jwk.y ?? "")".utf8)
             self.add("EdDSA", jwk.kid, only: jwk.alg, material: material) { await $0.add(eddsa: key) }
-        default: throw AccessFileError("unsupported key type \(jwk.kty) \(jwk.crv ?? "")")
+        default: throw AccessFileError("unsupported key type \(jwk.kty.logged) \(jwk.crv?.logged ?? "")")
         }
         if self.keys.count == count {
-            throw AccessFileError("algorithm '\(jwk.alg ?? "")' is not supported for this key")
+            throw AccessFileError("algorithm '\(jwk.alg?.logged ?? "")' is not supported for this key")
         }
     }
 
@@ -278,7 +303,7 @@ struct JWTKeySet: Sendable {
         case "P-521":
             let key = try ES512PublicKey(parameters: (x, y))
             self.add("ES512", jwk.kid, only: jwk.alg, material: material) { await $0.add(ecdsa: key) }
-        default: throw AccessFileError("unsupported curve '\(curve)'")
+        default: throw AccessFileError("unsupported curve '\(curve.logged)'")
         }
     }
 
@@ -317,7 +342,7 @@ struct JWTKeySet: Sendable {
     ///
     /// - Returns: its claims and the key it was made with; nil if it is not a token of one of the keys.
     func verify(_ token: [UInt8]) async -> (claims: JWTClaims, keyID: String)? {
-        guard let header = Self.header(of: token) else { return nil }
+        guard let header = Self.header(of: token), !header.hasCriticalExtensions else { return nil }
         for key in self.keys where key.algorithm == header.alg {
             if let kid = key.kid, let asked = header.kid, kid != asked { continue }
             // This throws for a wrong signature, and for claims that are no object: both mean that the token does not
@@ -325,6 +350,13 @@ struct JWTKeySet: Sendable {
             if let claims = try? await key.verifier.value.verify(token, as: JWTClaims.self) { return (claims, key.id) }
         }
         return nil
+    }
+
+    /// Explains why `verify` returned nil.
+    static func refusalReason(_ token: [UInt8]) -> String {
+        Self.header(of: token)?.hasCriticalExtensions == true
+            ? "the token's 'crit' header requires an unsupported extension"
+            : "the token is not signed with a known key"
     }
 
     /// Whether a password has the form of a token: three parts, the first of which begins like every JSON object does.
@@ -335,6 +367,21 @@ struct JWTKeySet: Sendable {
     private struct Header: Decodable {
         var alg: String
         var kid: String?
+        /// No extension is supported, and an empty or malformed `crit` is invalid too. (RFC 7515, section 4.1.11)
+        var hasCriticalExtensions: Bool
+
+        private enum CodingKeys: CodingKey {
+            case alg
+            case kid
+            case crit
+        }
+
+        init(from decoder: any Decoder) throws {
+            let fields: KeyedDecodingContainer<CodingKeys> = try decoder.container(keyedBy: CodingKeys.self)
+            self.alg = try fields.decode(String.self, forKey: .alg)
+            self.kid = try fields.decodeIfPresent(String.self, forKey: .kid)
+            self.hasCriticalExtensions = fields.contains(.crit)
+        }
     }
 
     private static func header(of token: [UInt8]) -> Header? {

@@ -1,4 +1,5 @@
 import Logging
+import Support
 
 extension PasswordFile {
     /// How many users are named one by one: another program's file could fill the log with its users.
@@ -14,8 +15,8 @@ extension PasswordFile {
         guard !self.users.isEmpty else { return ["\(path) contains no users; all password logins will fail"] }
         let named = self.lockedOut.prefix(Self.toldMax).map { entry in
             """
-            \(path) line \(entry.line): user '\(entry.user)' cannot log in because \(entry.reason); set a password \
-            with: node passwd \(Self.word(path)) \(Self.word(entry.user))
+            \(path) line \(entry.line): user '\(entry.user.logged)' cannot log in because \(entry.reason); set a \
+            password with: node passwd \(Self.word(path)) \(Self.word(entry.user.logged))
             """
         }
         let rest = self.lockedOut.count - Self.toldMax

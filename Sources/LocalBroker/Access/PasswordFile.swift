@@ -1,3 +1,5 @@
+import Support
+
 /// A password file as text and as users: one `user:hash` a line, empty lines, and comments that begin with `#`.
 ///
 /// A user name is everything before the first colon. It is compared by bytes; a name with blanks at its ends is also
@@ -17,8 +19,12 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
         case user(String, PasswordHash)
         /// A user who cannot log in, with the text in the place of the hash.
         case lockedOut(String, String)
-        case other(String)
+        /// A run of comments and blank lines, with their line endings.
+        case other(ArraySlice<UInt8>)
     }
+
+    /// Such lines can be very short, so the file's size limit does not bound their cost.
+    private static let lockedOutMax: Int = 100_000
 
     private var lines: [Line] = []
     /// Where a user's line is.
@@ -33,50 +39,55 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
     ///
     /// - Throws: `AccessFileError` with the number of the first line that is no user's, or of one who was there before.
     public init(_ text: String) throws(AccessFileError) {
-        // Swift takes "\r\n" for one character, which differs from "\n".
-        var rows = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
-        if rows.last?.isEmpty == true { rows.removeLast() }
+        let rows: FileLines = FileLines(text)
+        var position: Int = 0
         var indented: [(name: String, place: Int)] = []
-        for (index, row) in rows.enumerated() {
-            guard let first = row.first(where: { !$0.isWhitespace }), first != "#" else {
-                self.lines.append(.other(String(row)))
-                continue
+        for row in rows {
+            try row.checkLength()
+            let start: Int = row.bytes.startIndex
+            if position < start { self.lines.append(.other(rows.bytes[position..<start])) }
+            position = row.end
+            guard let colon = row.bytes.firstIndex(of: UInt8(ascii: ":")) else {
+                throw AccessFileError(line: row.number, "no colon between user name and hash")
             }
-            guard let colon = row.firstIndex(of: ":") else {
-                throw AccessFileError(line: index + 1, "no colon between user name and hash")
-            }
-            let beginning = String(row[..<colon])
+            let beginning: ArraySlice<UInt8> = row.bytes[..<colon]
             let name = Self.trimmed(beginning)
             // No name has a tab, so a tab at the ends does not belong to it.
-            let user = beginning.contains("\t") ? name : beginning
+            let user = beginning.contains(UInt8(ascii: "\t")) ? name : String(decoding: beginning, as: UTF8.self)
             do throws(AccessFileError) {
                 try Self.check(user: user)
                 guard self.places.updateValue(self.lines.count, forKey: UserName(user)) == nil else {
-                    throw AccessFileError("duplicate user '\(user)'")
+                    throw AccessFileError("duplicate user '\(user.logged)'")
                 }
             } catch {
-                throw AccessFileError(line: index + 1, error.reason)
+                throw AccessFileError(line: row.number, error.reason)
             }
             if !name.isEmpty, name != user { indented.append((name, self.lines.count)) }
-            self.lines.append(self.line(index + 1, user, String(row[row.index(after: colon)...])))
+            let line: Line = self.line(row.number, user, name: name, row.bytes[(colon + 1)...])
+            self.lines.append(line)
+            guard self.lockedOut.count <= Self.lockedOutMax else {
+                throw AccessFileError(
+                    line: row.number,
+                    "more than \(Self.lockedOutMax) users have no usable password hash; remove their lines"
+                )
+            }
         }
+        if position < rows.bytes.endIndex { self.lines.append(.other(rows.bytes[position...])) }
         // An indented line is also for the user without the blanks, unless the file has that user too.
         for (name, place) in indented where self.places[UserName(name)] == nil { self.places[UserName(name)] = place }
     }
 
-    private mutating func line(_ number: Int, _ user: String, _ text: String) -> Line {
+    private mutating func line(_ number: Int, _ user: String, name: String, _ text: ArraySlice<UInt8>) -> Line {
         do throws(AccessFileError) {
             return .user(user, try PasswordHash(Self.trimmed(text)))
         } catch {
-            self.lockedOut.append(LockedOut(line: number, user: Self.trimmed(user), reason: error.reason))
-            return .lockedOut(user, text)
+            self.lockedOut.append(LockedOut(line: number, user: name, reason: error.reason))
+            return .lockedOut(user, String(decoding: text, as: UTF8.self))
         }
     }
 
-    private static func trimmed(_ text: String) -> String {
-        var text = text.drop(while: \.isWhitespace)
-        while text.last?.isWhitespace == true { text.removeLast() }
-        return String(text)
+    private static func trimmed(_ text: ArraySlice<UInt8>) -> String {
+        String(decoding: FileLines.trimmed(text), as: UTF8.self)
     }
 
     /// The text of the file.
@@ -85,7 +96,7 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
             switch line {
             case .user(let user, let hash): "\(user):\(hash)\n"
             case .lockedOut(let user, let text): "\(user):\(text)\n"
-            case .other(let text): text + "\n"
+            case .other(let bytes): FileLines.normalized(bytes)
             }
         }.joined()
     }
@@ -141,7 +152,7 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
     private static func check(user: String) throws(AccessFileError) {
         guard !user.isEmpty else { throw AccessFileError("empty user name") }
         guard !user.hasPrefix("#"), !user.utf8.contains(where: { $0 == UInt8(ascii: ":") || $0 < 0x20 || $0 == 0x7f }),
-            !user.contains(where: \.isNewline)
+            user.utf8.allSatisfy(UTF8.isASCII) || !user.contains(where: \.isNewline)
         else { throw AccessFileError("a user name must not contain colons or control characters, or start with '#'") }
         guard user.utf8.count <= 65_535 else { throw AccessFileError("a user name must not exceed 65535 bytes") }
     }

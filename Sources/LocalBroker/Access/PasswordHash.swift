@@ -69,7 +69,7 @@ public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
         if text.hasPrefix(prefix) {
             self.init(form: .scram(try SCRAMVerifier(text: text.dropFirst(prefix.count))), text: text)
         } else if text.hasPrefix("$7$") {
-            let parts = text.dropFirst(3).split(separator: "$", omittingEmptySubsequences: false)
+            let parts = hashFields(text.dropFirst(3), separator: "$")
             guard parts.count == 3, let rounds = Int(parts[0]), Self.mosquittoIterationsRange.contains(rounds),
                 let salt = Base64.decode(parts[1]), let key = Base64.decode(parts[2]), !salt.isEmpty, key.count == 64
             else {
@@ -82,9 +82,9 @@ public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
             }
             self.init(form: .mosquitto(iterations: rounds, salt: salt, key: key), text: text)
         } else if text.hasPrefix("$6$") {
-            let parts = text.dropFirst(3).split(separator: "$", omittingEmptySubsequences: false)
+            let parts = hashFields(text.dropFirst(3), separator: "$")
             // Those of Unix begin alike, and have 86 characters at the end.
-            guard parts.count == 2, parts[1].count == 88, let salt = Base64.decode(parts[0]), !salt.isEmpty,
+            guard parts.count == 2, parts[1].utf8.count == 88, let salt = Base64.decode(parts[0]), !salt.isEmpty,
                 let digest = Base64.decode(parts[1]), digest.count == 64
             else { throw AccessFileError("'$6$' hashes are supported only in mosquitto's format") }
             self.init(form: .saltedSHA512(salt: salt, digest: digest), text: text)
@@ -129,6 +129,13 @@ public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
     var scram: SCRAMVerifier? {
         if case .scram(let verifier) = self.form { verifier } else { nil }
     }
+}
+
+/// Splits a hash into at most four fields, one more than any valid form has. Bytes are faster to scan than characters.
+private func hashFields(_ text: Substring, separator: Unicode.Scalar) -> [Substring] {
+    let byte: UInt8 = UInt8(ascii: separator)
+    let fields: [Substring.UTF8View] = text.utf8.split(maxSplits: 3, omittingEmptySubsequences: false) { $0 == byte }
+    return fields.map { Substring($0) }
 }
 
 /// Rounds of PBKDF2 with each function.
@@ -184,9 +191,9 @@ struct SCRAMVerifier: Hashable, Sendable, CustomStringConvertible {
     }
 
     fileprivate init(text: Substring) throws(AccessFileError) {
-        let halves = text.split(separator: "$", omittingEmptySubsequences: false)
-        let first = halves.first?.split(separator: ":", omittingEmptySubsequences: false) ?? []
-        let second = halves.last?.split(separator: ":", omittingEmptySubsequences: false) ?? []
+        let halves = hashFields(text, separator: "$")
+        let first = halves.first.map { hashFields($0, separator: ":") } ?? []
+        let second = halves.last.map { hashFields($0, separator: ":") } ?? []
         guard halves.count == 2, first.count == 2, second.count == 2, let rounds = Int(first[0]),
             let salt = Base64.decode(first[1]), !salt.isEmpty,
             let storedKey = Base64.decode(second[0]), storedKey.count == 32,

@@ -29,16 +29,22 @@ extension Connection {
 
     /// Ends the connection if the client's certificate is revoked, or if that cannot be told.
     func checkRevocation() {
-        guard self.isOpen, let revoked = self.listener.tls?.revoked, let bytes = self.certificate,
-            PeerCertificate(der: bytes).map(revoked.contains) ?? true
+        guard self.isOpen, let tls = self.listener.tls, tls.revoked != nil, let bytes = self.certificate,
+            PeerCertificate(der: bytes).map(tls.isRevoked) ?? true
         else { return }
         self.shard.beginTick()
         self.shard.statistics.tlsFailures += 1
         self.log(
             .warning,
-            "disconnecting client: the certificate of '\((self.peerCommonName ?? "").logged)' is revoked"
+            "disconnecting client: the certificate of '\((self.peerCommonName ?? "").logged)' or of its CA is revoked"
         )
         self.disconnect(.notAuthorized)
+    }
+
+    /// Logs why the handshake is about to fail, which the TLS error does not say.
+    func onChainRefused(_ reason: String) {
+        self.shard.beginTick()
+        self.log(.warning, "client refused: \(reason)")
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {

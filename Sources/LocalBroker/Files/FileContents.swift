@@ -18,7 +18,7 @@ package enum FileContents {
     ///
     /// - Throws: `AccessFileError` if the file cannot be read or is too large, or for the first line that is not text.
     package static func readText(_ path: String, bytesMax: Int = Self.bytesMax) throws(AccessFileError) -> String {
-        let text = FileText.decode(try Self.read(path, bytesMax: bytesMax))
+        let text = try FileText.decodeLarge(Self.read(path, bytesMax: bytesMax))
         try FileText.requireIntact(text, hasComments: true)
         return text
     }

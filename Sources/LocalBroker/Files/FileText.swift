@@ -10,32 +10,62 @@ package enum FileText {
     /// Private-use characters that stand for damaged bytes.
     private static let damage: ClosedRange<UInt32> = 0x10_F700...0x10_F7FF
 
+    /// Each damaged byte takes four bytes of text, so a large binary file is not decoded to its end.
+    private static let damagedBytesMax: Int = 1024 * 1024
+
     /// Decodes the bytes of a file, whatever they are.
     package static func decode(_ bytes: [UInt8]) -> String {
-        // Nearly every file is plain UTF-8. 0xEF may begin a byte order mark, also in the middle.
-        if !bytes.contains(0), !bytes.contains(0xEF), let text = String(validating: bytes, as: UTF8.self) {
-            return text
+        Self.decode(bytes, damageLimit: .max) ?? ""
+    }
+
+    /// Decodes a file that may have many megabytes.
+    ///
+    /// - Throws: `AccessFileError` if too much of it is not text.
+    package static func decodeLarge(_ bytes: [UInt8]) throws(AccessFileError) -> String {
+        guard let text: String = Self.decode(bytes, damageLimit: Self.damagedBytesMax) else {
+            throw AccessFileError(Self.advice)
         }
-        var decoder = Decoder()
+        return text
+    }
+
+    /// Whether there is no sign of UTF-16 or of a byte order mark, which may also be in the middle.
+    static func isUnmarked(_ bytes: [UInt8]) -> Bool { !bytes.contains(0) && !bytes.contains(0xEF) }
+
+    /// Returns nil if the number of damaged bytes reaches the limit.
+    private static func decode(_ bytes: [UInt8], damageLimit: Int) -> String? {
+        // Nearly every file is plain UTF-8.
+        if Self.isUnmarked(bytes), let text = String(validating: bytes, as: UTF8.self) { return text }
+        var decoder = Decoder(
+            capacity: bytes.count + 4 * min(bytes.count, Self.damagedBytesMax),
+            damageLimit: damageLimit
+        )
         if let isLittleEndian = Self.isLittleEndianUTF16(bytes) {
             decoder.appendUTF16(bytes, isLittleEndian: isLittleEndian)
         } else {
             decoder.appendUTF8(bytes)
         }
-        return String(decoder.text)
+        return decoder.finish()
     }
 
     /// Encodes a text for saving: as UTF-8, with damaged bytes as they were.
     package static func encode(_ text: String) -> [UInt8] {
         guard Self.isDamaged(text) else { return Array(text.utf8) }
-        return text.unicodeScalars.flatMap { scalar in
-            Self.damage.contains(scalar.value) ? [UInt8(truncatingIfNeeded: scalar.value)] : Array(scalar.utf8)
+        var bytes: [UInt8] = []
+        for scalar in text.unicodeScalars {
+            if scalar.isASCII || Self.damage.contains(scalar.value) {
+                bytes.append(UInt8(truncatingIfNeeded: scalar.value))
+            } else {
+                bytes.append(contentsOf: scalar.utf8)
+            }
         }
+        return bytes
     }
 
     /// Whether some bytes of the text were damaged.
     package static func isDamaged(_ text: some StringProtocol) -> Bool {
-        text.unicodeScalars.contains { Self.damage.contains($0.value) }
+        // In UTF-8, all these characters start with 0xF4, which is faster to search for.
+        guard text.utf8.contains(0xF4) else { return false }
+        return text.unicodeScalars.contains { Self.damage.contains($0.value) }
     }
 
     /// Finds damage outside of comments.
@@ -44,9 +74,10 @@ package enum FileText {
     /// - Throws: `AccessFileError` with the number of the first such line.
     package static func requireIntact(_ text: String, hasComments: Bool) throws(AccessFileError) {
         guard Self.isDamaged(text) else { return }
-        for (index, line) in text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline).enumerated() {
-            let isComment = hasComments && line.first { !$0.isWhitespace } == "#"
-            if !isComment, Self.isDamaged(line) { throw AccessFileError(line: index + 1, Self.advice) }
+        for line in FileLines(text, hasComments: hasComments) where line.bytes.contains(0xF4) {
+            if Self.isDamaged(String(decoding: line.bytes, as: UTF8.self)) {
+                throw AccessFileError(line: line.number, Self.advice)
+            }
         }
     }
 
@@ -64,14 +95,27 @@ package enum FileText {
     }
 
     private struct Decoder {
-        private(set) var text = String.UnicodeScalarView()
+        private var text: String = ""
+        /// UTF-8 that is not yet in `text`. Appending single characters to a string is slow.
+        private var pending: [UInt8] = []
+        private var damageAllowance: Int
         private var isAtLineStart = true
+
+        init(capacity: Int, damageLimit: Int) {
+            self.damageAllowance = damageLimit
+            self.text.reserveCapacity(capacity)
+        }
+
+        mutating func finish() -> String? {
+            self.flush()
+            return self.damageAllowance > 0 ? self.text : nil
+        }
 
         mutating func appendUTF8(_ bytes: [UInt8]) {
             var rest = bytes.makeIterator()
             var parser = Unicode.UTF8.ForwardParser()
             var position = 0
-            while true {
+            while self.damageAllowance > 0 {
                 switch parser.parseScalar(from: &rest) {
                 case .valid(let encoded):
                     position += encoded.count
@@ -85,13 +129,27 @@ package enum FileText {
         }
 
         mutating func appendUTF16(_ bytes: [UInt8], isLittleEndian: Bool) {
-            let units = stride(from: 0, to: bytes.count - 1, by: 2).map { index in
+            func unit(at index: Int) -> UInt16 {
                 let (first, second) = (UInt16(bytes[index]), UInt16(bytes[index + 1]))
                 return isLittleEndian ? second << 8 | first : first << 8 | second
             }
-            // An unpaired surrogate becomes the replacement character.
-            for scalar in String(decoding: units, as: UTF16.self).unicodeScalars {
-                if scalar == "\u{FFFD}" { self.append(damaged: 0xFF) } else { self.append(scalar) }
+            var index: Int = 0
+            while index + 1 < bytes.count, self.damageAllowance > 0 {
+                let lead: UInt16 = unit(at: index)
+                var code: UInt32 = UInt32(lead)
+                index += 2
+                if UTF16.isLeadSurrogate(lead), index + 1 < bytes.count, UTF16.isTrailSurrogate(unit(at: index)) {
+                    let high: UInt32 = (code & 0x3FF) << 10
+                    let low: UInt32 = UInt32(unit(at: index) & 0x3FF)
+                    code = 0x10000 + high + low
+                    index += 2
+                }
+                // An unpaired surrogate is not a scalar.
+                if code != 0xFFFD, let scalar: Unicode.Scalar = Unicode.Scalar(code) {
+                    self.append(scalar)
+                } else {
+                    self.append(damaged: 0xFF)
+                }
             }
             if !bytes.count.isMultiple(of: 2), let last = bytes.last { self.append(damaged: last) }
         }
@@ -101,12 +159,28 @@ package enum FileText {
             if scalar == "\u{FEFF}", self.isAtLineStart { return }
             guard scalar.value != 0 else { return self.append(damaged: 0) }
             self.isAtLineStart = scalar == "\n" || scalar == "\r"
-            self.text.append(scalar)
+            self.write(scalar)
         }
 
         private mutating func append(damaged byte: UInt8) {
             self.isAtLineStart = false
-            self.text.append(Unicode.Scalar(FileText.damage.lowerBound + UInt32(byte)) ?? "\u{FFFD}")
+            self.damageAllowance -= 1
+            self.write(Unicode.Scalar(FileText.damage.lowerBound + UInt32(byte)) ?? "\u{FFFD}")
+        }
+
+        private mutating func write(_ scalar: Unicode.Scalar) {
+            if scalar.isASCII {
+                self.pending.append(UInt8(scalar.value))
+            } else {
+                for byte in scalar.utf8 { self.pending.append(byte) }
+            }
+            if self.pending.count >= 65_536 { self.flush() }
+        }
+
+        private mutating func flush() {
+            let piece: String = String(decoding: self.pending, as: UTF8.self)
+            self.text += piece
+            self.pending.removeAll(keepingCapacity: true)
         }
     }
 }

@@ -18,14 +18,16 @@ struct PEMFile {
         /// Whether a passphrase is needed to read it.
         var isEncrypted: Bool {
             // An older form of OpenSSL has a header in the block instead: "Proc-Type: 4,ENCRYPTED".
-            self.label == "ENCRYPTED PRIVATE KEY" || self.body?.firstRange(of: Array(",ENCRYPTED".utf8)) != nil
+            self.label == "ENCRYPTED PRIVATE KEY" || PEMFile.find(Array(",ENCRYPTED".utf8), in: self.body ?? []) != nil
         }
 
         /// The block in its strict form.
         ///
         /// - Throws: `AccessFileError` with the line where it begins if it is damaged.
         func text() throws(AccessFileError) -> String {
-            PEMDocument(type: self.label, derBytes: try self.content()).pemString + "\n"
+            let content: [UInt8] = try self.content()
+            guard content.count <= PEMFile.documentBytesMax else { throw self.damaged }
+            return PEMDocument(type: self.label, derBytes: content).pemString + "\n"
         }
 
         /// The same in DER.
@@ -36,9 +38,28 @@ struct PEMFile {
                     "the PEM block \(self.label) has no END line; the file is truncated"
                 )
             }
-            // Blocks from a variable or from JSON have line ends written as \n.
-            let digits = String(decoding: body.filter { $0 > 0x20 }, as: UTF8.self).replacing("\\n", with: "")
-            guard let content = Base64.decode(digits), !content.isEmpty else { throw self.damaged }
+            var content: [UInt8] = []
+            content.reserveCapacity(body.count / 4 * 3)
+            var digits: [UInt8] = []
+            var index: Int = body.startIndex
+            while index < body.endIndex {
+                let byte: UInt8 = body[index]
+                index += 1
+                // Blocks from a variable or from JSON have line ends written as \n.
+                if byte == UInt8(ascii: "\\"), index < body.endIndex, body[index] == UInt8(ascii: "n") {
+                    index += 1
+                } else if byte > 0x20 {
+                    digits.append(byte)
+                }
+                // Decoding in pieces avoids several copies of a large revocation list.
+                guard digits.count == 65_536 || (index == body.endIndex && !digits.isEmpty) else { continue }
+                guard let piece: [UInt8] = Base64.decode(String(decoding: digits, as: UTF8.self)) else {
+                    throw self.damaged
+                }
+                content += piece
+                digits.removeAll(keepingCapacity: true)
+            }
+            guard !content.isEmpty else { throw self.damaged }
             return content
         }
 
@@ -50,23 +71,42 @@ struct PEMFile {
         }
     }
 
+    /// BoringSSL's time to load CA certificates grows with the square of their number.
+    private static let blocksMax: Int = 1000
+    /// The size limit for one certificate or key.
+    private static let documentBytesMax: Int = 128 * 1024
+
     private(set) var blocks: [Block] = []
 
     init(_ text: String) {
-        let bytes = Array(text.utf8)
+        self.init(utf8: Array(text.utf8), limit: .max)
+    }
+
+    /// Reads the bytes of a file that may be large.
+    init(contents: [UInt8]) throws(AccessFileError) {
+        var bytes: [UInt8] = contents
+        if !FileText.isUnmarked(contents) { bytes = Array(try FileText.decodeLarge(contents).utf8) }
+        self.init(utf8: bytes, limit: Self.blocksMax + 1)
+        guard self.blocks.count <= Self.blocksMax else {
+            throw AccessFileError("too many PEM blocks; the maximum is \(Self.blocksMax)")
+        }
+    }
+
+    private init(utf8 bytes: [UInt8], limit: Int) {
         let (begin, dashes) = (Array("-----BEGIN ".utf8), Array("-----".utf8))
         var (position, line) = (0, 1)
-        while let start = bytes[position...].firstRange(of: begin) {
+        while self.blocks.count < limit, let start = Self.find(begin, in: bytes[position...]) {
             line += Self.lineEnds(in: bytes[position..<start.lowerBound])
             // Accept only capital letters and the like: if dashes are missing, a key may follow, and labels appear in
             // messages.
-            let label = bytes[start.upperBound...].prefix { (0x20...0x5A).contains($0) && $0 != UInt8(ascii: "-") }
+            let head: ArraySlice<UInt8> = bytes[start.upperBound...].prefix(256)
+            let label = head.prefix { (0x20...0x5A).contains($0) && $0 != UInt8(ascii: "-") }
             var block = Block(label: String(decoding: label.prefix(40), as: UTF8.self), line: line)
             position = label.endIndex
             // The next dashes must be those of the last line. Line ends around it are not needed.
             let last = dashes + Array("END ".utf8) + label + dashes
             if bytes[position...].starts(with: dashes),
-                let end = bytes[(position + dashes.count)...].firstRange(of: dashes),
+                let end = Self.find(dashes, in: bytes[(position + dashes.count)...]),
                 bytes[end.lowerBound...].starts(with: last)
             {
                 block.body = bytes[(position + dashes.count)..<end.lowerBound]
@@ -77,11 +117,24 @@ struct PEMFile {
         }
     }
 
-    /// The labels of all blocks, each once, for messages.
+    /// The first few distinct labels, for messages.
     var labels: String {
         var labels: [String] = []
-        for block in self.blocks where !labels.contains(block.label) { labels.append(block.label) }
+        for block in self.blocks where labels.count < 8 && !labels.contains(block.label) { labels.append(block.label) }
         return labels.joined(separator: ", ")
+    }
+
+    /// The standard library's `firstRange(of:)` is not specialized for bytes, and is too slow for large files.
+    private static func find(_ pattern: [UInt8], in bytes: ArraySlice<UInt8>) -> Range<Int>? {
+        let length: Int = pattern.count
+        var start: Int = bytes.startIndex
+        while start + length <= bytes.endIndex {
+            var matched: Int = 0
+            while matched < length, bytes[start + matched] == pattern[matched] { matched += 1 }
+            if matched == length { return start..<(start + length) }
+            start += 1
+        }
+        return nil
     }
 
     private static func lineEnds(in bytes: ArraySlice<UInt8>) -> Int {

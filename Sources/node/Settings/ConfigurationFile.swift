@@ -19,6 +19,10 @@ struct ConfigurationFile {
     private static let suggestionsMax: Int = 20
     /// How much text of keys and values is read, as aliases can repeat a long one.
     private static let textBytesMax = 2 * Self.bytesMax
+    /// The argument parser's time grows with the square of the number of values.
+    private static let listItemsMax: Int = 1000
+    /// Later errors and log lines may quote a value, such as a path.
+    private static let valueBytesMax: Int = 16 * 1024
     private static let tooMuch = "the file has too many levels or entries"
 
     private let path: String
@@ -27,6 +31,9 @@ struct ConfigurationFile {
     private var lines: [String: Int] = [:]
     private var nodeCount = 0
     private var textBytes = 0
+    private var listItems: Int = 0
+    /// For a listener, the number of errors that precede it in the file.
+    private var earlierProblems: Int = 0
     /// Whose settings are read, for messages; empty for the node.
     private var owner = ""
 
@@ -93,7 +100,8 @@ struct ConfigurationFile {
                 self.report(value, "a space is missing after the colon in \(text)")
             } else if !Self.isNull(value) || !self.isSection(key) {
                 // No setting is near to so long a key, and it would take seconds to find that out.
-                let suggests: Bool = key.utf8.count <= 256 && self.layer.problems.count < Self.suggestionsMax
+                let problemCount: Int = self.earlierProblems + self.layer.problems.count
+                let suggests: Bool = key.utf8.count <= 64 && problemCount < Self.suggestionsMax
                 let nearest = suggests ? self.catalogue.nearest(to: key) : nil
                 let hint = nearest.map { "; did you mean \($0)?" } ?? ""
                 self.report(keyNode, "unknown setting \(key)\(self.owner)\(hint)")
@@ -145,8 +153,11 @@ struct ConfigurationFile {
             var item = ConfigurationFile(path: self.path, catalogue: catalogue)
             item.owner = " for a listener"
             item.textBytes = self.textBytes
+            item.listItems = self.listItems
+            item.earlierProblems = self.layer.problems.count
             item.read(node.mapping ?? [], prefix: "", depth: 2)
             self.textBytes = item.textBytes
+            self.listItems = item.listItems
             item.layer.judge(catalogue)
             self.layer.problems += item.layer.problems
             self.layer.listeners?.append(
@@ -160,6 +171,17 @@ struct ConfigurationFile {
             self.report(keyNode, "\(setting.key): \(FileText.advice)")
             return
         }
+        if setting.kind == .list {
+            self.listItems += CommaLists.split(values, key: setting.key).count
+            guard self.listItems <= Self.listItemsMax else {
+                self.report(keyNode, "\(setting.key): a file can have at most \(Self.listItemsMax) list items in total")
+                return
+            }
+        }
+        guard values.allSatisfy({ $0.utf8.count <= Self.valueBytesMax }) else {
+            self.report(keyNode, "\(setting.key): the value is longer than \(Self.valueBytesMax) bytes")
+            return
+        }
         self.layer.add(setting, values, .file(self.path, line: keyNode.mark.line))
     }
 
@@ -169,22 +191,27 @@ struct ConfigurationFile {
 
     /// Whether other keys begin with this one. Then it may have nothing under it.
     private func isSection(_ key: String) -> Bool {
-        self.catalogue.settings.contains { $0.key.hasPrefix(key + "-") }
+        let prefix: String = key + "-"
+        return self.catalogue.settings.contains { $0.key.utf8.starts(with: prefix.utf8) }
     }
 
     /// Explains a YAML error that is due to a missing space, as in `mqtt-port:1883`.
     private func missingSpace(_ error: YAMLError, _ yaml: String) -> String? {
         guard case .scanner(_, let mark) = error else { return nil }
         let lines = yaml.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline).prefix(mark.line)
-        let words = lines.map { $0.drop(while: \.isWhitespace).prefix { !$0.isWhitespace } }
-        guard let index = words.lastIndex(where: self.isGlued) else { return nil }
-        return "line \(index + 1): a space is missing after the colon in \(words[index])"
+        // Each line is compared with every setting, so only those shortly before the error are examined.
+        for index in lines.indices.suffix(500).reversed() {
+            let word: Substring = lines[index].drop(while: \.isWhitespace).prefix { !$0.isWhitespace }
+            if self.isGlued(word) { return "line \(index + 1): a space is missing after the colon in \(word)" }
+        }
+        return nil
     }
 
     private func isGlued(_ text: some StringProtocol) -> Bool {
         guard let colon = text.firstIndex(of: ":"), text.index(after: colon) < text.endIndex else { return false }
         let key = String(text[..<colon])
-        return !key.isEmpty && self.catalogue.settings.contains { "-\($0.key)-".contains("-\(key)-") }
+        guard !key.isEmpty, key.utf8.count <= 64 else { return false }
+        return self.catalogue.settings.contains { "-\($0.key)-".contains("-\(key)-") }
     }
 
     /// Whether a value is missing. An empty text in quotes is a value.

@@ -9,7 +9,12 @@ struct TLSOptions: ParsableArguments {
     @Option(help: ArgumentHelp("Private key for --tls-cert (PEM).", valueName: "file"))
     var tlsKey: FilePath?
 
-    @Option(help: ArgumentHelp("CA certificates for verifying clients (PEM).", valueName: "file"))
+    @Option(
+        help: ArgumentHelp(
+            "CA certificates for verifying clients and completing the server chain (PEM).",
+            valueName: "file"
+        )
+    )
     var tlsCa: FilePath?
 
     @Option(help: ArgumentHelp("Whether TLS clients must present a certificate.", valueName: "which"))
@@ -56,9 +61,6 @@ struct TLSOptions: ParsableArguments {
         var conflicts: [String] = []
         if self.tlsClientCertificates != .none, self.tlsCa == nil {
             conflicts.append("tls-client-certificates needs tls-ca, the CA certificates for verifying clients")
-        }
-        if self.tlsClientCertificates == .none, self.tlsCa != nil {
-            conflicts.append("tls-ca has no effect alone: set tls-client-certificates to optional or required too")
         }
         if self.tlsUserName, self.tlsClientCertificates == .none {
             conflicts.append("tls-user-name needs tls-client-certificates set to optional or required")

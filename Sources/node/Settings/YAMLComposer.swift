@@ -5,7 +5,10 @@ import CDunlinYAML
 /// All scalars stay texts, and `<<` is a key like any other.
 struct YAMLComposer {
     /// Nodes are freed by recursion, and libyaml's time for each token grows with the depth.
-    private static let depthMax = 1000
+    private static let depthMax = 128
+    private static let eventsMax: Int = 100_000
+    /// libyaml compares each `%TAG` directive with all others, and copies its prefix for each use.
+    private static let directiveBytesMax: Int = 4096
     private static let noMemory = YAMLError.reader(problem: "out of memory", offset: nil)
 
     /// A sequence or mapping whose end has yet to come.
@@ -26,9 +29,11 @@ struct YAMLComposer {
     private var anchors: [String: YAMLNode] = [:]
     private var identities: [TaggedText: Int] = [:]
     private var root: YAMLNode?
+    private var eventCount: Int = 0
 
     /// The only document of a text; nil if it has none.
     static func compose(_ yaml: String) throws(YAMLError) -> YAMLNode? {
+        try Self.checkDirectives(yaml)
         // Between calls the parser keeps pointers to its input and to itself, so both need addresses that last.
         let input = UnsafeMutableBufferPointer<UInt8>.allocate(capacity: yaml.utf8.count)
         defer { input.deallocate() }
@@ -50,9 +55,20 @@ struct YAMLComposer {
         }
     }
 
+    private static func checkDirectives(_ yaml: String) throws(YAMLError) {
+        guard yaml.utf8.contains(UInt8(ascii: "%")) else { return }
+        var bytes: Int = 0
+        for line in yaml.split(whereSeparator: \.isNewline) where line.hasPrefix("%TAG") { bytes += line.utf8.count }
+        guard bytes <= Self.directiveBytesMax else {
+            throw .reader(problem: "the %TAG directives are too long; remove them", offset: nil)
+        }
+    }
+
     /// The event's data is a union: only the member that its type names may be read.
     private mutating func take(_ event: yaml_event_t) throws(YAMLError) {
         let mark = Self.mark(event.start_mark)
+        self.eventCount += 1
+        guard self.eventCount <= Self.eventsMax else { throw .tooDeep(mark) }
         switch event.type {
         case YAML_DOCUMENT_START_EVENT:
             guard self.root == nil else {

@@ -23,6 +23,38 @@ enum CertificateChain {
         return names.count == unique.count ? Self.order(names).map { unique[$0] } : unique
     }
 
+    private static let intermediatesMax: Int = 10
+
+    /// Adds the intermediate CAs that an ordered chain lacks. The root is left out, because clients must have it already.
+    static func completed(_ chain: [NIOSSLCertificate], from authorities: [NIOSSLCertificate]) -> [NIOSSLCertificate] {
+        guard !authorities.isEmpty, let own: NIOSSLCertificate = chain.first,
+            var current: PeerCertificate = PeerCertificate(own)
+        else { return chain }
+        // A renewed CA may be listed alongside its expired predecessor.
+        let newestFirst: [NIOSSLCertificate] = authorities.sorted { $0.notValidAfter > $1.notValidAfter }
+        var candidates: [Candidate] = []
+        for certificate in chain + newestFirst {
+            guard let fields: PeerCertificate = PeerCertificate(certificate) else { continue }
+            candidates.append(Candidate(certificate: certificate, fields: fields))
+        }
+        var path: [NIOSSLCertificate] = [own]
+        while path.count <= Self.intermediatesMax {
+            let issuers: [Candidate] = candidates.filter { current.isIssued(by: $0.fields) }
+            guard !issuers.contains(where: { $0.fields.isSelfIssued }),
+                let next: Candidate = issuers.first(where: { !path.contains($0.certificate) })
+            else { break }
+            path.append(next.certificate)
+            current = next.fields
+        }
+        let others: [NIOSSLCertificate] = chain.filter { !path.contains($0) }
+        return path + others
+    }
+
+    private struct Candidate {
+        let certificate: NIOSSLCertificate
+        let fields: PeerCertificate
+    }
+
     /// The indices of the certificates in the chain that begins with the first.
     static func order(_ names: [Names]) -> [Int] {
         var rest = Array(names.indices)

@@ -9,12 +9,14 @@ final class TLSContext: Sendable {
     private struct State {
         var context: NIOSSLContext
         var expirySeconds: Int
+        var authorities: [NIOSSLCertificate]
         var revoked: RevocationList?
     }
 
     let options: BrokerConfiguration.Listener.TLSOptions
     private let isWebSocket: Bool
     private let state: Mutex<State>
+    private let intermediates: Mutex<IntermediatePaths> = Mutex(IntermediatePaths())
 
     /// - Throws: `TLSFileError` if a file cannot be used.
     init(_ options: BrokerConfiguration.Listener.TLSOptions, isWebSocket: Bool) throws(TLSFileError) {
@@ -41,8 +43,34 @@ final class TLSContext: Sendable {
     /// Nil without such a file.
     var revoked: RevocationList? { self.state.withLock { $0.revoked } }
 
-    /// Logs a warning if the certificate has expired.
-    func warnIfExpired(nowSeconds: Int, logger: Logger) {
+    /// Whether a verified client certificate, or an intermediate CA above it, is revoked.
+    func isRevoked(_ certificate: PeerCertificate) -> Bool {
+        guard let list: RevocationList = self.revoked else { return false }
+        let paths: IntermediatePaths = self.intermediates.withLock { $0 }
+        return list.contains(certificate) || paths.areRevoked(for: certificate, by: list)
+    }
+
+    /// Whether a certificate is in the CA file.
+    func isAuthority(_ certificate: NIOSSLCertificate) -> Bool {
+        let authorities: [NIOSSLCertificate] = self.state.withLock { $0.authorities }
+        return authorities.contains(certificate)
+    }
+
+    func record(intermediates path: [PeerCertificate]) {
+        self.intermediates.withLock { $0.insert(path) }
+    }
+
+    /// Logs problems that do not prevent the use of the files.
+    func logWarnings(nowSeconds: Int, logger: Logger) {
+        for warning in self.revoked?.warnings(nowSeconds: nowSeconds) ?? [] { logger.warning("\(warning)") }
+        if self.options.clientCertificates == .none, let file: String = self.options.authorityFile {
+            logger.info(
+                """
+                the CA file \(file) only completes the server's chain; clients are not asked for certificates \
+                (setting: --tls-client-certificates)
+                """
+            )
+        }
         guard self.expirySeconds <= nowSeconds else { return }
         logger.warning(
             """
@@ -56,10 +84,16 @@ final class TLSContext: Sendable {
     private static let outboundCapacityMax = 16 * 1024
 
     /// Makes the handler for a new connection.
-    func makeHandler() -> NIOSSLServerHandler {
+    ///
+    /// - Parameter onRefusal: called during the handshake with the reason why a verified chain is refused.
+    func makeHandler(onRefusal: @escaping (String) -> Void) throws -> NIOSSLServerHandler {
+        let context: NIOSSLContext = self.state.withLock { $0.context }
+        if self.options.revocationFile != nil {
+            return try ChainObserver(tls: self, onRefusal: onRefusal).makeHandler(context: context)
+        }
         var configuration = NIOSSLHandler.Configuration()
         configuration.maximumPreservedOutboundBufferCapacity = Self.outboundCapacityMax
-        return NIOSSLServerHandler(context: self.state.withLock { $0.context }, configuration: configuration)
+        return NIOSSLServerHandler(context: context, configuration: configuration)
     }
 
     // MARK: Reading files
@@ -68,9 +102,12 @@ final class TLSContext: Sendable {
         _ options: BrokerConfiguration.Listener.TLSOptions,
         isWebSocket: Bool
     ) throws(TLSFileError) -> State {
+        var authorities: [NIOSSLCertificate] = []
+        if let file: String = options.authorityFile { authorities = try TLSFiles.certificates(file, what: "CA file") }
         let (chain, key) = try TLSFiles.identity(
             certificateFile: options.certificateFile,
             privateKeyFile: options.privateKeyFile,
+            authorities: authorities,
             what: "certificate file"
         )
         var configuration = TLSConfiguration.makeServerConfiguration(
@@ -82,18 +119,21 @@ final class TLSContext: Sendable {
         // As long as a connection without TLS may stay half-closed.
         configuration.shutdownTimeout = .seconds(2)
         if options.clientCertificates != .none {
-            guard let file = options.authorityFile else {
+            guard !authorities.isEmpty else {
                 throw TLSFileError("verifying client certificates requires a CA file")
             }
-            configuration.trustRoots = .certificates(try TLSFiles.certificates(file, what: "CA file"))
+            configuration.trustRoots = .certificates(authorities)
             configuration.certificateVerification =
                 options.clientCertificates == .required ? .noHostnameVerification : .optionalVerification
             configuration.sendCANameList = true
         }
         let expiry = chain.first.map { Int($0.notValidAfter) } ?? 0
         let context = try TLSFiles.makeContext(configuration, certificateFile: options.certificateFile)
-        var state = State(context: context, expirySeconds: expiry)
-        if let file = options.revocationFile { state.revoked = try RevocationList(file: file) }
+        var state = State(context: context, expirySeconds: expiry, authorities: authorities)
+        if let file = options.revocationFile {
+            let signers: [PeerCertificate] = authorities.compactMap { PeerCertificate($0) }
+            state.revoked = try RevocationList(file: file, authorities: signers)
+        }
         return state
     }
 }

@@ -4,6 +4,8 @@ import Support
 /// Reads certificates and keys in PEM, with errors that name the file.
 package enum TLSFiles {
     private static let bytesMax = 16 * 1024 * 1024
+    /// Each key is tried with each certificate.
+    private static let pairsMax: Int = 2000
 
     /// - Returns: at least one.
     package static func certificates(_ path: String, what: String) throws(TLSFileError) -> [NIOSSLCertificate] {
@@ -24,15 +26,23 @@ package enum TLSFiles {
     /// A certificate with its chain, in the right order, and the key that belongs to it.
     ///
     /// Both may be in one file, with several keys, and the certificates in any order.
+    ///
+    /// - Parameter authorities: CA certificates that supply any intermediates missing from the chain.
     package static func identity(
         certificateFile: String,
         privateKeyFile: String,
+        authorities: [NIOSSLCertificate] = [],
         what: String
     ) throws(TLSFileError) -> (chain: [NIOSSLCertificate], key: NIOSSLPrivateKey) {
         let certificates = try Self.certificates(certificateFile, what: what)
-        for key in try Self.privateKeys(privateKeyFile) {
+        let keys: [NIOSSLPrivateKey] = try Self.privateKeys(privateKeyFile)
+        guard keys.count * certificates.count <= Self.pairsMax else {
+            throw Self.wrong("private key file", privateKeyFile, "too many keys; keep only the certificate's key")
+        }
+        for key in keys {
             if let own = certificates.first(where: { Self.belongs(key, to: $0) }) {
-                return (CertificateChain.ordered(certificates, from: own), key)
+                let chain: [NIOSSLCertificate] = CertificateChain.ordered(certificates, from: own)
+                return (CertificateChain.completed(chain, from: authorities), key)
             }
         }
         throw TLSFileError(
@@ -95,7 +105,7 @@ package enum TLSFiles {
 
     private static func read(_ path: String, what: String) throws(TLSFileError) -> PEMFile {
         do throws(AccessFileError) {
-            return PEMFile(FileText.decode(try FileContents.read(path, bytesMax: Self.bytesMax)))
+            return try PEMFile(contents: FileContents.read(path, bytesMax: Self.bytesMax))
         } catch {
             throw TLSFileError("the \(what) \(path) cannot be read: \(error)")
         }

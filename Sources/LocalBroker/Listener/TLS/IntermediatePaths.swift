@@ -1,0 +1,37 @@
+/// The chains of intermediate CAs that verified handshakes have used.
+///
+/// NIOSSL exposes only the client's own certificate after a handshake, and a resumed session presents no chain. These
+/// paths identify the connected clients that are affected when a reloaded list revokes a CA.
+struct IntermediatePaths: Sendable {
+    private static let countMax: Int = 4096
+    private static let countPerNameMax: Int = 16
+
+    /// By `CertificateName.key` of the path's last CA.
+    private var paths: [[[UInt8]]: [[PeerCertificate]]] = [:]
+    private var count: Int = 0
+
+    /// Records a path that starts below the root. At the limit, the path is checked in handshakes only.
+    mutating func insert(_ path: [PeerCertificate]) {
+        guard let name: [[UInt8]] = path.last?.subjectName.key, self.count < Self.countMax else { return }
+        let known: [[PeerCertificate]] = self.paths[name] ?? []
+        guard known.count < Self.countPerNameMax else { return }
+        for other in known where other.elementsEqual(path, by: { $0.signed.body.encoded == $1.signed.body.encoded }) {
+            return
+        }
+        self.paths[name] = known + [path]
+        self.count += 1
+    }
+
+    /// Whether every known path to a certificate contains a revoked CA.
+    func areRevoked(for certificate: PeerCertificate, by list: RevocationList) -> Bool {
+        var revoked: [PeerCertificate] = []
+        var valid: [PeerCertificate] = []
+        for path in self.paths[certificate.issuer.key] ?? [] {
+            guard let issuer: PeerCertificate = path.last else { continue }
+            if path.contains(where: { list.contains($0) }) { revoked.append(issuer) } else { valid.append(issuer) }
+        }
+        // A revoked CA is often replaced by one with the same name, so the signature decides.
+        guard revoked.contains(where: { certificate.isIssued(by: $0) }) else { return false }
+        return !valid.contains(where: { certificate.isIssued(by: $0) })
+    }
+}

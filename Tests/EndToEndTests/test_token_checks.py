@@ -1,0 +1,48 @@
+"""The audience and the `crit` header of JSON Web Tokens."""
+
+import base64
+import hmac
+import json
+
+import pytest
+
+from dunlin import CHECK
+from installation import run
+from wire import Raw, connect, text
+
+SECRET = b"0123456789abcdef" * 2
+
+
+@pytest.fixture
+def flags(tmp_path):
+    (tmp_path / "secret").write_bytes(SECRET)
+    return ["--jwt-secret-file", str(tmp_path / "secret")]
+
+
+def encode(data):
+    return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
+
+
+def log_in(node, **header):
+    body = ".".join(encode(json.dumps(part).encode()) for part in ({"alg": "HS256", **header}, {"sub": "alice"}))
+    token = f"{body}.{encode(hmac.digest(SECRET, body.encode(), 'sha256'))}"
+    with Raw(node.mqtt) as client:
+        client.send(connect("a", flags=0xC2, rest=text("alice") + text(token)))
+        return client.packet()[1][1]
+
+
+def test_a_token_with_a_crit_header_is_refused(cluster, flags):
+    node = cluster.node(flags=flags)
+    assert log_in(node, extension=1) == 0
+    for crit in (["extension"], [], "extension", None):
+        assert log_in(node, extension=1, crit=crit) == 0x86
+    node.wait_for_log("'crit' header")
+
+
+def test_a_missing_audience_setting_causes_a_warning(cluster, flags):
+    warning = "without checking their audience"
+    command = [*CHECK, "--bind", "127.0.0.1", "--mqtt-port", 0, "--ws-port", "off", "--gossip-port", "off", *flags]
+    done = run(*command, "--jwt-audience", "broker")
+    assert done.returncode == 0 and warning not in done.stderr
+    assert warning in run(*command).stderr
+    cluster.node(flags=flags).wait_for_log(warning)

@@ -1,0 +1,33 @@
+import Testing
+
+@testable import LocalBroker
+
+@Suite("The lines of a file")
+struct FileLinesTests {
+    @Test("line endings and whitespace are those of Unicode")
+    func unicode() {
+        for code in UInt32(1)...0x3100 {
+            guard let scalar = Unicode.Scalar(code) else { continue }
+            let character = Character(scalar)
+            let lines: [FileLines.Line] = Array(FileLines("a\(character)b"))
+            let endsLine: Bool = lines.count == 2
+            #expect(endsLine == character.isNewline, "\(code)")
+            guard !endsLine else { continue }
+            let padded: [UInt8] = Array("\(character)a\(character)".utf8)
+            let isTrimmed: Bool = FileLines.trimmed(padded[...]).count == 1
+            #expect(isTrimmed == character.isWhitespace, "\(code)")
+        }
+    }
+
+    @Test("comments and blank lines are skipped but counted")
+    func numbers() {
+        let numbers: [Int] = FileLines("a\r\n\r\n  # b\r \nc").map { $0.number }
+        #expect(numbers == [1, 5])
+    }
+
+    @Test("a password file keeps its comments and blank lines")
+    func passwordFile() throws {
+        let file = try PasswordFile("# a\r\n\r\nu:x\r\n \r\n# b")
+        #expect(file.description == "# a\n\nu:x\n \n# b\n")
+    }
+}
