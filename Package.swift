@@ -83,9 +83,8 @@ let package = Package(
         .target(
             name: "DunlinClient",
             dependencies: [
-                "Protocol", "Support", nioCore, nioPosix, nioTLS, nioSSL, nioHTTP1, nioWebSocket, x509, swiftASN1,
-                crypto,
-                logging, serviceLifecycle,
+                "Protocol", "Support", nioCore, nioPosix, nioTLS, nioSSL, nioHTTP1, nioWebSocket, crypto, logging,
+                serviceLifecycle,
             ],
             path: "Sources/Client",
             swiftSettings: settings

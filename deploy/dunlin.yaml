@@ -227,7 +227,7 @@
 #connect-timeout: 10
 
 # Maximum size of a packet from a client. Use the same value on every node. Sizes accept K, M and G.
-#max-packet-size: 1M
+#max-packet-size: 4M
 
 # Maximum size of a CONNECT packet, which is read before the client is authenticated.
 #max-connect-size: 256K
@@ -275,8 +275,8 @@
 #console-port: 7948
 #console-bind: 127.0.0.1
 
-# Clients allowed without credentials: loopback, private or nobody. Default: nobody with MQTT authentication, an ACL or
-# mount points, otherwise loopback.
+# Clients allowed without credentials: loopback, private or nobody. Default: loopback if all local users have
+# unrestricted MQTT access, otherwise nobody.
 #console-anonymous: loopback
 
 # API tokens, and users in password-file with full access (console-user) or read-only access (console-viewer).

@@ -144,6 +144,7 @@ public final class Console: Service {
             let tls = try ConsoleTLS(
                 certificateFile: file,
                 privateKeyFile: keyFile,
+                authorityFile: self.configuration.authorityFile,
                 minimumVersion: self.configuration.minimumTLSVersion
             )
             self.state.withLock { $0.tls = tls }
@@ -435,7 +436,10 @@ public final class Console: Service {
             guard let node, node.isServing else { return ["starting"] }
             var obstacles = node.broker.acceptsClients && !node.isLeaving ? [] : ["draining"]
             if let shortage = node.broker.shortage { obstacles.append(shortage.rawValue) }
-            guard isStrict else { return obstacles }
+            guard isStrict else {
+                if await node.isRejected() { obstacles.append(Readiness.Finding.rejected.rawValue) }
+                return obstacles
+            }
             // It fails only if the broker has stopped.
             guard let status = try? await node.statusCollector.answer() else { return ["draining"] }
             return obstacles + Readiness.findings(status).filter { $0 != .takesNoClients }.map(\.rawValue)

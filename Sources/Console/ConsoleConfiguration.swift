@@ -11,6 +11,8 @@ public struct ConsoleConfiguration: Sendable {
     /// change. With them, direct HTTP requests from other hosts are redirected to HTTPS.
     public var certificateFile: String?
     public var privateKeyFile: String?
+    /// CA certificates in PEM that supply intermediates that `certificateFile` lacks.
+    public var authorityFile: String?
     /// The lowest TLS version that HTTPS clients may use.
     public var minimumTLSVersion: BrokerConfiguration.Listener.TLSOptions.Version = .v12
     /// Who needs no token. Unless this is set, everyone needs one if the broker restricts MQTT clients on its own host.

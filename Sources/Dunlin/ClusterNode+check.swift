@@ -54,8 +54,7 @@ extension ClusterNode {
                 continue
             }
             let port = ports.contains(listener.port) ? 0 : listener.port
-            guard let reason = await ListenFailure.reason(host: listener.host, port: port) else { continue }
-            throw BrokerError.cannotListen(host: listener.host, port: listener.port, reason: reason)
+            try await ListenerAddresses.check(listener, port: port)
         }
         guard let port = configuration.gossipPort else { return }
         do {

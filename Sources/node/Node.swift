@@ -48,7 +48,7 @@ struct Node: AsyncParsableCommand {
         var arguments: [String] = []
         do {
             arguments = try ProcessArguments.read()
-            var command = try self.parseAsRoot(arguments)
+            var command = try self.parseAsRoot(CommaLists.expand(arguments))
             if var command = command as? any AsyncParsableCommand {
                 try await command.run()
             } else {

@@ -38,6 +38,7 @@ struct NodeProcess {
         // A client that closes its connection must not end the process.
         signal(SIGPIPE, SIG_IGN)
         if let file = self.logFile { try self.log.continueIn(file) }
+        for warning in self.settings.overrideWarnings { self.logger.warning("\(warning)") }
         ClusterNode.prepareProcess(shards: self.options.limits.shards)
         if self.settings.lacksListeners { self.logger.warning("\(NodeError.noListeners.description)") }
         // A SIGHUP during the start is kept. The files are then read again after it.

@@ -733,6 +733,7 @@ enum OpenAPI {
                       "uptime_seconds": {"type": "integer"},
                       "boot_epoch": {"type": "integer"},
                       "accepts_clients": {"type": "boolean"},
+                      "rejected": {"type": "boolean"},
                       "certificate_expiry": {"type": "object", "additionalProperties": {"type": "integer"}},
                       "listeners": {"type": "object", "additionalProperties": {"type": "string"}}
                     }

@@ -57,7 +57,7 @@ final class AccessControl: Sendable {
             let tokens = try Self.read("JWT keys", Self.files(of: jwt).joined(separator: ", ")) {
                 _ throws(AccessFileError) in try JWTKeySet(jwt)
             }
-            tokens.logOmissions(configuration.logger)
+            tokens.logWarnings(configuration.logger)
             state.tokens = tokens
         }
         self.configuration = access
@@ -127,7 +127,7 @@ final class AccessControl: Sendable {
         if let jwt = self.configuration.jwt {
             reloader.add("JWT keys", files: Self.files(of: jwt)) {
                 let tokens = try JWTKeySet(jwt)
-                tokens.logOmissions(self.logger)
+                tokens.logWarnings(self.logger)
                 self.state.withLock { $0.tokens = tokens }
                 onChange()
             }
@@ -320,7 +320,7 @@ final class AccessControl: Sendable {
         now: UInt64
     ) async -> LoginVerdict {
         guard let keys = self.state.withLock({ $0.tokens }), let (claims, keyID) = await keys.verify(token) else {
-            return .refused(.badUserNameOrPassword, "client refused: the token is not signed with a known key")
+            return .refused(.badUserNameOrPassword, "client refused: \(JWTKeySet.refusalReason(token))")
         }
         switch claims.check(jwt, userName: request.userName, now: now) {
         case .refused(let explanation):

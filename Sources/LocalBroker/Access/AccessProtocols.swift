@@ -214,7 +214,7 @@ public enum AuthorizationDecision: Sendable, Hashable {
 /// authorized and delivered.
 public protocol Authorizer: Sendable {
     /// Authorizes one action. Called on any thread. After `decisionTimeoutSeconds` the task is cancelled and the action
-    /// denied.
+    /// denied. An MQTT 3 client that is waiting for an acknowledgement is then disconnected without one.
     func authorize(_ request: AuthorizationRequest) async -> AuthorizationDecision
 }
 

@@ -174,7 +174,7 @@ public final class Broker: Sendable {
             if tls.options.revocationFile != nil {
                 for mailbox in mailboxes { mailbox.post(.command { $0.reauthorizeClients() }) }
             }
-            tls.warnIfExpired(nowSeconds: Int(wallClock() / 1000), logger: configuration.logger)
+            tls.logWarnings(nowSeconds: Int(wallClock() / 1000), logger: configuration.logger)
         }
         return context
     }
@@ -188,7 +188,7 @@ public final class Broker: Sendable {
         do {
             return try await NIOThreadPool.singleton.runIfActive {
                 let context = try ListenerContext(listener, of: configuration)
-                context.tls?.warnIfExpired(nowSeconds: nowSeconds, logger: configuration.logger)
+                context.tls?.logWarnings(nowSeconds: nowSeconds, logger: configuration.logger)
                 return context
             }
         } catch let error as TLSFileError {

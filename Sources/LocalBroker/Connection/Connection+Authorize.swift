@@ -172,7 +172,7 @@ extension Connection {
         self.checkRevocation()
         guard self.isOpen, let access = self.clientAccess else { return }
         let control = self.shard.shared.access
-        guard control.isInForce(access.proof, userName: access.userName) else {
+        guard control.isInForce(access.proof, userName: access.userName, passwords: self.passwordFile) else {
             if self.core.phase == .connected {
                 self.endForAccess(.notAuthorized, "its credentials are no longer valid")
             } else {
@@ -180,7 +180,12 @@ extension Connection {
             }
             return
         }
-        let rules = control.rules(clientID: access.clientID, userName: access.userName, grant: access.grant)
+        let rules = control.rules(
+            clientID: access.clientID,
+            userName: access.userName,
+            grant: access.grant,
+            acl: self.aclFile
+        )
         guard rules != access.rules else { return }
         access.update(proof: access.proof, grant: access.grant, expiry: access.expiry, rules: rules)
         self.reauthorizeTopics()

@@ -18,12 +18,14 @@ extension Connection {
         session.listener = self.listener
         guard let rules = self.clientAccess?.rules else {
             (session.readable, self.queueFilter) = (.all, nil)
+            self.retainedGate?.filter = nil
             return
         }
         let (filter, isNeeded) = self.makeFilter(rules, session)
         // Filtering never ends: messages for a subscription that has ended may still be on their way.
         session.readable = isNeeded || session.readable.filter != nil ? .filtered(filter) : .all
         self.queueFilter = session.state.log.hasUnsent ? filter : nil
+        if let gate = self.retainedGate, !gate.isEmpty { gate.filter = filter }
     }
 
     private func makeFilter(_ rules: TopicRules, _ session: Session) -> (filter: ReadFilter, isNeeded: Bool) {

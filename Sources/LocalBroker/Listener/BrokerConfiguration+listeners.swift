@@ -109,7 +109,7 @@ extension BrokerConfiguration.Listener {
         public var certificateFile: String
         /// The certificate's private key, in PEM, without a passphrase.
         public var privateKeyFile: String
-        /// The certificates of the authorities that sign clients' certificates, in PEM.
+        /// CA certificates in PEM. They verify clients and supply intermediates that `certificateFile` lacks.
         public var authorityFile: String?
         public var clientCertificates: ClientCertificates
         /// Whether the common name of a client's valid certificate is its user name, in place of the one in CONNECT.

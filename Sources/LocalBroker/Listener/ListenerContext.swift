@@ -64,7 +64,10 @@ final class ListenerContext: Sendable {
         }
         if !self.isBare { try pipeline.addHandler(ReadBufferHandler(shard: shard, isEncrypted: self.tls != nil)) }
         if self.configuration.acceptsProxyProtocol { try pipeline.addHandler(ProxyHeaderHandler(connection)) }
-        if let tls { try pipeline.addHandlers(IdleTLSBuffers.around(tls.makeHandler())) }
+        if let tls {
+            let handler: NIOSSLServerHandler = try tls.makeHandler { connection.onChainRefused($0) }
+            try pipeline.addHandlers(IdleTLSBuffers.around(handler))
+        }
         if let options = self.configuration.webSocket {
             let handler = WebSocketHandler(
                 path: options.path,

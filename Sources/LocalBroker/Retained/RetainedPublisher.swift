@@ -10,7 +10,8 @@ import NIOCore
 /// length u8, user name; empty for none
 /// ```
 ///
-/// Longer names are cut, so rules for them do not apply.
+/// Longer names are cut, so rules for them do not apply. If the client's listener has its own ACL file, the client
+/// identifier is preceded by the listener's name and NUL, which no identifier contains.
 enum RetainedPublisher {
     private static let mark: UInt8 = 0xFF
 
@@ -50,9 +51,20 @@ extension Shard {
         guard access.configuration.checksRetainedSource, let session, !session.isApplication,
             session.connection.map({ $0.clientAccess?.grant == nil }) ?? !access.mayGrant
         else { return }
+        var name: String = session.clientID.text
+        if let listener: ListenerContext = session.listener {
+            switch listener.configuration.aclFile {
+            case .inherited: break
+            case .off: return
+            case .path: name = "\(listener.configuration.name)\0\(name)"
+            }
+        } else if access.listeners.possibleACLs != [AccessFile.inherited] {
+            // It is not known which ACL allowed the will of a restored session.
+            return
+        }
         self.retainedOrigin.clear()
         RetainedPublisher.write(
-            clientID: session.clientID.text,
+            clientID: name,
             userName: session.state.userName?.text,
             to: &self.retainedOrigin
         )
@@ -69,8 +81,14 @@ extension Shard {
         let publisher = RetainedPublisher.split(message.origin).publisher
         guard self.shared.access.configuration.checksRetainedSource, !publisher.isEmpty else { return true }
         if self.lastRetainedSource?.bytes.elementsEqual(publisher) != true {
-            let (clientID, userName) = RetainedPublisher.names(publisher)
-            let rules = self.shared.access.rules(clientID: clientID, userName: userName, grant: nil)
+            let (name, userName) = RetainedPublisher.names(publisher)
+            var clientID: String = name
+            var acl: AccessFile = .inherited
+            if let separator: String.Index = name.firstIndex(of: "\0") {
+                clientID = String(name[separator...].dropFirst())
+                acl = self.shared.access.listeners.aclsByName[String(name[..<separator])] ?? .off
+            }
+            let rules = self.shared.access.rules(clientID: clientID, userName: userName, grant: nil, acl: acl)
             self.lastRetainedSource = (Array(publisher), rules)
         }
         return self.lastRetainedSource?.rules?.allowsPublish(to: message.topic) ?? true

@@ -186,6 +186,8 @@ final class Session {
     let owner: SessionDirectory.Owner
     /// The session is a subscription of the application, and its messages go here.
     var feed: FeedOutlet?
+    /// The listener of the last connection; nil if the session was restored or has migrated since.
+    var listener: ListenerContext?
     /// The last connection's will, while its delay runs. [MQTT-3.1.3-9]
     var delayedWill: StoredWill?
     /// When the delayed will is really due, if it waits longer because its client's node may be alive. If the client comes

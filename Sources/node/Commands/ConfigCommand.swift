@@ -66,6 +66,7 @@ struct ConfigCommand: AsyncParsableCommand {
     private func judge(for account: Account?) async throws {
         let settings = try Settings.ofThisProcess()
         Output.write(settings.table, to: STDOUT_FILENO)
+        for warning in settings.overrideWarnings { Output.write("Warning: \(warning)\n", to: STDERR_FILENO) }
         try settings.requireNoProblems()
         guard self.check else { return }
         let log = settings.options.output.beginLogging(format: .text)

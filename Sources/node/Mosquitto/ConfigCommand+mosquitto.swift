@@ -16,7 +16,7 @@ import Darwin
 extension ConfigCommand {
     func translate(_ path: String) throws {
         let files = MosquittoFiles(
-            text: { FileText.decode(try FileContents.read($0, bytesMax: $1)) },
+            text: { try FileText.decodeLarge(FileContents.read($0, bytesMax: $1)) },
             names: Self.names(in:)
         )
         let translation: MosquittoTranslation

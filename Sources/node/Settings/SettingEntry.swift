@@ -35,7 +35,7 @@ struct SettingEntry: Equatable {
     ///
     /// - Returns: the error, if any, with the given value and what would be valid.
     func problem(_ setting: SettingCatalogue.Setting) -> String? {
-        for value in self.values {
+        for value in self.suspectValues(setting) {
             let alone = SettingEntry(key: self.key, values: [value], source: self.source)
             do {
                 _ = try setting.parser.parse(alone.arguments(setting.kind))

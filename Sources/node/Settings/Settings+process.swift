@@ -1,4 +1,5 @@
 import ArgumentParser
+import Support
 
 #if canImport(FoundationEssentials)
 import FoundationEssentials
@@ -27,7 +28,7 @@ extension Settings {
     /// - Throws: the exit status 64.
     func requireNoProblems() throws {
         guard !self.problems.isEmpty else { return }
-        Output.write(self.problems.map { "Error: \($0)\n" }.joined(), to: STDERR_FILENO)
+        Output.write(abridged(self.problems).map { "Error: \($0)\n" }.joined(), to: STDERR_FILENO)
         throw ExitCode.validationFailure
     }
 }

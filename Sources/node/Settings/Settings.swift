@@ -1,5 +1,6 @@
 import ArgumentParser
 import DunlinControl
+import Support
 
 /// The settings of a node from all sources: defaults, file, environment, command line. Later ones override earlier
 /// ones.
@@ -11,6 +12,8 @@ struct Settings {
     private(set) var options: NodeOptions
     /// All errors, each with its place and advice.
     private(set) var problems: [String]
+    /// Warnings about values in the file that `PresetVariables` override.
+    private(set) var overrideWarnings: [String] = []
     /// The source of each value that is not a default, by key.
     private(set) var sources: [String: SettingEntry.Source] = [:]
     private var listenerItems: [SettingsQuestion.Item] = []
@@ -43,6 +46,7 @@ struct Settings {
         var winners: [String: SettingEntry] = [:]
         for entry in file.entries + variables.entries + commandLine.entries { winners[entry.key] = entry }
         self.sources = winners.mapValues(\.source)
+        self.overrideWarnings = PresetVariables.warnings(file: file.entries, effective: winners)
         var merged = catalogue.arguments(of: winners)
         let list = try file.listeners.map { try ListenerList($0, node: winners) }
         if list != nil {
@@ -74,7 +78,7 @@ struct Settings {
 
     /// The same in columns.
     var table: String {
-        let rows = self.items.map { [$0.setting, $0.value ?? "-", $0.from ?? "default"] }
+        let rows: [[String]] = self.items.map { [$0.setting, $0.value?.escaped ?? "-", $0.from ?? "default"] }
         return TextTable.render([["setting", "value", "from"]] + rows)
     }
 }

@@ -91,7 +91,7 @@ extension BrokerConfiguration {
         switch listener.anonymous {
         case .privateAddresses: return true
         case .everyone, .nobody: return false
-        case nil: return !self.access.authenticates && !self.allowsPublicAddresses
+        case nil: return !self.access.checksCredentials(with: listener.passwordFile) && !self.allowsPublicAddresses
         }
     }
 }
