@@ -468,6 +468,7 @@ extension Shard {
         let early = session.state.log
         let epoch = session.state.epoch
         session.state = state
+        session.mayBeReplaying = true
         session.state.epoch = max(epoch, state.epoch)
         session.wasSubscribed = session.wasSubscribed || !state.subscriptions.isEmpty
         // Messages that were routed to this session are newer than all that were queued elsewhere.
