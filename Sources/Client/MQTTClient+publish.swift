@@ -51,7 +51,9 @@ extension MQTTClient {
         guard isStored else { throw .ended }
     }
 
-    /// Waits until all enqueued messages are acknowledged, the client ends, or none is acknowledged for `responseSeconds`.
+    /// Waits until all enqueued messages are acknowledged or the client ends.
+    ///
+    /// - Throws: `timeout` if none is acknowledged for `responseSeconds`.
     package func drain() async throws {
         var smallest: Int = .max
         var deadline: NIODeadline = .distantFuture
@@ -69,6 +71,7 @@ extension MQTTClient {
             }
             try await Task.sleep(for: .milliseconds(10))
         }
+        throw MQTTError(.timeout, "the server has not acknowledged \(smallest) messages")
     }
 
     private func post(_ message: OutgoingMessage) throws(MQTTError) {

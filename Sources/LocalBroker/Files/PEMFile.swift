@@ -72,7 +72,7 @@ struct PEMFile {
     }
 
     /// BoringSSL's time to load CA certificates grows with the square of their number.
-    private static let blocksMax: Int = 1000
+    private static let blocksMax: Int = 5000
     /// The size limit for one certificate or key.
     private static let documentBytesMax: Int = 128 * 1024
 
