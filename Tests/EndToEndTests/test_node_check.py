@@ -152,5 +152,5 @@ def test_every_field_and_kind_is_documented(cluster):
     of_one = ["kind", "node", "other", "message", "table", "other_table"]
     assert names(page, "field") == fields(answer, "differences") | {f"differences[].{field}" for field in of_one}
     source = (ROOT / "Sources/Control/CheckQuestion.swift").read_text()
-    kinds = re.search(r"enum Kind[^\n]*\n *case ([a-z, ]+)", source)[1].split(", ")
+    kinds = re.findall(r"\w+", re.search(r"enum Kind[^\n]*\n *case ([^}]+)", source)[1])
     assert names(page, "kind") == set(kinds)
