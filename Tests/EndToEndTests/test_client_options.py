@@ -1,5 +1,6 @@
 """Binary arguments, option files and the packet trace of the client commands."""
 
+import re
 import shutil
 import subprocess
 
@@ -39,7 +40,10 @@ def test_the_trace_matches_mosquittos(one, line):
     words += [*place(one), "-d", "-i", "tracer", "-t", unique("trace")]
     expected, found = (run(*program(command), *words).stdout for program in (mosquitto, dunlin))
     assert b"received CONNACK" in expected
-    assert found == expected
+    # Each client chooses its own packet identifiers.
+    identifier = re.compile(rb"(?:, m|Mid: |mid: )(\d+)")
+    assert len(set(identifier.findall(found))) == 1
+    assert identifier.sub(b"", found) == identifier.sub(b"", expected)
 
 
 @pytest.mark.parametrize("program", [mosquitto, dunlin])
