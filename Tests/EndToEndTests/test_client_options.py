@@ -41,7 +41,7 @@ def test_the_trace_matches_mosquittos(one, line):
     expected, found = (run(*program(command), *words).stdout for program in (mosquitto, dunlin))
     assert b"received CONNACK" in expected
     # Each client chooses its own packet identifiers.
-    identifier = re.compile(rb"(?:, m|Mid: |mid: )(\d+)")
+    identifier = re.compile(rb"(?:\bm|Mid: |mid: )(\d+)")
     assert len(set(identifier.findall(found))) == 1
     assert identifier.sub(b"", found) == identifier.sub(b"", expected)
 
@@ -51,7 +51,7 @@ def test_option_files_supply_defaults(one, tmp_path, program):
     require(shutil.which("mosquitto_pub"), "mosquitto-clients is not installed")
     topic, directory = unique("options"), tmp_path / ".config"
     directory.mkdir()
-    (directory / "mosquitto_pub").write_text(f"# comment\n\n-L mqtt://{one.host}/other\r\n-r\n-q 1\n-m two  words")
+    (directory / "mosquitto_pub").write_text(f"# comment\n\n-L mqtt://{one.host}/other\r\n-r\n-q  1 \n-m two  words")
     (directory / "mosquitto_sub").write_text("-p 1\n-F %l: %p\n")
     assert run(*program("pub"), "-t", topic, "-r", HOME=tmp_path).returncode == 0
     done = run(*program("sub"), "-L", f"mqtt://{one.host}/{topic}", "-C", "1", XDG_CONFIG_HOME=directory)

@@ -10,6 +10,11 @@ import Darwin
 /// The default options of a client command, from a file such as `~/.config/mosquitto_pub`.
 struct OptionFile {
     private static let bytesMax: Int = 256 * 1024
+    /// Options whose values may begin or end with blanks.
+    private static let verbatimOptions: Set<String> = [
+        "-m", "--message", "-t", "--topic", "-T", "--filter-out", "-U", "--unsubscribe", "-e", "-u", "--username", "-P",
+        "--pw", "-i", "--id", "-I", "--id-prefix", "-F", "-D", "--property", "--will-payload", "--will-topic",
+    ]
 
     let path: String
     private let command: String
@@ -66,7 +71,10 @@ struct OptionFile {
             while option.values.count + 1 < option.requiredCount, !rest.isEmpty {
                 option.values.append(Self.takeWord(&rest))
             }
-            if option.requiredCount == 0 { rest = rest.drop(while: Self.isBlank) }
+            if !Self.verbatimOptions.contains(name) {
+                rest = rest.drop(while: Self.isBlank)
+                while rest.last.map(Self.isBlank) == true { rest.removeLast() }
+            }
             if !rest.isEmpty { option.values.append(Array(rest)) }
             guard name.hasPrefix("-"), option.values.count == option.requiredCount else {
                 // The line is not quoted, because it may contain a password.
