@@ -207,10 +207,14 @@ final class FuzzWorld {
 
     private func check(_ session: Session, _ shard: Shard, _ configuration: BrokerConfiguration) {
         let state = session.state
-        if state.log.waitingCount > configuration.maximumQueuedMessages {
+        // Retained messages that were queued ahead of live ones may add half of each limit.
+        let credit = state.retainedCredit
+        let countMax = configuration.maximumQueuedMessages
+        let bytesMax = configuration.maximumQueuedBytes
+        if state.log.waitingCount > countMax + min(Int(credit.count), countMax / 2) {
             self.breaks("\(state.log.waitingCount) messages wait in a session")
         }
-        if state.log.byteCount > configuration.maximumQueuedBytes + 2 * configuration.maximumPacketSize {
+        if state.log.byteCount > bytesMax + min(credit.bytes, bytesMax / 2) + 2 * configuration.maximumPacketSize {
             self.breaks("\(state.log.byteCount) bytes wait in a session")
         }
         if state.subscriptions.count > configuration.maximumSubscriptions {
