@@ -8,31 +8,50 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// Finds the Dunlin nodes that are missing from the cluster and have neither left gracefully nor been forgotten.
-package enum DeadMembers {
-    private typealias Response = ControlMessage.Answer<MembersQuestion.Answer>
+/// Asks for the Dunlin nodes that are missing from the cluster, and have not left gracefully or been replaced or forgotten.
+package struct DeadMembers: ControlQuestion {
+    package static let command: String = "dead-members"
+
+    /// One node's view.
+    package struct Answer: Codable, Equatable, Sendable {
+        var dead: [String]
+        var left: [String]
+        var replaced: [String]
+
+        package init(_ members: [Member], _ replacements: MemberReplacements) {
+            let replaced: Set<String> = replacements.replaced
+            let dead: [String] = members.filter { $0.state == .dead && $0.tags["role"] == "dunlin" }.map(\.name)
+            self.dead = dead.filter { !replaced.contains($0) }
+            self.left = members.filter { $0.state == .left }.map(\.name)
+            self.replaced = dead.filter { replaced.contains($0) }
+        }
+    }
+
+    private typealias Response = ControlMessage.Answer<Answer>
 
     /// Consults all reachable nodes, because gossip does not tell a node about members that died before it started.
     ///
     /// - Returns: The names in alphabetical order.
-    package static func find(ring: GossipNode, cluster: ClusterService) async throws -> [String] {
-        let request: [UInt8] = try ControlMessage.encode(
-            ControlMessage.Question(command: MembersQuestion.command, body: MembersQuestion())
-        )
+    package static func find(
+        ring: GossipNode,
+        cluster: ClusterService,
+        _ replacements: MemberReplacements
+    ) async throws -> [String] {
+        let request: [UInt8] = try ControlMessage.encode(ControlMessage.Question(command: Self.command, body: Self()))
         let peers: [PeerAnswer] = await cluster.ask(ByteBuffer(bytes: request))
         let stored: [String] = await ring.missingStoredMembers()
         let members: [Member] = await ring.members()
-        var entries: [MembersQuestion.Entry] = members.map { MembersQuestion.Entry($0) }
+        var views: [Answer] = [Answer(members, replacements)]
         for peer in peers {
             guard case .answer(let buffer) = peer.outcome else { continue }
-            // A peer that returns no member list adds nothing to the lists of the other nodes.
+            // Earlier releases return an error, which adds nothing to the views of the other nodes.
             let response: Response? = try? JSONDecoder().decode(Response.self, from: Data(buffer.readableBytesView))
-            entries += response?.body?.members ?? []
+            if let view: Answer = response?.body { views.append(view) }
         }
-        var dead: Set<String> = Set(stored)
-        for entry in entries where entry.state == "dead" && entry.tags["role"] == "dunlin" { dead.insert(entry.name) }
-        for entry in entries where entry.state == "left" { dead.remove(entry.name) }
-        for member in members where member.isReachable { dead.remove(member.name) }
+        var dead: Set<String> = Set(stored).subtracting(views.flatMap(\.replaced))
+        dead.formUnion(views.flatMap(\.dead))
+        dead.subtract(views.flatMap(\.left))
+        dead.subtract(members.filter(\.isReachable).map(\.name))
         return dead.sorted()
     }
 }

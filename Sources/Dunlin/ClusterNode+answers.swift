@@ -54,13 +54,18 @@ extension ClusterNode {
             let score = await ring.statistics().healthScore
             return MembersQuestion.Answer(node: identity.name, healthScore: score, members: await ring.members())
         }
+        let feed: MemberFeed = self.memberFeed
+        answers.add(DeadMembers.self) { _ in
+            DeadMembers.Answer(await status.ring?.members() ?? [], feed.replacements.withLock { $0 })
+        }
         answers.add(CheckQuestion.self) { _ in
             guard let ring = status.ring else { throw ControlFailure.isAlone }
             guard let cluster = status.cluster else {
                 throw ControlFailure("cluster links are disabled on this node (--link-port off)")
             }
             let check: ClusterCheck = await cluster.check()
-            let dead: [String] = try await DeadMembers.find(ring: ring, cluster: cluster)
+            let replacements: MemberReplacements = feed.replacements.withLock { $0 }
+            let dead: [String] = try await DeadMembers.find(ring: ring, cluster: cluster, replacements)
             let members: [Member] = await ring.members()
             let isRejected: Bool = await ring.isRejected()
             return CheckQuestion.Answer(

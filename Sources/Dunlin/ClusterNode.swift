@@ -105,6 +105,7 @@ public final class ClusterNode: Service {
             }
             try await broker.bindListeners()
             let ring = try await Self.startGossip(configuration, secrets.keyRing, broker, cluster) { event in
+                memberFeed.replacements.withLock { $0.onEvent(event) }
                 if let change = ClusterMemberEvent(event) { memberFeed.tell(change) }
                 if case .nameConflict(let name, let holder, _, localIsRefused: true) = event {
                     fate.fail(.nameTaken(name, holder: holder))

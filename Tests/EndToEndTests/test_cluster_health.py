@@ -34,13 +34,19 @@ def wait_for_rejection(node):
     assert done.returncode == 1 and "cluster key or link certificate" in done.stderr
 
 
-def test_a_dead_member_fails_the_check_on_every_node_until_it_is_forgotten(cluster):
-    first, dead, left = start(cluster, 3, replicas=0)
+def test_a_dead_member_fails_the_check_on_every_node_until_it_is_replaced_or_forgotten(cluster):
+    first, dead, replaced, left = start(cluster, 4, replicas=0)
     assert left.terminate() == 0
     wait_for_state(first, left.name, "left")
-    assert check(first)["members"] == tally(2)
+    assert check(first)["members"] == tally(3)
     kill(dead, first)
+    kill(replaced, first)
+    assert findings(first) == {("dead", dead.name), ("dead", replaced.name)}
     replacement = cluster.node(join=[first])
+    wait_for_links(first, replacement)
+    # A restart replaces no further member.
+    assert replacement.terminate() == 0
+    replacement.start()
     wait_for_links(first, replacement)
     for node in (first, replacement):
         assert check(node, status=1)["members"] == tally(2, 3)
