@@ -254,10 +254,11 @@ def test_each_setting_that_does_not_take_every_text_says_what_it_takes():
     texts = {"console-user", "console-viewer", "jwt-user-claim", "jwt-audience", "jwt-issuer", "response-information", "ws-origin", "gossip-label"}
     paths = {"config", "data", "cluster-key-file", "password-file", "acl-file", "jwt-secret-file", "jwt-key-file"}
     paths |= {"tls-crl", "log-file"}
+    lists = {"join", "protocol-version"}
     paths |= {"console-token-file", "tls-cert", "tls-key", "tls-ca", "link-tls-cert", "link-tls-key", "link-tls-ca"}
     for key, (value, _source) in settings(run("config")).items():
         if key not in texts:
-            wrong = "" if key in paths else ", ?"
+            wrong = "" if key in paths else ";" if key in lists else ", ?"
             if value in ("true", "false"):
                 done = run(environment={f"DUNLIN_{key.replace('-', '_').upper()}": ", ?"})
             else:
