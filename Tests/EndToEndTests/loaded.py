@@ -280,7 +280,7 @@ class Received:
         # Numbers below this were sent while one of the two was in doubt.
         self._doubtful = 0
 
-    def take(self, number: int, is_in_doubt: bool, moved_at: float) -> str | None:
+    def take(self, number: int, is_in_doubt: bool, moved_at: float, is_merged: bool) -> str | None:
         """Returns what is wrong with it.
 
         `moved_at` is when the subscriber has gone to another node without need.
@@ -291,6 +291,7 @@ class Received:
             is_excused |= self.qos == 1 or (repeated_at is not None and repeated_at <= moved_at)
             is_excused |= repeated_at is not None and self.publisher.crowd.duplicates_retransmissions
             return None if is_excused else "twice"
+        is_excused |= is_merged
         if number < self._highest and not is_excused:
             return f"behind {self._highest}"
         self._numbers.add(number)
@@ -322,6 +323,8 @@ class Subscriber(Client):
     def __init__(self, crowd: Crowd, name: str, home: Node, is_away: bool) -> None:
         super().__init__(crowd, name, home)
         self.is_away = is_away
+        # Its queue is merged from two copies, so messages and wills may arrive out of order.
+        self.is_merged = False
         self.is_subscribed = False
         self.count = 0
         self._unreleased: set[bytes] = set()
@@ -363,7 +366,7 @@ class Subscriber(Client):
             self.send(packet(PUBACK, identifier))
         self.count += 1
         if received := self._received.get(topic):
-            if wrong := received.take(number, self.is_in_doubt, self.moved_at):
+            if wrong := received.take(number, self.is_in_doubt, self.moved_at, self.is_merged):
                 told = self.crowd.history(received.publisher, number)
                 raise AssertionError(f"{self} received {number} at QoS {received.qos} {wrong}; {told}")
         else:
