@@ -69,6 +69,7 @@ extension MQTTClient {
                 smallest = backlog
                 deadline = NIODeadline.now() + TimeAmount.seconds(Int64(self.configuration.responseSeconds))
             }
+            // This runs once, before a command exits. Polling avoids a check for waiters on every acknowledgement.
             try await Task.sleep(for: .milliseconds(10))
         }
         throw MQTTError(.timeout, "the server has not acknowledged \(smallest) messages")

@@ -103,7 +103,7 @@ struct LiveReader<Question: ControlQuestion>: Sendable where Question.Answer: Li
                     // A comment. It also shows whether the client is still there.
                     guard await write(":\n\n") else { return }
                 }
-                // It ends early only if the task is cancelled.
+                // Nodes do not push their entries, so they are polled. The sleep throws only on cancellation.
                 try? await Task.sleep(for: Self.pause)
             }
         }
