@@ -40,6 +40,10 @@ let cryptoExtras: Target.Dependency = .product(name: "CryptoExtras", package: "s
 let x509: Target.Dependency = .product(name: "X509", package: "swift-certificates")
 let swiftASN1: Target.Dependency = .product(name: "SwiftASN1", package: "swift-asn1")
 let jwtKit: Target.Dependency = .product(name: "JWTKit", package: "jwt-kit")
+let dequeModule: Target.Dependency = .product(name: "DequeModule", package: "swift-collections")
+let heapModule: Target.Dependency = .product(name: "HeapModule", package: "swift-collections")
+let argumentParser: Target.Dependency = .product(name: "ArgumentParser", package: "swift-argument-parser")
+let unixSignals: Target.Dependency = .product(name: "UnixSignals", package: "swift-service-lifecycle")
 let logging: Target.Dependency = .product(name: "Logging", package: "swift-log")
 let serviceLifecycle: Target.Dependency = .product(name: "ServiceLifecycle", package: "swift-service-lifecycle")
 
@@ -61,6 +65,7 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-certificates", from: "1.19.0"),
         .package(url: "https://github.com/apple/swift-asn1", from: "1.7.0"),
         .package(url: "https://github.com/vapor/jwt-kit", from: "5.7.1"),
+        .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
         .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
         .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
@@ -73,18 +78,36 @@ let package = Package(
         .systemLibrary(name: "CDunlinPrefetch"),
         .systemLibrary(name: "CDunlinSQLite", providers: [.apt(["libsqlite3-dev"])]),
         .target(
+            name: "DunlinFiles",
+            dependencies: ["Support", logging],
+            path: "Sources/Files",
+            swiftSettings: settings
+        ),
+        .target(
+            name: "DunlinStorage",
+            dependencies: ["DunlinFiles", "Support", "CDunlinSQLite"],
+            path: "Sources/Storage",
+            swiftSettings: settings
+        ),
+        .target(
+            name: "DunlinAuth",
+            dependencies: ["DunlinFiles", "Support", nioSSL, x509, swiftASN1, crypto, cryptoExtras, jwtKit, logging],
+            path: "Sources/Auth",
+            swiftSettings: settings
+        ),
+        .target(
             name: "LocalBroker",
             dependencies: [
-                "Protocol", "Support", nioCore, nioPosix, nioTLS, nioSSL, x509, swiftASN1, crypto, cryptoExtras, jwtKit,
-                nioHTTP1, logging, serviceLifecycle, "CDunlinPrefetch", "CDunlinSQLite",
+                "DunlinAuth", "DunlinStorage", "DunlinFiles", "Protocol", "Support", nioCore, nioPosix, nioTLS, nioSSL,
+                nioHTTP1, crypto, heapModule, logging, serviceLifecycle, "CDunlinPrefetch",
             ],
             swiftSettings: settings
         ),
         .target(
             name: "DunlinClient",
             dependencies: [
-                "Protocol", "Support", nioCore, nioPosix, nioTLS, nioSSL, nioHTTP1, nioWebSocket, crypto, logging,
-                serviceLifecycle,
+                "DunlinFiles", "Protocol", "Support", nioCore, nioPosix, nioTLS, nioSSL, nioHTTP1, nioWebSocket, crypto,
+                logging, serviceLifecycle,
             ],
             path: "Sources/Client",
             swiftSettings: settings
@@ -96,9 +119,16 @@ let package = Package(
         ),
         .systemLibrary(name: "CZstd", pkgConfig: "libzstd", providers: [.apt(["libzstd-dev"]), .brew(["zstd"])]),
         .target(
+            name: "DunlinClusterCore",
+            dependencies: ["LocalBroker", nioCore, dequeModule],
+            path: "Sources/ClusterCore",
+            swiftSettings: settings
+        ),
+        .target(
             name: "Cluster",
             dependencies: [
-                "LocalBroker", "Protocol", "Gossip", "Support", "CZstd", nioCore, nioPosix, nioSSL, logging,
+                "DunlinClusterCore", "LocalBroker", "Protocol", "Gossip", "Support", "CZstd", nioCore, nioPosix, nioSSL,
+                dequeModule, logging,
             ],
             swiftSettings: settings
         ),
@@ -135,15 +165,20 @@ let package = Package(
             pkgConfig: "yaml-0.1",
             providers: [.apt(["libyaml-dev"]), .brew(["libyaml"])]
         ),
+        .target(
+            name: "DunlinClientCommands",
+            dependencies: [
+                "DunlinClient", "DunlinFiles", "Protocol", "Support", nioCore, nioPosix, argumentParser, logging,
+                unixSignals,
+            ],
+            path: "Sources/ClientCommands",
+            swiftSettings: settings
+        ),
         .executableTarget(
             name: "node",
             dependencies: [
-                "Dunlin", "DunlinClient", "DunlinConsole", "DunlinControl", "Cluster", "Gossip", "Support", nioCore,
-                nioPosix,
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-                logging, serviceLifecycle,
-                .product(name: "UnixSignals", package: "swift-service-lifecycle"),
-                "CDunlinYAML",
+                "Dunlin", "DunlinClientCommands", "DunlinConsole", "DunlinControl", "Cluster", "Gossip", "Support",
+                nioCore, nioPosix, argumentParser, logging, serviceLifecycle, unixSignals, "CDunlinYAML",
             ],
             swiftSettings: settings
         ),
@@ -208,8 +243,7 @@ let package = Package(
             name: "NodeTests",
             dependencies: [
                 "TestSupport", "node", "Dunlin", "DunlinConsole", "DunlinControl", "Protocol", "LocalBroker", "Cluster",
-                "Gossip", "Support", nioCore, nioPosix, nioEmbedded,
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
+                "Gossip", "Support", nioCore, nioPosix, nioEmbedded, argumentParser,
             ],
             swiftSettings: testSettings
         ),

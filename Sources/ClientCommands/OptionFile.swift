@@ -1,4 +1,5 @@
 import ArgumentParser
+import DunlinFiles
 import Support
 
 #if canImport(Glibc)

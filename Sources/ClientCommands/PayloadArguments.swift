@@ -1,6 +1,7 @@
 import ArgumentParser
 import Dunlin
 import DunlinControl
+import DunlinFiles
 import NIOCore
 import Support
 

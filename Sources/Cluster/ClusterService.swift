@@ -1,3 +1,4 @@
+package import DunlinClusterCore
 package import Gossip
 package import LocalBroker
 package import NIOCore

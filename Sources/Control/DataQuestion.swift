@@ -1,3 +1,4 @@
+import DunlinFiles
 import Support
 
 #if canImport(FoundationEssentials)

@@ -1,3 +1,4 @@
+import DunlinFiles
 import Gossip
 import Support
 import Synchronization

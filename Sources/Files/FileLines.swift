@@ -2,7 +2,7 @@
 ///
 /// Works on UTF-8 bytes, because splitting a large file into strings takes many times its size. Line endings and
 /// whitespace are those of Unicode.
-struct FileLines: Sequence, IteratorProtocol {
+package struct FileLines: Sequence, IteratorProtocol {
     struct Line {
         /// Counted from 1.
         let number: Int
@@ -20,13 +20,13 @@ struct FileLines: Sequence, IteratorProtocol {
         }
     }
 
-    let bytes: ArraySlice<UInt8>
+    package let bytes: ArraySlice<UInt8>
     private let hasComments: Bool
     private var position: Int = 0
     private var number: Int = 0
 
     /// - Parameter hasComments: whether lines that begin with `#` are comments.
-    init(_ text: String, hasComments: Bool = true) {
+    package init(_ text: String, hasComments: Bool = true) {
         self.bytes = Array(text.utf8)[...]
         self.hasComments = hasComments
     }
@@ -47,7 +47,7 @@ struct FileLines: Sequence, IteratorProtocol {
     }
 
     /// Part of a line without the whitespace around it.
-    static func trimmed(_ bytes: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
+    package static func trimmed(_ bytes: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
         let start: Int = Self.skipBlanks(bytes, from: bytes.startIndex)
         var end: Int = bytes.endIndex
         while end > start {
@@ -60,7 +60,7 @@ struct FileLines: Sequence, IteratorProtocol {
     }
 
     /// Splits part of a line at its first run of whitespace.
-    static func firstWord(_ bytes: ArraySlice<UInt8>) -> (word: String, rest: ArraySlice<UInt8>) {
+    package static func firstWord(_ bytes: ArraySlice<UInt8>) -> (word: String, rest: ArraySlice<UInt8>) {
         var end: Int = bytes.startIndex
         while end < bytes.endIndex, Self.blankLength(bytes, at: end) == 0 { end += 1 }
         let restStart: Int = Self.skipBlanks(bytes, from: end)
@@ -68,7 +68,7 @@ struct FileLines: Sequence, IteratorProtocol {
     }
 
     /// Whole lines as text in which each ends with a line feed.
-    static func normalized(_ bytes: ArraySlice<UInt8>) -> String {
+    package static func normalized(_ bytes: ArraySlice<UInt8>) -> String {
         var result: [UInt8] = []
         result.reserveCapacity(bytes.count + 1)
         var index: Int = bytes.startIndex

@@ -6,7 +6,7 @@ import Synchronization
 ///
 /// If a file is wrong, its earlier content stays in force, and the log says so. Reading blocks, so call this on a
 /// thread that may.
-final class FileReloader: Sendable {
+package final class FileReloader: Sendable {
     private struct Entry: Sendable {
         var name: String
         var files: [String]
@@ -19,7 +19,7 @@ final class FileReloader: Sendable {
     private let entries = Mutex<[Entry]>([])
     private let logger: Logger
 
-    init(logger: Logger) {
+    package init(logger: Logger) {
         self.logger = logger
     }
 
@@ -28,7 +28,7 @@ final class FileReloader: Sendable {
     /// - Parameters:
     ///   - name: what they contain, for the log: "password file".
     ///   - reload: reads all of them and puts the content in force as a whole, or throws and changes nothing.
-    func add(_ name: String, files: [String], reload: @escaping @Sendable () throws -> Void) {
+    package func add(_ name: String, files: [String], reload: @escaping @Sendable () throws -> Void) {
         let entry = Entry(name: name, files: files, stamps: files.map(FileStamp.init), reload: reload)
         self.entries.withLock { $0.append(entry) }
     }
@@ -36,7 +36,7 @@ final class FileReloader: Sendable {
     /// Reads the files that have changed, or all with `always`.
     ///
     /// A file may still be being written. So it is read only when two checks in a row find it the same.
-    func check(always: Bool) {
+    package func check(always: Bool) {
         self.entries.withLock { entries in
             for index in entries.indices {
                 let stamps = entries[index].files.map(FileStamp.init)

@@ -6,17 +6,17 @@ import SwiftASN1
 ///
 /// The libraries accept only strict forms, and skip anything else. So blocks are brought into that form. An error in a
 /// block is reported when the block is needed.
-struct PEMFile {
-    struct Block {
+package struct PEMFile {
+    package struct Block {
         /// What the block contains, such as "CERTIFICATE".
-        var label: String
+        package var label: String
         /// The number of its first line, from 1.
-        var line: Int
+        package var line: Int
         /// What is between its first and last line; nil if the last one is missing.
         fileprivate var body: ArraySlice<UInt8>?
 
         /// Whether a passphrase is needed to read it.
-        var isEncrypted: Bool {
+        package var isEncrypted: Bool {
             // An older form of OpenSSL has a header in the block instead: "Proc-Type: 4,ENCRYPTED".
             self.label == "ENCRYPTED PRIVATE KEY" || PEMFile.find(Array(",ENCRYPTED".utf8), in: self.body ?? []) != nil
         }
@@ -24,14 +24,14 @@ struct PEMFile {
         /// The block in its strict form.
         ///
         /// - Throws: `AccessFileError` with the line where it begins if it is damaged.
-        func text() throws(AccessFileError) -> String {
+        package func text() throws(AccessFileError) -> String {
             let content: [UInt8] = try self.content()
             guard content.count <= PEMFile.documentBytesMax else { throw self.damaged }
             return PEMDocument(type: self.label, derBytes: content).pemString + "\n"
         }
 
         /// The same in DER.
-        func content() throws(AccessFileError) -> [UInt8] {
+        package func content() throws(AccessFileError) -> [UInt8] {
             guard let body else {
                 throw AccessFileError(
                     line: self.line,
@@ -63,7 +63,7 @@ struct PEMFile {
             return content
         }
 
-        var damaged: AccessFileError {
+        package var damaged: AccessFileError {
             AccessFileError(
                 line: self.line,
                 "the PEM block \(self.label) is corrupt or of an unsupported type"
@@ -76,14 +76,14 @@ struct PEMFile {
     /// The size limit for one certificate or key.
     private static let documentBytesMax: Int = 128 * 1024
 
-    private(set) var blocks: [Block] = []
+    package private(set) var blocks: [Block] = []
 
-    init(_ text: String) {
+    package init(_ text: String) {
         self.init(utf8: Array(text.utf8), limit: .max)
     }
 
     /// Reads the bytes of a file that may be large.
-    init(contents: [UInt8]) throws(AccessFileError) {
+    package init(contents: [UInt8]) throws(AccessFileError) {
         var bytes: [UInt8] = contents
         if !FileText.isUnmarked(contents) { bytes = Array(try FileText.decodeLarge(contents).utf8) }
         self.init(utf8: bytes, limit: Self.blocksMax + 1)
@@ -118,7 +118,7 @@ struct PEMFile {
     }
 
     /// The first few distinct labels, for messages.
-    var labels: String {
+    package var labels: String {
         var labels: [String] = []
         for block in self.blocks where labels.count < 8 && !labels.contains(block.label) { labels.append(block.label) }
         return labels.joined(separator: ", ")

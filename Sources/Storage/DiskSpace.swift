@@ -3,18 +3,18 @@ package struct DiskSpace: Sendable, Equatable {
     /// The reserve is not allocated while the volume has more free space than this.
     private static let ampleBytes: Int = 4 << 30
 
-    var total: Int
+    package var total: Int
     var free: Int
     /// The size of the database, including pages that exist only in the write-ahead log (WAL).
     var database: Int = 0
     /// Unused pages within the database.
-    var reusable: Int = 0
+    package var reusable: Int = 0
     var databaseFile: Int = 0
     var walFile: Int = 0
     var reserveFile: Int = 0
 
     /// The full size of the reserve. The other limits are fractions of it.
-    var reserve: Int { min(max(self.total / 8, 256 << 10), 32 << 20) }
+    package var reserve: Int { min(max(self.total / 8, 256 << 10), 32 << 20) }
 
     /// The size to which the WAL is truncated. A checkpoint is due at half of it.
     var walLimit: Int { self.reserve / 4 }
@@ -38,7 +38,7 @@ package struct DiskSpace: Sendable, Equatable {
     }
 
     /// The amount of new messages that the next transaction may contain.
-    var writable: Int {
+    package var writable: Int {
         // The margin is for sessions and subscriptions, which are never refused.
         let capacity = max(0, self.uncommitted - self.reserve) + self.reusable - self.reserve / 4
         // The WAL may borrow the reserve until the next checkpoint, unless a reader prevents checkpoints.

@@ -1,3 +1,4 @@
+import DunlinFiles
 package import NIOCore
 import NIOSSL
 

@@ -6,6 +6,7 @@ import Protocol
 import TestSupport
 import Testing
 
+@testable import DunlinAuth
 @testable import DunlinClient
 
 @Suite("A client and a broker", .timeLimit(.minutes(2)))

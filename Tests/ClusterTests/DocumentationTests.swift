@@ -3,6 +3,7 @@ import NIOCore
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 #if canImport(Glibc)
 import Glibc

@@ -3,6 +3,7 @@ import TestSupport
 import Testing
 
 @testable import Dunlin
+@testable import DunlinFiles
 
 #if canImport(Glibc)
 import Glibc

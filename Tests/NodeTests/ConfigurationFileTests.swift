@@ -1,6 +1,7 @@
 import LocalBroker
 import Testing
 
+@testable import DunlinFiles
 @testable import node
 
 @Suite("Settings from a YAML file")

@@ -3,6 +3,7 @@ import NIOCore
 import Testing
 
 @testable import Dunlin
+@testable import DunlinFiles
 @testable import node
 
 @Suite("The files in deploy")

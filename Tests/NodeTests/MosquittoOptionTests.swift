@@ -1,6 +1,7 @@
 import Dunlin
 import Testing
 
+@testable import DunlinFiles
 @testable import node
 
 @Suite("The options of mosquitto")

@@ -2,6 +2,7 @@ import Dunlin
 import Support
 import Testing
 
+@testable import DunlinFiles
 @testable import node
 
 @Suite("Settings from all sources")

@@ -1,6 +1,7 @@
 import Protocol
 
 @testable import Cluster
+@testable import DunlinClusterCore
 @testable import LocalBroker
 
 /// The `outages` profile: an operator works on the cluster while one host is unreachable.

@@ -2,6 +2,7 @@ import NIOCore
 import Protocol
 
 @testable import Cluster
+@testable import DunlinStorage
 @testable import LocalBroker
 
 /// What is promised, looked at when all is over.

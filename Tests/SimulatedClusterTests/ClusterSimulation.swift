@@ -3,6 +3,7 @@ import Protocol
 import TestSupport
 
 @testable import Cluster
+@testable import DunlinClusterCore
 @testable import LocalBroker
 
 /// A whole cluster in one thread: real brokers, links, tables and takeovers, on a virtual clock and network, with

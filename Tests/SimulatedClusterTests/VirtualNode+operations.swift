@@ -1,6 +1,7 @@
 import NIOCore
 
 @testable import Cluster
+@testable import DunlinStorage
 @testable import LocalBroker
 
 /// Operator commands on a running node.

@@ -3,6 +3,7 @@ import NIOCore
 import TestSupport
 
 @testable import Cluster
+@testable import DunlinStorage
 @testable import LocalBroker
 
 /// A host with the process that runs there: a real broker of one shard, with its real side of the cluster. One thread

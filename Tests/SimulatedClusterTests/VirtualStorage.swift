@@ -1,5 +1,6 @@
 import NIOCore
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 /// A data directory as its process sees it: each request takes time, and the last writes before a kill may be lost.

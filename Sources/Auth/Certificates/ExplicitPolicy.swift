@@ -2,7 +2,7 @@
 ///
 /// BoringSSL reports a violation without a certificate, which NIOSSL's verification callback treats as a fatal error.
 /// That check runs last, so `ChainObserver` first refuses any chain that might fail it.
-enum ExplicitPolicy {
+package enum ExplicitPolicy {
     private static let certificatePolicies: String = "2.5.29.32"
     private static let anyPolicy: String = "2.5.29.32.0"
     private static let policyMappings: String = "2.5.29.33"
@@ -12,7 +12,7 @@ enum ExplicitPolicy {
     /// Whether no certificate requires a policy, or all of them share one that is not mapped to another.
     ///
     /// - Parameter path: the certificates below the root, from the top.
-    static func isSatisfied(by path: [PeerCertificate]) -> Bool {
+    package static func isSatisfied(by path: [PeerCertificate]) -> Bool {
         guard path.contains(where: Self.requiresPolicy) else { return true }
         // Nil while any policy is allowed.
         var shared: Set<ArraySlice<UInt8>>? = nil

@@ -2,7 +2,7 @@
 ///
 /// NIOSSL exposes only the client's own certificate after a handshake, and a resumed session presents no chain. These
 /// paths identify the connected clients that are affected when a reloaded list revokes a CA.
-struct IntermediatePaths: Sendable {
+package struct IntermediatePaths: Sendable {
     private static let countMax: Int = 4096
     private static let countPerNameMax: Int = 16
 
@@ -11,7 +11,7 @@ struct IntermediatePaths: Sendable {
     private var count: Int = 0
 
     /// Records a path that starts below the root. At the limit, the path is checked in handshakes only.
-    mutating func insert(_ path: [PeerCertificate]) {
+    package mutating func insert(_ path: [PeerCertificate]) {
         guard let name: [[UInt8]] = path.last?.subjectName.key, self.count < Self.countMax else { return }
         let known: [[PeerCertificate]] = self.paths[name] ?? []
         guard known.count < Self.countPerNameMax else { return }
@@ -23,7 +23,7 @@ struct IntermediatePaths: Sendable {
     }
 
     /// Whether every known path to a certificate contains a revoked CA.
-    func areRevoked(for certificate: PeerCertificate, by list: RevocationList) -> Bool {
+    package func areRevoked(for certificate: PeerCertificate, by list: RevocationList) -> Bool {
         var revoked: [PeerCertificate] = []
         var valid: [PeerCertificate] = []
         for path in self.paths[certificate.issuer.key] ?? [] {

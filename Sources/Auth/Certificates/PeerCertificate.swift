@@ -3,7 +3,7 @@ import NIOSSL
 /// The fields of a certificate that identify its subject and link it to its issuer.
 ///
 /// Only these fields are read. swift-certificates refuses some certificates as a whole that BoringSSL has verified.
-struct PeerCertificate: Sendable {
+package struct PeerCertificate: Sendable {
     let signed: SignedDocument
     let serialNumber: ArraySlice<UInt8>
     let issuer: CertificateName
@@ -13,7 +13,7 @@ struct PeerCertificate: Sendable {
     private let extensions: DERElement?
 
     /// Nil if it cannot be read. (RFC 5280, section 4.1)
-    init?(der bytes: [UInt8]) {
+    package init?(der bytes: [UInt8]) {
         guard let signed: SignedDocument = SignedDocument(bytes) else { return nil }
         var fields: [DERElement] = signed.body.children(limit: 10)
         // The version comes first, if it is not 1.
@@ -29,17 +29,17 @@ struct PeerCertificate: Sendable {
         self.extensions = fields.first(where: { $0.tag == DERElement.Tag.explicit(3) })?.firstChild
     }
 
-    init?(_ certificate: NIOSSLCertificate) {
+    package init?(_ certificate: NIOSSLCertificate) {
         // BoringSSL can encode any certificate that it has parsed.
         guard let bytes: [UInt8] = try? certificate.toDERBytes() else { return nil }
         self.init(der: bytes)
     }
 
-    var commonName: String? { self.subjectName.commonName }
+    package var commonName: String? { self.subjectName.commonName }
 
-    var subject: String? { self.subjectName.text }
+    package var subject: String? { self.subjectName.text }
 
-    var isSelfIssued: Bool { self.issuer.key == self.subjectName.key }
+    package var isSelfIssued: Bool { self.issuer.key == self.subjectName.key }
 
     /// If the signature algorithm is not supported, the names alone decide.
     func isIssued(by authority: PeerCertificate) -> Bool {

@@ -1,10 +1,11 @@
+import DunlinFiles
 import Support
 
 /// The certificates that their authorities have revoked. (RFC 5280, section 5.1)
 ///
 /// A list with a wrong signature is an error. A list that has expired or cannot be verified is applied with a warning,
 /// because ignoring it would admit revoked clients.
-struct RevocationList: Sendable {
+package struct RevocationList: Sendable {
     private struct Summary: Sendable {
         let issuer: String
         let expirySeconds: Int?
@@ -23,7 +24,7 @@ struct RevocationList: Sendable {
     private var summaries: [Summary] = []
 
     /// Reads lists in PEM, or one in DER.
-    init(file path: String, authorities: [PeerCertificate]) throws(TLSFileError) {
+    package init(file path: String, authorities: [PeerCertificate]) throws(TLSFileError) {
         self.path = path
         do throws(AccessFileError) {
             try self.read(FileContents.read(path), authorities)
@@ -32,11 +33,11 @@ struct RevocationList: Sendable {
         }
     }
 
-    func contains(_ certificate: PeerCertificate) -> Bool {
+    package func contains(_ certificate: PeerCertificate) -> Bool {
         self.serialNumbers[certificate.issuer.key]?.contains(Array(certificate.serialNumber)) ?? false
     }
 
-    func warnings(nowSeconds: Int) -> [String] {
+    package func warnings(nowSeconds: Int) -> [String] {
         var warnings: [String] = []
         for summary in self.summaries {
             let name: String = "the revocation list of '\(summary.issuer)' in \(self.path)"

@@ -1,3 +1,4 @@
+import DunlinFiles
 package import NIOSSL
 import Support
 

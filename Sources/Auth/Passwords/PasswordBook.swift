@@ -6,12 +6,12 @@ import Support
 /// A value without IO. Checking a password by its hash is slow on purpose. So a password that was right is remembered,
 /// by a digest with this process's own key: the client need not wait again, even after the file was read again, as long
 /// as the hash is the same. The number of digests is bounded; beyond it an arbitrary one makes room.
-struct PasswordBook: Sendable {
+package struct PasswordBook: Sendable {
     static let knownMax = 50_000
 
-    private(set) var hashes: [UserName: PasswordHash] = [:]
+    package private(set) var hashes: [UserName: PasswordHash] = [:]
     /// What every wrong password costs: as much as the most expensive hash of the file, whether the user exists or not.
-    private(set) var effort = PasswordEffort()
+    package private(set) var effort = PasswordEffort()
     private var known: [[UInt8]: PasswordHash] = [:]
     private let key: [UInt8]
     /// Makes up the data that SCRAM sends about users who do not exist. It depends on the file and not on this process:
@@ -23,7 +23,7 @@ struct PasswordBook: Sendable {
     /// - Parameters:
     ///   - key: random, and secret.
     ///   - earlier: the file as it was read before.
-    init(_ file: PasswordFile, key: [UInt8], earlier: PasswordBook? = nil) {
+    package init(_ file: PasswordFile, key: [UInt8], earlier: PasswordBook? = nil) {
         self.key = key
         self.hashes = file.hashes
         self.scramKey = Self.scramKey(file)
@@ -43,14 +43,14 @@ struct PasswordBook: Sendable {
     }
 
     /// The hash that the password is known to match; nil if it is not known.
-    func known(user: String, password: [UInt8]) -> PasswordHash? {
+    package func known(user: String, password: [UInt8]) -> PasswordHash? {
         guard let hash = self.known[self.digest(user, password)], self.hashes[UserName(user)] == hash else {
             return nil
         }
         return hash
     }
 
-    mutating func remember(user: String, password: [UInt8], hash: PasswordHash) {
+    package mutating func remember(user: String, password: [UInt8], hash: PasswordHash) {
         guard self.hashes[UserName(user)] == hash else { return }
         if self.known.count >= Self.knownMax { self.known.remove(at: self.known.startIndex) }
         self.known[self.digest(user, password)] = hash
@@ -64,7 +64,7 @@ struct PasswordBook: Sendable {
 
     /// What SCRAM needs for a user. For a user who does not exist it is made up, and always the same: a salt, the
     /// iteration count of some real user, and a verifier that no password matches.
-    func scramVerifier(for user: String) -> SCRAMVerifier {
+    package func scramVerifier(for user: String) -> SCRAMVerifier {
         if let verifier = self.hashes[UserName(user)]?.scram { return verifier }
         let salt = HMACSHA256.code(of: Array("salt".utf8) + Array(user.utf8), key: self.scramKey).prefix(16)
         return SCRAMVerifier(salt: Array(salt), iterations: self.iterations(forUnknown: user))

@@ -6,7 +6,7 @@ extension PasswordFile {
     private static let toldMax = 20
 
     /// Logs who cannot log in, why, and what to do.
-    func logLockedOut(_ path: String, _ logger: Logger) {
+    package func logLockedOut(_ path: String, _ logger: Logger) {
         for warning in self.warnings(path) { logger.warning("\(warning)") }
     }
 

@@ -1,3 +1,4 @@
+public import DunlinFiles
 import Support
 
 /// A password file as text and as users: one `user:hash` a line, empty lines, and comments that begin with `#`.
@@ -145,7 +146,7 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
     }
 
     /// The hashes of all users who can log in.
-    var hashes: [UserName: PasswordHash] {
+    package var hashes: [UserName: PasswordHash] {
         self.places.compactMapValues { if case .user(_, let hash) = self.lines[$0] { hash } else { nil } }
     }
 
@@ -159,14 +160,14 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
 }
 
 /// A user name as a dictionary key, compared by bytes. Swift's strings would be equal if canonically equivalent.
-struct UserName: Hashable, Sendable {
-    var text: String
+package struct UserName: Hashable, Sendable {
+    package var text: String
 
-    init(_ text: String) { self.text = text }
+    package init(_ text: String) { self.text = text }
 
-    static func == (left: UserName, right: UserName) -> Bool { left.text.utf8.elementsEqual(right.text.utf8) }
+    package static func == (left: UserName, right: UserName) -> Bool { left.text.utf8.elementsEqual(right.text.utf8) }
 
-    func hash(into hasher: inout Hasher) {
+    package func hash(into hasher: inout Hasher) {
         for byte in self.text.utf8 { hasher.combine(byte) }
     }
 }

@@ -1,4 +1,5 @@
 import Crypto
+public import DunlinFiles
 import Support
 
 /// What is kept of a password: enough to recognise it, too little to find it out.
@@ -20,14 +21,14 @@ public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
     public static let iterationsRange = 4096...10_000_000
     static let mosquittoIterationsRange = 1...10_000_000
 
-    enum Form: Hashable, Sendable {
+    package enum Form: Hashable, Sendable {
         case scram(SCRAMVerifier)
         case mosquitto(iterations: Int, salt: [UInt8], key: [UInt8])
         /// Of mosquitto before 2.0.
         case saltedSHA512(salt: [UInt8], digest: [UInt8])
     }
 
-    let form: Form
+    package let form: Form
     private let text: String
 
     /// The text as it stands in a password file.
@@ -47,7 +48,7 @@ public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
         return (0..<16).map { _ in UInt8.random(in: .min ... .max, using: &generator) }
     }
 
-    static func make(password: [UInt8], salt: [UInt8], iterations: Int) -> PasswordHash {
+    package static func make(password: [UInt8], salt: [UInt8], iterations: Int) -> PasswordHash {
         let rounds = min(max(iterations, Self.iterationsRange.lowerBound), Self.iterationsRange.upperBound)
         return PasswordHash(verifier: SCRAMVerifier(password: password, salt: salt, iterations: rounds))
     }
@@ -117,7 +118,7 @@ public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
     }
 
     /// What checking a password costs.
-    var effort: PasswordEffort {
+    package var effort: PasswordEffort {
         switch self.form {
         case .scram(let verifier): PasswordEffort(sha256Rounds: verifier.iterations)
         case .mosquitto(let iterations, _, _): PasswordEffort(sha512Rounds: iterations)
@@ -126,7 +127,7 @@ public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
     }
 
     /// The SCRAM verifier; nil if this form has none.
-    var scram: SCRAMVerifier? {
+    package var scram: SCRAMVerifier? {
         if case .scram(let verifier) = self.form { verifier } else { nil }
     }
 }
@@ -139,12 +140,12 @@ private func hashFields(_ text: Substring, separator: Unicode.Scalar) -> [Substr
 }
 
 /// Rounds of PBKDF2 with each function.
-struct PasswordEffort: Hashable, Sendable {
+package struct PasswordEffort: Hashable, Sendable {
     var sha256Rounds = 0
     var sha512Rounds = 0
 
     /// The larger number of rounds for each function.
-    func joined(with other: PasswordEffort) -> PasswordEffort {
+    package func joined(with other: PasswordEffort) -> PasswordEffort {
         PasswordEffort(
             sha256Rounds: max(self.sha256Rounds, other.sha256Rounds),
             sha512Rounds: max(self.sha512Rounds, other.sha512Rounds)
@@ -152,7 +153,7 @@ struct PasswordEffort: Hashable, Sendable {
     }
 
     /// The rounds that remain after `part`.
-    func remaining(after part: PasswordEffort?) -> PasswordEffort {
+    package func remaining(after part: PasswordEffort?) -> PasswordEffort {
         PasswordEffort(
             sha256Rounds: max(0, self.sha256Rounds - (part?.sha256Rounds ?? 0)),
             sha512Rounds: max(0, self.sha512Rounds - (part?.sha512Rounds ?? 0))
@@ -160,7 +161,7 @@ struct PasswordEffort: Hashable, Sendable {
     }
 
     /// Spends the time for these rounds without a result.
-    func spend(on password: [UInt8]) {
+    package func spend(on password: [UInt8]) {
         let salt = [UInt8](repeating: 0, count: 16)
         if self.sha256Rounds > 0 { _ = PBKDF2.sha256(password, salt: salt, iterations: self.sha256Rounds) }
         if self.sha512Rounds > 0 { _ = PBKDF2.sha512(password, salt: salt, iterations: self.sha512Rounds) }
@@ -168,13 +169,13 @@ struct PasswordEffort: Hashable, Sendable {
 }
 
 /// What a server keeps of a password for SCRAM-SHA-256 (RFC 5802, section 3).
-struct SCRAMVerifier: Hashable, Sendable, CustomStringConvertible {
+package struct SCRAMVerifier: Hashable, Sendable, CustomStringConvertible {
     var salt: [UInt8]
-    var iterations: Int
+    package var iterations: Int
     var storedKey: [UInt8]
     var serverKey: [UInt8]
 
-    init(password: [UInt8], salt: [UInt8], iterations: Int) {
+    package init(password: [UInt8], salt: [UInt8], iterations: Int) {
         let salted = PBKDF2.sha256(password, salt: salt, iterations: iterations)
         self.salt = salt
         self.iterations = iterations
@@ -183,7 +184,7 @@ struct SCRAMVerifier: Hashable, Sendable, CustomStringConvertible {
     }
 
     /// A verifier that no password matches, for users who do not exist.
-    init(salt: [UInt8], iterations: Int) {
+    package init(salt: [UInt8], iterations: Int) {
         self.salt = salt
         self.iterations = iterations
         self.storedKey = [UInt8](repeating: 0, count: 32)
@@ -219,7 +220,7 @@ struct SCRAMVerifier: Hashable, Sendable, CustomStringConvertible {
         Array(SHA256.hash(data: HMACSHA256.code(of: Array("Client Key".utf8), key: salted)))
     }
 
-    var description: String {
+    package var description: String {
         "SCRAM-SHA-256$\(self.iterations):\(Base64.encode(self.salt))"
             + "$\(Base64.encode(self.storedKey)):\(Base64.encode(self.serverKey))"
     }

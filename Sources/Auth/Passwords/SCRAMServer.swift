@@ -5,12 +5,12 @@ import Support
 ///
 /// A pure value: the nonce and the user's verifier are passed in. For a user who does not exist the exchange is the
 /// same, with a verifier that no password matches, so it does not tell who exists.
-struct SCRAMServer: Sendable {
-    static let method = "SCRAM-SHA-256"
+package struct SCRAMServer: Sendable {
+    package static let method = "SCRAM-SHA-256"
     /// The longest message taken, in bytes.
     static let messageBytesMax = 8192
 
-    enum Step: Equatable {
+    package enum Step: Equatable {
         /// Send this and wait for the answer.
         case challenge([UInt8])
         /// The client knows the password. The data proves that the server knows it too.
@@ -38,14 +38,14 @@ struct SCRAMServer: Sendable {
     private let serverNonce: String
 
     /// - Parameter nonce: printable ASCII without commas, worth at least 18 random bytes, and new for each exchange.
-    init(nonce: String) {
+    package init(nonce: String) {
         self.serverNonce = nonce
     }
 
     /// Takes the client's next message.
     ///
     /// - Parameter verifier: finds a user's verifier. Called at most once.
-    mutating func onMessage(_ message: [UInt8], verifier: (String) -> SCRAMVerifier) -> Step {
+    package mutating func onMessage(_ message: [UInt8], verifier: (String) -> SCRAMVerifier) -> Step {
         let state = self.state
         self.state = .ended
         guard message.count <= Self.messageBytesMax else { return .failure("a SCRAM message is too long") }

@@ -1,9 +1,10 @@
+import DunlinFiles
 import JWTKit
 import Support
 
 /// The claims of a token, whatever they are.
-struct JWTClaims: JWTPayload {
-    var values: [String: JWTClaimValue]
+package struct JWTClaims: JWTPayload {
+    package var values: [String: JWTClaimValue]
 
     init(_ values: [String: JWTClaimValue]) { self.values = values }
 
@@ -11,15 +12,15 @@ struct JWTClaims: JWTPayload {
         self.values = try decoder.singleValueContainer().decode([String: JWTClaimValue].self)
     }
 
-    func encode(to encoder: any Encoder) throws {
+    package func encode(to encoder: any Encoder) throws {
         var container = encoder.singleValueContainer()
         try container.encode(self.values)
     }
 
     /// Does nothing: `check` checks the claims, as it knows the time and the configuration.
-    func verify(using algorithm: some JWTAlgorithm) async throws {}
+    package func verify(using algorithm: some JWTAlgorithm) async throws {}
 
-    enum Verdict {
+    package enum Verdict {
         case accepted(AcceptedClient)
         case refused(String)
     }
@@ -34,7 +35,7 @@ struct JWTClaims: JWTPayload {
     /// - Parameters:
     ///   - userName: from CONNECT. Unless it is empty, the token must name the same user.
     ///   - now: seconds since the Unix epoch.
-    func check(_ configuration: JWTConfiguration, userName: String?, now: UInt64) -> Verdict {
+    package func check(_ configuration: JWTConfiguration, userName: String?, now: UInt64) -> Verdict {
         var expiresAt: UInt64?
         if let claim = self.values["exp"] {
             guard let seconds = claim.seconds else { return .refused("the token's 'exp' claim is not a timestamp") }
@@ -68,7 +69,7 @@ struct JWTClaims: JWTPayload {
     }
 
     /// The user that the token names.
-    func userName(_ configuration: JWTConfiguration) -> String? {
+    package func userName(_ configuration: JWTConfiguration) -> String? {
         guard case .string(let user)? = self.values[configuration.userClaim], !user.isEmpty else { return nil }
         return user
     }
@@ -106,7 +107,7 @@ struct JWTClaims: JWTPayload {
 }
 
 /// A value of JSON.
-enum JWTClaimValue: Codable, Hashable, Sendable {
+package enum JWTClaimValue: Codable, Hashable, Sendable {
     case null
     case bool(Bool)
     case number(Double)
@@ -132,7 +133,7 @@ enum JWTClaimValue: Codable, Hashable, Sendable {
         }
     }
 
-    func encode(to encoder: any Encoder) throws {
+    package func encode(to encoder: any Encoder) throws {
         var container = encoder.singleValueContainer()
         switch self {
         case .null: try container.encodeNil()
@@ -145,7 +146,7 @@ enum JWTClaimValue: Codable, Hashable, Sendable {
     }
 
     /// A time in whole seconds since the Unix epoch; nil if it is no number or does not fit.
-    var seconds: UInt64? {
+    package var seconds: UInt64? {
         guard case .number(let number) = self, number >= 0 else { return nil }
         return UInt64(exactly: number.rounded(.down))
     }

@@ -1,4 +1,5 @@
 import Crypto
+import DunlinFiles
 import JWTKit
 import Logging
 import Support
@@ -13,21 +14,21 @@ import Foundation
 ///
 /// A key is for one algorithm, and a token is checked only with keys for the algorithm that it names: a public key never
 /// serves as a secret.
-struct JWTKeySet: Sendable {
-    static let fileBytesMax = 1024 * 1024
+package struct JWTKeySet: Sendable {
+    package static let fileBytesMax = 1024 * 1024
     static let keysMax = 1000
     static let secretBytesMin = 32
 
-    struct Key: Sendable {
+    package struct Key: Sendable {
         /// A key has the same ID in a later set.
-        var id: String
+        package var id: String
         var algorithm: String
         /// The key identifier; nil if the key is for tokens with any identifier, or none.
         var kid: String?
-        var verifier: Task<JWTKeyCollection, Never>
+        package var verifier: Task<JWTKeyCollection, Never>
     }
 
-    private(set) var keys: [Key] = []
+    package private(set) var keys: [Key] = []
     /// Which keys of a set were left out, and why.
     private(set) var omissions: [String] = []
     private let checksAudience: Bool
@@ -35,7 +36,7 @@ struct JWTKeySet: Sendable {
     /// Reads the files.
     ///
     /// - Throws: `AccessFileError` for the first that cannot be used.
-    init(_ configuration: JWTConfiguration) throws(AccessFileError) {
+    package init(_ configuration: JWTConfiguration) throws(AccessFileError) {
         self.checksAudience = configuration.audience != nil
         if let path = configuration.secretFile {
             do throws(AccessFileError) {
@@ -168,7 +169,7 @@ struct JWTKeySet: Sendable {
     }
 
     /// Logs which keys of a set are left out, and whether tokens for other services are accepted.
-    func logWarnings(_ logger: Logger) {
+    package func logWarnings(_ logger: Logger) {
         for warning in abridged(self.omissions.map { "ignoring a JWT key: \($0)" }) { logger.warning("\(warning)") }
         guard !self.checksAudience else { return }
         logger.warning(
@@ -341,7 +342,7 @@ struct JWTKeySet: Sendable {
     /// Checks a token's signature.
     ///
     /// - Returns: its claims and the key it was made with; nil if it is not a token of one of the keys.
-    func verify(_ token: [UInt8]) async -> (claims: JWTClaims, keyID: String)? {
+    package func verify(_ token: [UInt8]) async -> (claims: JWTClaims, keyID: String)? {
         guard let header = Self.header(of: token), !header.hasCriticalExtensions else { return nil }
         for key in self.keys where key.algorithm == header.alg {
             if let kid = key.kid, let asked = header.kid, kid != asked { continue }
@@ -353,14 +354,14 @@ struct JWTKeySet: Sendable {
     }
 
     /// Explains why `verify` returned nil.
-    static func refusalReason(_ token: [UInt8]) -> String {
+    package static func refusalReason(_ token: [UInt8]) -> String {
         Self.header(of: token)?.hasCriticalExtensions == true
             ? "the token's 'crit' header requires an unsupported extension"
             : "the token is not signed with a known key"
     }
 
     /// Whether a password has the form of a token: three parts, the first of which begins like every JSON object does.
-    static func looksLikeToken(_ password: [UInt8]) -> Bool {
+    package static func looksLikeToken(_ password: [UInt8]) -> Bool {
         password.starts(with: "eyJ".utf8) && password.count(where: { $0 == UInt8(ascii: ".") }) == 2
     }
 

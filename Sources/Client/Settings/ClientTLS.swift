@@ -1,3 +1,4 @@
+import DunlinFiles
 import NIOCore
 import NIOSSL
 import Support

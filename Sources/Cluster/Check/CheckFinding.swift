@@ -1,3 +1,5 @@
+package import DunlinClusterCore
+
 /// A fault that a check of the cluster has found.
 package enum CheckFinding: Hashable, Sendable {
     /// A key mismatch prevents the asking node from joining its cluster.

@@ -1,3 +1,4 @@
+package import DunlinClusterCore
 import NIOCore
 
 /// One member's answer to a request for its report.

@@ -1,3 +1,4 @@
+import DunlinClusterCore
 import LocalBroker
 
 /// Compares what the members of a cluster have in common.

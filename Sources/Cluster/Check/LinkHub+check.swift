@@ -1,3 +1,4 @@
+import DunlinClusterCore
 package import NIOCore
 
 /// Reports of all nodes for a check. Requests go over the links, so only members are asked, and they are protected like

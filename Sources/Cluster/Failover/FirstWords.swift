@@ -1,3 +1,4 @@
+import DunlinClusterCore
 import NIOCore
 
 /// What a node waits for when it is back in a new boot epoch: that the others say, with their hellos, whether another node

@@ -1,3 +1,4 @@
+import DunlinClusterCore
 import NIOCore
 
 /// Asks a stand-in's peers as `WillBarrierCore` decides, and has others wait until its wills have arrived.

@@ -1,3 +1,4 @@
+import DunlinClusterCore
 import LocalBroker
 
 /// Subscriptions as the links send them and as the broker knows them.

@@ -1,3 +1,4 @@
+package import DunlinClusterCore
 package import NIOCore
 
 /// How the links of a node behave. The defaults are for nodes on one LAN.

@@ -1,3 +1,5 @@
+import DunlinClusterCore
+
 // The link protocol's codes as text, for logs and status output.
 
 extension LinkError.Code {

@@ -1,3 +1,5 @@
+package import DunlinClusterCore
+
 /// How often links failed since the node's start, by the kind of failure.
 package struct LinkFailures: Hashable, Sendable {
     /// The names are shown to operators.

@@ -1,3 +1,4 @@
+package import DunlinClusterCore
 package import NIOCore
 
 /// The state of the links between this node and a peer.

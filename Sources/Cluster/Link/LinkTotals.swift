@@ -1,3 +1,5 @@
+import DunlinClusterCore
+
 /// The totals of all links of a node, with those to members that are gone.
 package struct LinkTotals: Hashable, Sendable {
     /// Members with both links open, and all others.

@@ -1,3 +1,4 @@
+import DunlinClusterCore
 import NIOCore
 
 /// What nodes ask each other for people: who is connected there, how is it? The links carry questions and answers, and know

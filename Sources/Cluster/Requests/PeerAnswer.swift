@@ -1,3 +1,4 @@
+import DunlinClusterCore
 package import NIOCore
 
 /// What became of a question to another node.

@@ -3,9 +3,9 @@ import NIOCore
 /// What one node knows about the failovers in its cluster, and the decisions that follow from it.
 ///
 /// A value without I/O or clock. `FailoverCoordinator` drives it.
-struct FailoverCore: Sendable {
+package struct FailoverCore: Sendable {
     /// What to do about a newly announced promoted replica.
-    enum Admission: Sendable {
+    package enum Admission: Sendable {
         case accept
         /// It is better than this other one of the same primary.
         case replace(KnownStandIn)
@@ -20,20 +20,20 @@ struct FailoverCore: Sendable {
     /// How long a failed member is expected to return with copies of sessions.
     private static let absenceMax: TimeAmount = .hours(24)
     /// How long the cluster must be undisturbed to count as healthy. Sessions are merged within this time.
-    static let recoveryTime: TimeAmount = .minutes(1)
+    package static let recoveryTime: TimeAmount = .minutes(1)
 
     /// Promoted replicas, by primary.
-    var standIns: [NodeID: KnownStandIn] = [:]
+    package var standIns: [NodeID: KnownStandIn] = [:]
     /// Outdated promoted replicas whose hosts have not been told yet, by host.
-    var outdatedStandIns: [String: Set<NodeID>] = [:]
+    package var outdatedStandIns: [String: Set<NodeID>] = [:]
     /// The last completed failover of each node, by name.
-    var successors: [String: LinkHello.Successor] = [:]
+    package var successors: [String: LinkHello.Successor] = [:]
     /// The node that completed it, if this node witnessed that.
-    private(set) var adopters: [String: String] = [:]
+    package private(set) var adopters: [String: String] = [:]
     /// Replicas that this node is about to promote. In a promoted replica, all that its host knows to be promoted.
-    var opening: [NodeID: LinkHello.Successor] = [:]
+    package var opening: [NodeID: LinkHello.Successor] = [:]
     /// The primaries whose replicas each reachable member would promote, by member.
-    var heldReplicas: [String: [NodeID]] = [:]
+    package var heldReplicas: [String: [NodeID]] = [:]
     /// Members that speak a link version without message identities.
     private var legacyMembers: Set<String> = []
     private var absentSince: [String: NIODeadline] = [:]
@@ -41,7 +41,7 @@ struct FailoverCore: Sendable {
 
     // MARK: Promoted replicas
 
-    mutating func admit(_ notice: StandInNotice, at host: String, hasSeveralReplicas: Bool) -> Admission {
+    package mutating func admit(_ notice: StandInNotice, at host: String, hasSeveralReplicas: Bool) -> Admission {
         guard !self.isRecovered(notice.owner, through: notice.batch) else {
             self.outdatedStandIns[host, default: []].insert(notice.node)
             return .outdated
@@ -64,7 +64,7 @@ struct FailoverCore: Sendable {
     ///
     /// - Returns: whether none was known for this process.
     @discardableResult
-    mutating func note(_ successor: LinkHello.Successor, of name: String, at host: String? = nil) -> Bool {
+    package mutating func note(_ successor: LinkHello.Successor, of name: String, at host: String? = nil) -> Bool {
         let known: LinkHello.Successor? = self.successors[name]
         guard known.map({ ($0.epoch, $0.batch) <= (successor.epoch, successor.batch) }) ?? true else { return false }
         if known != successor || host != nil { self.adopters[name] = host }
@@ -79,32 +79,32 @@ struct FailoverCore: Sendable {
     }
 
     /// Whether a completed failover has recovered everything that a primary had stored up to this batch.
-    func isRecovered(_ owner: NodeID, through batch: UInt64 = 0) -> Bool {
+    package func isRecovered(_ owner: NodeID, through batch: UInt64 = 0) -> Bool {
         self.successors[owner.name].map { ($0.epoch, $0.batch) >= (owner.epoch, batch) } ?? false
     }
 
     /// The replicas that are promoted at any node, or about to be at this one.
-    var openCopies: [NodeID: LinkHello.Successor] {
+    package var openCopies: [NodeID: LinkHello.Successor] {
         self.standIns.filter { !$0.value.isOver }.mapValues(\.notice.successor).merging(self.opening) {
             $0.batch < $1.batch ? $1 : $0
         }
     }
 
     /// What to tell a node that has restarted.
-    func successor(of name: String, before epoch: UInt64) -> LinkHello.Successor? {
+    package func successor(of name: String, before epoch: UInt64) -> LinkHello.Successor? {
         (self.openCopies.filter { $0.key.name == name }.map(\.value) + (self.successors[name].map { [$0] } ?? []))
             .filter { $0.epoch < epoch }.max { ($0.epoch, $0.batch) < ($1.epoch, $1.batch) }
     }
 
     /// Whether a reachable member will promote the primary's replica as soon as it declares the primary dead.
-    func expectsPromotion(of owner: NodeID) -> Bool {
+    package func expectsPromotion(of owner: NodeID) -> Bool {
         self.adoptsEarly && self.heldReplicas.values.contains { $0.contains(owner) }
     }
 
     /// Whether this node knows the subscriptions of every session that a reachable member has in a replica.
     ///
     /// - Parameter hasTable: whether it has the subscription table of a node or promoted replica.
-    func knowsReplicatedSessions(hasTable: (String) -> Bool) -> Bool {
+    package func knowsReplicatedSessions(hasTable: (String) -> Bool) -> Bool {
         !self.adoptsEarly
             || self.heldReplicas.values.joined().allSatisfy { owner in
                 if let known = self.standIns[owner], !known.isOver, hasTable(known.notice.node.name) { return true }
@@ -116,9 +116,9 @@ struct FailoverCore: Sendable {
 
     /// Whether an unreachable node's sessions are adopted at once. Older releases could not merge them back without
     /// duplicates.
-    var adoptsEarly: Bool { self.legacyMembers.isEmpty }
+    package var adoptsEarly: Bool { self.legacyMembers.isEmpty }
 
-    mutating func onLinked(_ name: String, version: UInt8) {
+    package mutating func onLinked(_ name: String, version: UInt8) {
         self.absentSince[name] = nil
         if version < LinkProtocol.identitiesSince {
             self.legacyMembers.insert(name)
@@ -127,7 +127,7 @@ struct FailoverCore: Sendable {
         }
     }
 
-    mutating func onAbsent(_ name: String, now: NIODeadline) {
+    package mutating func onAbsent(_ name: String, now: NIODeadline) {
         self.heldReplicas[name] = nil
         self.absentSince[name] = now
     }
@@ -135,7 +135,7 @@ struct FailoverCore: Sendable {
     /// The member's process will not return.
     ///
     /// - Parameter mayRestart: it may restart with copies of sessions.
-    mutating func onEnded(_ name: String, mayRestart: Bool) {
+    package mutating func onEnded(_ name: String, mayRestart: Bool) {
         self.legacyMembers.remove(name)
         if !mayRestart { self.absentSince[name] = nil }
     }
@@ -143,16 +143,16 @@ struct FailoverCore: Sendable {
     // MARK: Health
 
     /// Something has happened that can leave a session with two copies.
-    mutating func onDisturbance(now: NIODeadline) {
+    package mutating func onDisturbance(now: NIODeadline) {
         self.disturbedUntil = now + Self.recoveryTime
     }
 
     /// - Parameter isSettled: all links and replicas are in sync, and no session is waiting to be merged.
-    mutating func onTime(_ now: NIODeadline, isSettled: Bool) {
+    package mutating func onTime(_ now: NIODeadline, isSettled: Bool) {
         self.absentSince = self.absentSince.filter { now - $0.value < Self.absenceMax }
         let isFailingOver: Bool = !self.absentSince.isEmpty || !self.openCopies.isEmpty
         if isFailingOver || !isSettled && !self.isHealthy(at: now) { self.onDisturbance(now: now) }
     }
 
-    func isHealthy(at now: NIODeadline) -> Bool { now >= self.disturbedUntil }
+    package func isHealthy(at now: NIODeadline) -> Bool { now >= self.disturbedUntil }
 }

@@ -29,12 +29,12 @@ package struct StandInNotice: Hashable, Sendable {
 }
 
 /// A stand-in as another node knows it.
-struct KnownStandIn {
-    let notice: StandInNotice
+package struct KnownStandIn {
+    package let notice: StandInNotice
     /// The member in whose process it is.
-    let host: String
+    package let host: String
     /// It has ended.
-    var isOver = false
+    package var isOver = false
     /// Another one of the same owner, which counts if this one ends before it is done.
-    var rival: (notice: StandInNotice, host: String)?
+    package var rival: (notice: StandInNotice, host: String)?
 }

@@ -6,11 +6,11 @@ import NIOCore
 /// its will. So first all peers must have taken the wills in, and then the sessions that were moving must have arrived.
 ///
 /// A value without IO or clock.
-struct WillBarrierCore: Sendable {
+package struct WillBarrierCore: Sendable {
     /// Asks peers to answer when their moves are over.
-    struct Question: Hashable, Sendable {
-        var number: UInt64
-        var peers: Set<String>
+    package struct Question: Hashable, Sendable {
+        package var number: UInt64
+        package var peers: Set<String>
     }
 
     private struct Round: Sendable {
@@ -24,10 +24,10 @@ struct WillBarrierCore: Sendable {
     }
 
     /// A peer that hangs must not keep clients from their sessions for longer.
-    static let roundTimeMax = TimeAmount.seconds(1)
+    package static let roundTimeMax = TimeAmount.seconds(1)
 
     /// How many wills have arrived.
-    private(set) var passed: UInt64 = 0
+    package private(set) var passed: UInt64 = 0
     private var round: Round?
     private var number: UInt64 = 0
     /// Clients that were given their sessions, so their wills have arrived.
@@ -35,16 +35,16 @@ struct WillBarrierCore: Sendable {
 
     /// Whether the answer to a claim waits for the wills. Not if the client moves on with a session that it got here: the round
     /// waits for that move, so both would wait until it times out.
-    func delays(_ claim: TakeoverMessage.Claim, _ fenced: TakeoverCore.Fenced) -> Bool {
+    package func delays(_ claim: TakeoverMessage.Claim, _ fenced: TakeoverCore.Fenced) -> Bool {
         fenced != .none || claim.discards || !self.served.contains(claim.clientID)
     }
 
-    mutating func onAnswered(_ claim: TakeoverMessage.Claim, _ fenced: TakeoverCore.Fenced) {
+    package mutating func onAnswered(_ claim: TakeoverMessage.Claim, _ fenced: TakeoverCore.Fenced) {
         if case .held = fenced { self.served.insert(claim.clientID) }
     }
 
     /// - Returns: whether the answer was waited for.
-    mutating func onAnswer(_ number: UInt64, wasStraggler: Bool, from peer: String) -> Bool {
+    package mutating func onAnswer(_ number: UInt64, wasStraggler: Bool, from peer: String) -> Bool {
         guard number == self.number, self.round?.awaited?.remove(peer) != nil else { return false }
         if wasStraggler { self.round?.asksAgain = true }
         return true
@@ -56,7 +56,8 @@ struct WillBarrierCore: Sendable {
     ///   - wills: how many have been published.
     ///   - peers: those that can be asked now.
     ///   - areDelivered: whether the peers have taken in all messages so far.
-    mutating func advance(wills: UInt64, peers: Set<String>, areDelivered: Bool, now: NIODeadline) -> Question? {
+    package mutating func advance(wills: UInt64, peers: Set<String>, areDelivered: Bool, now: NIODeadline) -> Question?
+    {
         var round = self.round ?? Round(wills: wills, deadline: now + Self.roundTimeMax)
         round.awaited?.formIntersection(peers)
         var question: Question?

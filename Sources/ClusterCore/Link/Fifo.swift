@@ -1,15 +1,15 @@
 /// A queue in an array. Elements leave at the front by an index, and the array is moved up now and then.
-struct Fifo<Element> {
+package struct Fifo<Element> {
     private var elements: [Element?] = []
     private var head = 0
 
-    var count: Int { self.elements.count - self.head }
-    var isEmpty: Bool { self.count == 0 }
+    package var count: Int { self.elements.count - self.head }
+    package var isEmpty: Bool { self.count == 0 }
 
-    var first: Element? { self.isEmpty ? nil : self.elements[self.head] }
+    package var first: Element? { self.isEmpty ? nil : self.elements[self.head] }
 
     /// The newest element, to be changed in place.
-    var last: Element? {
+    package var last: Element? {
         get { self.isEmpty ? nil : self.elements[self.elements.count - 1] }
         _modify {
             precondition(!self.isEmpty, "an empty queue has no last element to change")
@@ -18,15 +18,15 @@ struct Fifo<Element> {
     }
 
     /// The newest element of a kind.
-    func last(where isWanted: (Element) -> Bool) -> Element? {
+    package func last(where isWanted: (Element) -> Bool) -> Element? {
         self.elements[self.head...].last { $0.map(isWanted) ?? false } ?? nil
     }
 
-    mutating func append(_ element: Element) {
+    package mutating func append(_ element: Element) {
         self.elements.append(element)
     }
 
-    mutating func popFirst() -> Element? {
+    package mutating func popFirst() -> Element? {
         guard !self.isEmpty else { return nil }
         // Empty the slot at once, so that the array does not keep a buffer alive.
         let element = self.elements[self.head].take()
@@ -41,20 +41,20 @@ struct Fifo<Element> {
         return element
     }
 
-    mutating func removeAll() {
+    package mutating func removeAll() {
         self.elements.removeAll()
         self.head = 0
     }
 
     /// Removes all elements for which `isUnwanted` is true. It is asked for the oldest first.
-    mutating func removeAll(where isUnwanted: (Element) -> Bool) {
+    package mutating func removeAll(where isUnwanted: (Element) -> Bool) {
         self.elements.removeFirst(self.head)
         self.head = 0
         self.elements.removeAll { element in element.map(isUnwanted) ?? true }
     }
 
     /// All elements, oldest first.
-    var all: [Element] { self.elements[self.head...].compactMap(\.self) }
+    package var all: [Element] { self.elements[self.head...].compactMap(\.self) }
 
     /// Puts `others` in front of all elements. The oldest comes first.
     mutating func prepend(_ others: [Element]) {

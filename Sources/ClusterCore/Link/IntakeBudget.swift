@@ -3,7 +3,7 @@ import NIOCore
 /// How much an incoming link takes in during one turn. The clients of its event loop wait meanwhile.
 ///
 /// Bytes alone are no measure: tables and lists of sessions have short entries, and each is looked up.
-struct IntakeBudget {
+package struct IntakeBudget {
     private static let bytesMax = 4 << 20
     private static let tableEntriesMax = 2_048
     private static let controlBytesMax = 32 << 10
@@ -12,16 +12,16 @@ struct IntakeBudget {
     private var tableEntries = 0
     private var controlBytes = 0
 
-    var isSpent: Bool {
+    package var isSpent: Bool {
         self.bytes >= Self.bytesMax || self.tableEntries >= Self.tableEntriesMax
             || self.controlBytes >= Self.controlBytesMax
     }
 
-    mutating func spend(decompressedBytes count: Int) {
+    package mutating func spend(decompressedBytes count: Int) {
         self.bytes += count
     }
 
-    mutating func spend(on frame: LinkFrame) {
+    package mutating func spend(on frame: LinkFrame) {
         switch frame {
         case .snapshotEntries(let entries), .tableDelta(_, let entries): self.tableEntries += entries.count
         case .control(let body): self.controlBytes += body.readableBytes

@@ -6,7 +6,7 @@ import NIOCore
 /// owner works on the first, and their clients would get new sessions. Here they wait before any of their timeouts begins.
 ///
 /// A value without IO or clock.
-struct ClaimQueue<Claim> {
+package struct ClaimQueue<Claim> {
     private struct Owner {
         var running = 0
         /// Oldest first. Some may have been taken out of turn.
@@ -25,14 +25,14 @@ struct ClaimQueue<Claim> {
 
     /// - Parameter stallMax: if no session comes from a node for so long, the limit is lifted. Otherwise its clients would wait
     ///   for one timeout after the other.
-    init(runningMax: Int = 256, stallMax: TimeAmount) {
+    package init(runningMax: Int = 256, stallMax: TimeAmount) {
         self.runningMax = runningMax
         self.stallMax = stallMax
     }
 
-    var isEmpty: Bool { self.owners.isEmpty }
+    package var isEmpty: Bool { self.owners.isEmpty }
 
-    subscript(clientID: String) -> Claim? { self.waiting[clientID]?.claim }
+    package subscript(clientID: String) -> Claim? { self.waiting[clientID]?.claim }
 
     /// The client must have no other claim here.
     ///
@@ -52,7 +52,7 @@ struct ClaimQueue<Claim> {
     }
 
     /// - Returns: the old owner if claims wait for it. Then call `next` until it returns nil.
-    mutating func onFinished(_ number: UInt64, hasSession: Bool, now: NIODeadline) -> String? {
+    package mutating func onFinished(_ number: UInt64, hasSession: Bool, now: NIODeadline) -> String? {
         guard let name = self.running.removeValue(forKey: number) else { return nil }
         self.owners[name]?.running -= 1
         if hasSession { self.owners[name]?.progressAt = now }
@@ -61,7 +61,7 @@ struct ClaimQueue<Claim> {
     }
 
     /// The claim to start now, if there is one.
-    mutating func next(owner name: String, now: NIODeadline) -> Claim? {
+    package mutating func next(owner name: String, now: NIODeadline) -> Claim? {
         let hasRoom = self.owners[name].map { $0.running < self.runningMax || now - $0.progressAt >= self.stallMax }
         while hasRoom == true, let clientID = self.owners[name]?.clients.popFirst() {
             if self.waiting[clientID]?.owner == name { return self.take(clientID) }
@@ -71,7 +71,7 @@ struct ClaimQueue<Claim> {
     }
 
     /// Hands out a client's claim before its turn.
-    mutating func take(_ clientID: String) -> Claim? { self.waiting.removeValue(forKey: clientID)?.claim }
+    package mutating func take(_ clientID: String) -> Claim? { self.waiting.removeValue(forKey: clientID)?.claim }
 
     private mutating func forgetIfIdle(_ name: String) {
         if self.owners[name].map({ $0.running == 0 && $0.clients.isEmpty }) == true { self.owners[name] = nil }

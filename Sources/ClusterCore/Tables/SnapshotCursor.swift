@@ -1,5 +1,5 @@
 /// Cuts a snapshot of this node's table into frames for one peer, made one by one as the socket takes them.
-struct SnapshotCursor: Sendable {
+package struct SnapshotCursor: Sendable {
     /// The peer takes in a frame in one step, and its clients wait meanwhile.
     private static let bytesMax = 32 << 10
 
@@ -9,14 +9,14 @@ struct SnapshotCursor: Sendable {
     private var position = 0
     private var hasBegun = false
 
-    init(sequence: UInt64, digest: UInt64, entries: [TableChange]) {
+    package init(sequence: UInt64, digest: UInt64, entries: [TableChange]) {
         self.sequence = sequence
         self.digest = digest
         self.entries = entries
     }
 
     /// The next frame. Do not call it after the end frame.
-    mutating func next() -> LinkFrame {
+    package mutating func next() -> LinkFrame {
         guard self.hasBegun else {
             self.hasBegun = true
             return .snapshotBegin(sequence: self.sequence, count: UInt64(self.entries.count))

@@ -85,7 +85,7 @@ package struct DataBackup: Sendable, Equatable {
         }
     }
 
-    static var reason: String { String(cString: strerror(errno)) }
+    package static var reason: String { String(cString: strerror(errno)) }
 }
 
 /// Why no copy was made.

@@ -1,3 +1,4 @@
+import DunlinFiles
 import Support
 
 #if canImport(FoundationEssentials)
@@ -19,7 +20,7 @@ package enum FileCopy {
     private static let partBytes = 1 << 20
 
     /// - Returns: the size of what was copied.
-    static func copy(_ source: String, to target: String) throws -> Int {
+    package static func copy(_ source: String, to target: String) throws -> Int {
         switch (try? FileManager.default.attributesOfItem(atPath: source))?[.type] as? FileAttributeType {
         case .typeRegular?: return try self.copyFile(source, to: target)
         case .typeDirectory?:
@@ -65,7 +66,7 @@ package enum FileCopy {
     }
 
     /// Makes a file readable for its owner only, and waits until it is on the disk.
-    static func settle(_ path: String) throws {
+    package static func settle(_ path: String) throws {
         let file = open(path, O_RDONLY | O_CLOEXEC)
         guard file >= 0 else { throw self.failure(path) }
         defer { close(file) }
@@ -89,7 +90,7 @@ package enum FileCopy {
         }
     }
 
-    static func remove(_ directory: String) {
+    package static func remove(_ directory: String) {
         // If this fails, the name of what is left says what it is.
         try? FileManager.default.removeItem(atPath: directory)
     }

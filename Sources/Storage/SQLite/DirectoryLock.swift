@@ -10,7 +10,7 @@ import Darwin
 
 /// Keeps other processes out of a data directory, which is created if need be. The lock ends with the process, however
 /// that ends.
-final class DirectoryLock: Sendable {
+package final class DirectoryLock: Sendable {
     private struct State {
         /// Negative after the release.
         var descriptor: CInt
@@ -58,7 +58,7 @@ final class DirectoryLock: Sendable {
     }
 
     /// Creates the lock file, if it is missing, before anything is written.
-    func settle() throws(StorageError) {
+    package func settle() throws(StorageError) {
         guard self.state.withLock({ $0.isMakeshift }) else { return }
         let new = try Self.take(self.directory)
         self.state.withLock { state in
@@ -67,7 +67,7 @@ final class DirectoryLock: Sendable {
         }
     }
 
-    enum Use {
+    package enum Use {
         case free
         /// Another process has the lock.
         case inUse
@@ -76,7 +76,7 @@ final class DirectoryLock: Sendable {
     /// Checks whether the directory could be locked, now or when the process that has the lock ends. Changes nothing.
     ///
     /// - Throws: `StorageError` if not.
-    static func check(_ directory: String) throws(StorageError) -> Use {
+    package static func check(_ directory: String) throws(StorageError) -> Use {
         // The dot makes sure that it is a directory. A start works even if nothing can be written for a while.
         if access(directory + "/.", R_OK | W_OK | X_OK) != 0, WriteObstacle(errno) == nil {
             let number = errno
@@ -113,7 +113,7 @@ final class DirectoryLock: Sendable {
     }
 
     /// Unlocks the directory.
-    func release() {
+    package func release() {
         self.state.withLock { state in
             if state.descriptor >= 0 { close(state.descriptor) }
             state.descriptor = -1

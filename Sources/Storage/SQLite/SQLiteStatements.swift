@@ -149,24 +149,24 @@ extension UInt64 {
     /// Keeps the order of all numbers. For stamps, which a peer may set to anything.
     var storedInOrder: DatabaseValue { (self ^ 1 << 63).stored }
 
-    init(stored: Int64) { self.init(bitPattern: stored) }
+    package init(stored: Int64) { self.init(bitPattern: stored) }
 
-    init(storedInOrder: Int64) { self = UInt64(bitPattern: storedInOrder) ^ 1 << 63 }
+    package init(storedInOrder: Int64) { self = UInt64(bitPattern: storedInOrder) ^ 1 << 63 }
 }
 
 extension FixedWidthInteger {
     /// For numbers that the broker assigns: they never come near the limit.
-    var stored: DatabaseValue { .integer(Int64(truncatingIfNeeded: self)) }
+    package var stored: DatabaseValue { .integer(Int64(truncatingIfNeeded: self)) }
 }
 
 extension Bool {
-    var stored: DatabaseValue { .integer(self ? 1 : 0) }
+    package var stored: DatabaseValue { .integer(self ? 1 : 0) }
 }
 
 extension String {
-    var stored: DatabaseValue { .text(self) }
+    package var stored: DatabaseValue { .text(self) }
 }
 
 extension [UInt8] {
-    var stored: DatabaseValue { .blob(self) }
+    package var stored: DatabaseValue { .blob(self) }
 }

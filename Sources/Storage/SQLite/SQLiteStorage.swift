@@ -21,7 +21,7 @@ public final class SQLiteStorage: Storage {
         public var kept: Int
     }
 
-    static let fileName = "dunlin.db"
+    package static let fileName = "dunlin.db"
     /// The database with SQLite's files beside it.
     private static let files = ["", "-wal", "-shm"].map { fileName + $0 }
     /// How many messages one statement reads.
@@ -59,7 +59,7 @@ public final class SQLiteStorage: Storage {
     private var queue: DatabaseQueue { self.access.queue }
 
     /// The database was copied from a running node without its log, so the last changes are missing.
-    var lacksLog: Bool { self.access.lacksLog }
+    package var lacksLog: Bool { self.access.lacksLog }
 
     /// Opens the database of a directory, or creates one. A damaged database is renamed, with the date, and what can be
     /// read of it is copied into a new one. Without room on the disk a database can still be read, and is written to as
@@ -70,7 +70,7 @@ public final class SQLiteStorage: Storage {
         try await Self.open(directory: directory, checkTime: Self.checkTime)
     }
 
-    static func open(directory: String, checkTime: Duration) async throws -> SQLiteStorage {
+    package static func open(directory: String, checkTime: Duration) async throws -> SQLiteStorage {
         let lock = try DirectoryLock(directory)
         try DirectoryLock.requireOwnership(of: Self.files, in: directory)
         let path = directory + "/" + Self.fileName
@@ -103,7 +103,7 @@ public final class SQLiteStorage: Storage {
     /// Checks whether `open` would succeed, now or when the process that uses the directory ends. Changes nothing, and
     /// creates no files, which would belong to the wrong user.
     @discardableResult
-    static func check(directory: String) throws(StorageError) -> DirectoryLock.Use {
+    package static func check(directory: String) throws(StorageError) -> DirectoryLock.Use {
         let state = try DirectoryLock.check(directory)
         let path = directory + "/" + Self.fileName
         try DirectoryLock.requireOwnership(of: Self.files, in: directory)
@@ -243,7 +243,7 @@ public final class SQLiteStorage: Storage {
 
     /// Refills the disk reserve and measures the remaining space; nil if it is unknown. After the first call, a write
     /// to a full disk may commit its deletions separately.
-    func maintainReserve() async -> DiskSpace? {
+    package func maintainReserve() async -> DiskSpace? {
         self.usesReserve.store(true, ordering: .relaxed)
         let access = self.access
         return try? await access.queue.run { database -> DiskSpace? in
@@ -302,7 +302,7 @@ public final class SQLiteStorage: Storage {
         }
     }
 
-    func tail(of session: UInt64, after message: UInt64) async throws -> TailSummary {
+    package func tail(of session: UInt64, after message: UInt64) async throws -> TailSummary {
         do {
             return try await self.queue.run { try SQLiteRows.tail(of: session, after: message, $0) }
         } catch let error as DatabaseError {

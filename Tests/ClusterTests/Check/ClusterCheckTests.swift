@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 /// Tests the comparison alone, with reports made by hand.
 @Suite("Comparing reports of a cluster")

@@ -2,6 +2,7 @@ import NIOCore
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 /// Reports gathered over real links.
 @Suite("A check over real links", .serialized)

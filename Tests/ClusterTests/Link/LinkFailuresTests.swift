@@ -3,6 +3,7 @@ import NIOPosix
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 /// The counters of failed links, and the totals of all links.
 @Suite("Counters of links", .serialized)

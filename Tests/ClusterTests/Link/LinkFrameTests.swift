@@ -4,6 +4,7 @@ import TestSupport
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 /// One frame of each kind, and its bytes written by hand.
 enum GoldenFrames {

@@ -7,6 +7,7 @@ import TestSupport
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 @Suite("Links that are protected, over real sockets", .serialized)
 struct LinkHandshakeTests {

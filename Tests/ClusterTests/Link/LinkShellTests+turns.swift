@@ -2,6 +2,7 @@ import NIOCore
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 /// Much that comes at once.
 extension LinkShellTests {

@@ -6,6 +6,7 @@ import TestSupport
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 @Suite("Links over real sockets", .serialized)
 struct LinkShellTests {

@@ -4,6 +4,7 @@ import Protocol
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 @Suite("Clocks of peers")
 struct PeerClockTests {

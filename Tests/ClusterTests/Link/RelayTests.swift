@@ -6,6 +6,7 @@ import Synchronization
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 @Suite("Links through a third node", .serialized)
 struct RelayTests {

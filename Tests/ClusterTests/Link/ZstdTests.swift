@@ -3,6 +3,7 @@ import TestSupport
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 @Suite("The compressed stream")
 struct ZstdTests {

@@ -4,6 +4,8 @@ import TestSupport
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
+@testable import DunlinStorage
 
 @Suite("Changes on their way to a backup")
 struct CopiedChangesTests {

@@ -3,6 +3,8 @@ import NIOCore
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
+@testable import DunlinStorage
 
 @Suite("A backup whose disk stalls")
 struct CopyBacklogTests {

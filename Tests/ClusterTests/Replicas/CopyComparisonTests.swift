@@ -5,6 +5,8 @@ import TestSupport
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
+@testable import DunlinStorage
 
 @Suite("Copies that are compared with their owner's storage")
 struct CopyComparisonTests {

@@ -6,6 +6,8 @@ import TestSupport
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
+@testable import DunlinStorage
 
 /// Copies between whole nodes, over sockets.
 @Suite("Nodes with replicas", .serialized)

@@ -4,6 +4,8 @@ import TestSupport
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
+@testable import DunlinStorage
 
 @Suite("Promoted replicas that are detached from their primary")
 struct DetachedReplicaTests {

@@ -1,6 +1,8 @@
 import LocalBroker
 
 @testable import Cluster
+@testable import DunlinClusterCore
+@testable import DunlinStorage
 
 /// What a storage has, as a value.
 struct ModelStore: Equatable {

@@ -4,6 +4,8 @@ import TestSupport
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
+@testable import DunlinStorage
 
 @Suite("Copies that a node keeps for another one")
 struct OwnerCopiesTests {

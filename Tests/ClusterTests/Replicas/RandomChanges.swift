@@ -1,3 +1,4 @@
+import DunlinStorage
 import LocalBroker
 import TestSupport
 

@@ -3,6 +3,8 @@ import NIOCore
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
+@testable import DunlinStorage
 
 @Suite("An owner's sender of copies")
 struct ReplicaSenderTests {

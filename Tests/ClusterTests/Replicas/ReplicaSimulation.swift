@@ -3,6 +3,8 @@ import NIOCore
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
+@testable import DunlinStorage
 
 /// One owner with two members that can be its backup, over connections that break. All follows from the seed.
 struct ReplicaSimulation {

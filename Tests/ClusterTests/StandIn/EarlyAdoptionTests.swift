@@ -3,6 +3,7 @@ import TestSupport
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 @Suite("Early adoption of an unreachable node's sessions")
 struct EarlyAdoptionTests {

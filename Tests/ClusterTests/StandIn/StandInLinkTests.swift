@@ -3,6 +3,7 @@ import NIOCore
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 @Suite("Stand-ins as other nodes see them")
 struct StandInLinkTests {

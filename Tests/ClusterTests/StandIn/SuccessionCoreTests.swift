@@ -2,6 +2,7 @@ import NIOCore
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 @Suite("When a copy is opened")
 struct SuccessionCoreTests {

@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 @Suite("Which backup opens its copy")
 struct SuccessionOrderTests {

@@ -6,6 +6,7 @@ import TestSupport
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 @testable import LocalBroker
 
 /// A node that has only links. It records what they would do with a broker.

@@ -1,4 +1,5 @@
 import Cluster
+import DunlinClusterCore
 import LocalBroker
 import NIOCore
 import TestSupport

@@ -2,6 +2,7 @@ import NIOCore
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 @Suite("Waiting for the peers to follow the table")
 struct TableBarrierTests {

@@ -3,6 +3,7 @@ import NIOCore
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 /// The stand-in `x` asks `b`, to which the session of client `s` moves.
 @Suite("Wills in sessions that move")

@@ -3,6 +3,7 @@ import NIOCore
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 /// The session of client `s` moves from `a` to `b`, and `a` has sent it without the marker of node `x`.
 @Suite("Rests that are sent before a session is stored")

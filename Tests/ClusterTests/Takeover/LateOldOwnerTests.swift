@@ -3,6 +3,7 @@ import NIOCore
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 @Suite("Nodes that give a session late, or die while they do")
 struct LateOldOwnerTests {

@@ -3,6 +3,7 @@ import NIOCore
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 @Suite("Nodes that are silent and may have a session")
 struct SilentOwnerTests {

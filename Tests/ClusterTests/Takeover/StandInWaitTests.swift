@@ -3,6 +3,7 @@ import NIOCore
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 @Suite("Waiting for the stand-in of a dead node")
 struct StandInWaitTests {

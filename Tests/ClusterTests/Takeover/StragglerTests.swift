@@ -3,6 +3,7 @@ import NIOCore
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 /// Node `x` is out of reach while the session of client `s` moves.
 @Suite("Nodes that are out of sight while a session moves")

@@ -4,6 +4,7 @@ import TestSupport
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 @Suite("Messages that move sessions")
 struct TakeoverMessageTests {

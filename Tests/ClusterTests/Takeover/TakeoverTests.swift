@@ -7,6 +7,7 @@ import TestSupport
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 @Suite("Sessions that move between nodes", .serialized)
 struct TakeoverTests {

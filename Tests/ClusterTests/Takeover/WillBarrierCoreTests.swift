@@ -2,6 +2,7 @@ import NIOCore
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 @Suite("A stand-in that waits for its wills to arrive")
 struct WillBarrierCoreTests {

@@ -3,6 +3,7 @@ import NIOCore
 import NIOHTTP1
 import Testing
 
+@testable import DunlinAuth
 @testable import DunlinConsole
 
 @Suite("Who may read the metrics")

@@ -3,6 +3,7 @@ import Foundation
 import Gossip
 import Testing
 
+@testable import DunlinClusterCore
 @testable import DunlinControl
 
 @Suite("node check")

@@ -7,6 +7,7 @@ import TestSupport
 import Testing
 
 @testable import DunlinControl
+@testable import DunlinFiles
 
 #if canImport(Glibc)
 import Glibc

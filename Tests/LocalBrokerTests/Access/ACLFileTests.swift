@@ -1,5 +1,6 @@
 import Testing
 
+@testable import DunlinFiles
 @testable import LocalBroker
 
 @Suite("Rules of an ACL file")

@@ -3,6 +3,7 @@ import Protocol
 import TestSupport
 import Testing
 
+@testable import DunlinAuth
 @testable import LocalBroker
 
 @Suite("User names from certificates")

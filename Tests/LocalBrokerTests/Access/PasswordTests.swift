@@ -1,6 +1,8 @@
 import Support
 import Testing
 
+@testable import DunlinAuth
+@testable import DunlinFiles
 @testable import LocalBroker
 
 @Suite("Passwords")

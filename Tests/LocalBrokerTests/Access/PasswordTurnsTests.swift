@@ -4,6 +4,7 @@ import Synchronization
 import TestSupport
 import Testing
 
+@testable import DunlinAuth
 @testable import LocalBroker
 
 @Suite("Passwords in an application's own database")

@@ -3,6 +3,8 @@ import Protocol
 import TestSupport
 import Testing
 
+@testable import DunlinAuth
+@testable import DunlinFiles
 @testable import LocalBroker
 
 @Suite("What clients may do")

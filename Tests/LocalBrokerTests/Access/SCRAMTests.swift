@@ -2,6 +2,7 @@ import Crypto
 import Support
 import Testing
 
+@testable import DunlinAuth
 @testable import LocalBroker
 
 @Suite("SCRAM-SHA-256")

@@ -4,6 +4,8 @@ import Protocol
 import TestSupport
 import Testing
 
+@testable import DunlinAuth
+@testable import DunlinFiles
 @testable import LocalBroker
 
 @Suite("JSON Web Tokens")

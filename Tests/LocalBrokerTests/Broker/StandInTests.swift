@@ -2,6 +2,7 @@ import NIOCore
 import Protocol
 import Testing
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 @Suite("A broker that stands in for a dead node")

@@ -1,6 +1,7 @@
 import NIOCore
 import Testing
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 @Suite("Clocks of a broker")

@@ -3,6 +3,7 @@ import Protocol
 import TestSupport
 import Testing
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 @Suite("QoS 2 messages that are sent again after their node's death")

@@ -2,6 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
+@testable import DunlinFiles
 @testable import LocalBroker
 
 #if canImport(Glibc)

@@ -1,5 +1,7 @@
 import Testing
 
+@testable import DunlinAuth
+@testable import DunlinFiles
 @testable import LocalBroker
 
 @Suite("The lines of a file")

@@ -1,6 +1,7 @@
 import TestSupport
 import Testing
 
+@testable import DunlinFiles
 @testable import LocalBroker
 
 @Suite("The text of a file")

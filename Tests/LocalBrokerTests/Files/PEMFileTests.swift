@@ -5,6 +5,8 @@ import TestSupport
 import Testing
 import X509
 
+@testable import DunlinAuth
+@testable import DunlinFiles
 @testable import LocalBroker
 
 @Suite("PEM files")

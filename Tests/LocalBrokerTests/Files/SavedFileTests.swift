@@ -4,6 +4,8 @@ import NIOSSL
 import TestSupport
 import Testing
 
+@testable import DunlinAuth
+@testable import DunlinFiles
 @testable import LocalBroker
 
 /// Each kind of file, saved in each way.

@@ -1,6 +1,7 @@
 import NIOCore
 import Testing
 
+@testable import DunlinAuth
 @testable import LocalBroker
 
 @Suite("Rates and bursts")

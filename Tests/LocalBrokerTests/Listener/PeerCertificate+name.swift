@@ -1,5 +1,6 @@
 import NIOSSL
 
+@testable import DunlinAuth
 @testable import LocalBroker
 
 extension PeerCertificate {

@@ -6,6 +6,7 @@ import TestSupport
 import Testing
 import X509
 
+@testable import DunlinAuth
 @testable import LocalBroker
 
 @Suite("MQTT over TLS")

@@ -3,6 +3,7 @@ import Protocol
 import TestSupport
 import Testing
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 @Suite("Ledgers, provisional sessions and merges")

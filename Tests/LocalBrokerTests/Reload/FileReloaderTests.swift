@@ -3,6 +3,7 @@ import Logging
 import Synchronization
 import Testing
 
+@testable import DunlinFiles
 @testable import LocalBroker
 
 @Suite("Reading files again")

@@ -3,6 +3,7 @@ import Protocol
 import TestSupport
 import Testing
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 /// What is due, in virtual time: not a millisecond before, and no more than a quarter of a second after.

@@ -2,6 +2,7 @@ import Protocol
 import TestSupport
 import Testing
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 /// Sessions and subscriptions that a later broker has.

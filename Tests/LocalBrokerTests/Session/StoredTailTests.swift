@@ -3,6 +3,7 @@ import Protocol
 import TestSupport
 import Testing
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 /// Messages that wait for a client in the storage only.

@@ -2,6 +2,7 @@ import Protocol
 import TestSupport
 import Testing
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 /// Wills of clients that were connected when the process ended without a word.

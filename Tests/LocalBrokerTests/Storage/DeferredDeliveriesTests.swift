@@ -1,6 +1,7 @@
 import NIOCore
 import Testing
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 @Suite("Deliveries that may be over before they are stored")

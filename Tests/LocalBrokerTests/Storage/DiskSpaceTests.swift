@@ -1,5 +1,6 @@
 import Testing
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 @Suite("Disk space limits")

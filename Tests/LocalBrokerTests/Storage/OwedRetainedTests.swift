@@ -2,6 +2,7 @@ import Protocol
 import TestSupport
 import Testing
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 /// Retained messages that a SUBACK promised to a kept session, when the broker ends before they are sent.

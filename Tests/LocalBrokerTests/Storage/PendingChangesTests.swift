@@ -1,6 +1,7 @@
 import TestSupport
 import Testing
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 /// What is written of all that was handed in.

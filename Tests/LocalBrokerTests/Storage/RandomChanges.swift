@@ -1,5 +1,6 @@
 import TestSupport
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 /// Seeded writes to all tables, with so few keys that they meet.

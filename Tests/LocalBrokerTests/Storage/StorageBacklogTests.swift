@@ -1,5 +1,6 @@
 import Testing
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 @Suite("Messages that wait for disk space")

@@ -2,6 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 /// A data directory is judged before a node is started with it.

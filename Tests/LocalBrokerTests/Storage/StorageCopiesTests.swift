@@ -3,6 +3,7 @@ import Synchronization
 import TestSupport
 import Testing
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 /// What copies get of a storage, and who waits for them.

@@ -2,6 +2,7 @@ import Synchronization
 import TestSupport
 import Testing
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 /// What an application's own storage is tested with. One after the other, as each check keeps a core busy for a moment.

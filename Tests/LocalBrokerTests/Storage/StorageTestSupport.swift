@@ -1,5 +1,6 @@
 import Synchronization
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 /// A storage that does what a test tells it: fails, or keeps who writes waiting.

@@ -1,6 +1,7 @@
 import TestSupport
 import Testing
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 /// What every storage does.

@@ -2,6 +2,7 @@ import Synchronization
 import TestSupport
 import Testing
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 /// Writes in batches, and what becomes of who waits for them.

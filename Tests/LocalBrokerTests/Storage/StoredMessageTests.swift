@@ -3,6 +3,7 @@ import Protocol
 import TestSupport
 import Testing
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 /// Queued messages and exchanges under way that a later broker goes on with, and what waits until they are stored.

@@ -3,6 +3,7 @@ import Protocol
 import TestSupport
 import Testing
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 /// QoS 2 messages that a broker has taken, and whose publishers send them again after its end.

@@ -1,6 +1,7 @@
 import Synchronization
 import TestSupport
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 /// Copies into a storage of its own, as soon as a test lets it.

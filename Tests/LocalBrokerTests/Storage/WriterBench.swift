@@ -1,6 +1,7 @@
 import Logging
 import Synchronization
 
+@testable import DunlinStorage
 @testable import LocalBroker
 
 /// A writer at work, and what its tickets were told.

@@ -1,3 +1,4 @@
+import DunlinClusterCore
 package import Gossip
 package import LocalBroker
 import NIOCore

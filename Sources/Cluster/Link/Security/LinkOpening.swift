@@ -1,3 +1,4 @@
+import DunlinClusterCore
 import NIOCore
 
 /// What kind of opener the first bytes of a connection are from.

@@ -1,3 +1,4 @@
+import DunlinClusterCore
 package import NIOCore
 
 extension LinkHub {

@@ -1,3 +1,4 @@
+import DunlinClusterCore
 package import LocalBroker
 import Logging
 package import NIOCore

@@ -1,3 +1,4 @@
+package import DunlinClusterCore
 package import LocalBroker
 package import Logging
 package import NIOCore

@@ -1,3 +1,4 @@
+import DunlinClusterCore
 import NIOCore
 
 /// Encodes the frames of one connection, compresses them if agreed, and gathers them into few writes.

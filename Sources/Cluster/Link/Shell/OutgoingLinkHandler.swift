@@ -1,3 +1,4 @@
+import DunlinClusterCore
 import NIOCore
 
 /// The opening end of a link, as the handler of its connection knows it.

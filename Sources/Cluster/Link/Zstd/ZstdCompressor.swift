@@ -1,4 +1,5 @@
 import CZstd
+package import DunlinClusterCore
 package import NIOCore
 
 /// A zstd stream that lasts as long as its connection. Each message is compressed with those before as its dictionary,

@@ -1,4 +1,5 @@
 import CZstd
+package import DunlinClusterCore
 package import NIOCore
 
 /// The receiving end of a zstd stream that lasts as long as its connection. A few hostile bytes can stand for

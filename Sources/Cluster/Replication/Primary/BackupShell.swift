@@ -1,3 +1,4 @@
+import DunlinClusterCore
 import Gossip
 import LocalBroker
 import Logging

@@ -1,7 +1,7 @@
 import CDunlinSQLite
 
 /// The value of a statement's parameter.
-enum DatabaseValue {
+package enum DatabaseValue {
     case null
     case integer(Int64)
     case text(String)
