@@ -91,7 +91,7 @@ let package = Package(
         ),
         .target(
             name: "DunlinAuth",
-            dependencies: ["DunlinFiles", "Support", nioSSL, x509, swiftASN1, crypto, cryptoExtras, jwtKit, logging],
+            dependencies: ["DunlinFiles", "Protocol", "Support", nioSSL, x509, swiftASN1, crypto, cryptoExtras, jwtKit, logging],
             path: "Sources/Auth",
             swiftSettings: settings
         ),

@@ -14,7 +14,7 @@ public struct TopicGrant: Sendable, Hashable {
     }
 
     /// The first invalid filter.
-    var invalidFilter: String? {
+    package var invalidFilter: String? {
         (self.publish + self.subscribe).first { !TopicPattern.isValid(Array($0.utf8)) }
     }
 }
