@@ -1,7 +1,3 @@
-import DunlinControl
-import LocalBroker
-import Support
-
 #if canImport(Glibc)
 import Glibc
 #elseif canImport(Darwin)
@@ -40,7 +36,7 @@ package enum AtomicFile {
         let temporary = template.withUnsafeBufferPointer { $0.baseAddress.map { String(cString: $0) } ?? "" }
         do throws(TextFile.Failure) {
             defer { close(file) }
-            try Self.write(text, to: file)
+            try Self.writeAll(text, to: file)
             try access?.give(to: file)
             guard fsync(file) == 0 else { throw .last }
             guard rename(temporary, target) == 0 else { throw .last }
@@ -58,10 +54,10 @@ package enum AtomicFile {
         return String(cString: real)
     }
 
-    private static func write(_ text: String, to file: Int32) throws(TextFile.Failure) {
+    private static func writeAll(_ text: String, to file: Int32) throws(TextFile.Failure) {
         var rest = FileText.encode(text)[...]
         while !rest.isEmpty {
-            let count = rest.withUnsafeBytes { Platform.write(file, $0.baseAddress, $0.count) }
+            let count = rest.withUnsafeBytes { write(file, $0.baseAddress, $0.count) }
             guard count > 0 else { throw .last }
             rest = rest.dropFirst(count)
         }

@@ -1,5 +1,3 @@
-package import LocalBroker
-
 #if canImport(Glibc)
 import Glibc
 #elseif canImport(Darwin)

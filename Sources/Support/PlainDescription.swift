@@ -1,4 +1,3 @@
-import DunlinFiles
 package import NIOCore
 import NIOSSL
 

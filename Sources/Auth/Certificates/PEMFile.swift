@@ -1,3 +1,4 @@
+package import DunlinFiles
 import Support
 import SwiftASN1
 
