@@ -99,7 +99,7 @@ extension Delivery {
         if let crossing = session.crossing,
             !crossing.takes(from: self.nodeAtHand, fanOut: self.fanOutAtHand, isShared: share != 0)
         {
-            self.shard.leave(message, to: crossing, session, qos, retain, subscriptionIdentifier, share)
+            self.shard.migration.leave(message, to: crossing, session, qos, retain, subscriptionIdentifier, share)
             return
         }
         let size = message.payload.count

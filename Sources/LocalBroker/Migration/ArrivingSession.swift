@@ -81,7 +81,7 @@ package final class ArrivingSession {
 
     /// The move has come to nothing.
     package func abandon() {
-        self.shard.abandon(self.session)
+        self.shard.migration.abandon(self.session)
     }
 }
 

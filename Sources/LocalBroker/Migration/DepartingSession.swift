@@ -66,7 +66,7 @@ package final class DepartingSession {
     /// - Parameter keepsRoutes: stragglers may still send messages for it here, so `takeRest` and `forget` follow.
     ///   Otherwise nothing of it is kept.
     package func leave(keepsRoutes: Bool) {
-        self.shard.leaveDeparted(self.session, self.crossing, keepsRoutes: keepsRoutes)
+        self.shard.migration.leaveDeparted(self.session, self.crossing, keepsRoutes: keepsRoutes)
     }
 
     /// Hands out what stragglers have sent since the session was encoded. A copy stays until the session has left.
@@ -100,12 +100,12 @@ package final class DepartingSession {
 
     /// Nothing more will come here for the session.
     package func forget() {
-        self.shard.forgetLeft(self.session)
+        self.shard.migration.forgetLeft(self.session)
     }
 
     /// The new owner is dead or does not want the session: it stays here, with all that has come for it meanwhile.
     package func takeBack() {
-        self.shard.takeBack(self.session, self.crossing)
+        self.shard.migration.takeBack(self.session, self.crossing)
     }
 }
 

@@ -104,7 +104,7 @@ extension Broker {
     ///
     /// - Returns: a future on the link loop. It fails only if a loop is shut down.
     package func heldSessions() -> EventLoopFuture<[HeldSession]> {
-        let parts = self.shards.map { shard in shard.eventLoop.submit { shard.value.heldSessions } }
+        let parts = self.shards.map { shard in shard.eventLoop.submit { shard.value.migration.heldSessions } }
         return EventLoopFuture.whenAllSucceed(parts, on: self.linkLoop).map { $0.flatMap(\.self) }
     }
 
@@ -121,7 +121,7 @@ extension Broker {
         var all: [OfferedSession] = []
         for shard in self.shards {
             // This fails only if the loop is shut down, and its sessions with it.
-            all += (try? await shard.eventLoop.submit { shard.value.sessionsAway }.get()) ?? []
+            all += (try? await shard.eventLoop.submit { shard.value.migration.sessionsAway }.get()) ?? []
         }
         return all
     }
@@ -135,7 +135,7 @@ extension Broker {
         let hash: UInt64 = ClientID(text: session.clientID).withBytes { StableHash.hash($0) }
         self.shared.mailboxes[Int(hash % UInt64(self.shards.count))].post(
             .command { shard in
-                let claim = shard.adopt(session)
+                let claim = shard.migration.adopt(session)
                 link.post(.command { _ in done(claim) })
             }
         )
@@ -155,7 +155,7 @@ extension Broker {
         let link = self.shared.mailboxes[Shard.linkShard]
         self.shared.mailboxes[owner.shard].post(
             .command { shard in
-                let union = shard.union(clientID, owner, isNewer: isNewer)
+                let union = shard.migration.union(clientID, owner, isNewer: isNewer)
                 link.post(.command { _ in done(union) })
             }
         )
@@ -171,7 +171,7 @@ extension Broker {
         done: @escaping (FenceOutcome) -> Void
     ) {
         let userName = userName.map { UserName($0) }
-        self.linkShard.fence(
+        self.linkShard.migration.fence(
             ClientID(text: clientID),
             userName,
             discards: discards,
@@ -184,7 +184,7 @@ extension Broker {
     /// Ends a stand-in's copy of a session that had moved to another node before the owner died.
     package func discardMoved(clientID: String, userName: String?) {
         let userName = userName.map { UserName($0) }
-        self.linkShard.fence(ClientID(text: clientID), userName, discards: true, by: .earlier) { _ in }
+        self.linkShard.migration.fence(ClientID(text: clientID), userName, discards: true, by: .earlier) { _ in }
     }
 
     /// Makes a session for one that arrives from another node, with the same subscriptions.
@@ -198,7 +198,7 @@ extension Broker {
         subscriptions: ByteBuffer,
         published: @escaping @Sendable () -> Void
     ) -> ArrivingSession? {
-        self.linkShard.receive(ClientID(text: clientID), subscriptions, published)
+        self.linkShard.migration.receive(ClientID(text: clientID), subscriptions, published)
     }
 
     /// Calls `done` on the link loop when no message is left that was published without the present routes: all such
@@ -218,7 +218,7 @@ extension Broker {
         refusal: ReasonCode?,
         onTaken: @escaping @Sendable () -> Void
     ) {
-        self.linkShard.finish(claim, arrived[...], ClaimReply(refusal: refusal, onTaken: onTaken))
+        self.linkShard.migration.finish(claim, arrived[...], ClaimReply(refusal: refusal, onTaken: onTaken))
     }
 
     // MARK: Stragglers
@@ -292,7 +292,7 @@ extension Broker {
         guard tries > 0, let shard = place.map({ Int($0.shard) }) ?? owner else { return }
         self.shared.mailboxes[shard].post(
             .command { shard in
-                if !shard.add(rest, ofMove: move, clientID, at: place) {
+                if !shard.migration.add(rest, ofMove: move, clientID, at: place) {
                     self.add(rest, move, clientID, tries: tries - 1)
                 }
             }

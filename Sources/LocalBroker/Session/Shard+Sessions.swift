@@ -27,7 +27,7 @@ extension Shard {
                 request.clientID,
                 shard: self.index,
                 userName: userName,
-                isClaiming: self.sessionClaims(for: connection) != nil
+                isClaiming: self.migration.sessionClaims(for: connection) != nil
             )
         else {
             connection.refuse(
@@ -37,9 +37,9 @@ extension Shard {
             return
         }
         guard let previous else {
-            guard self.sessionClaims(for: connection) == nil else {
+            guard self.migration.sessionClaims(for: connection) == nil else {
                 let session = self.makeSession(request.clientID, owner: owner, phase: .arriving)
-                return self.claimElsewhere(session, connection, request, isPresent: false)
+                return self.migration.claimElsewhere(session, connection, request, isPresent: false)
             }
             self.limitSessions(connection, &request)
             let session = self.makeSession(request.clientID, owner: owner, phase: .arriving)
@@ -108,8 +108,8 @@ extension Shard {
         connection: Connection,
         _ request: SessionRequest
     ) {
-        self.adopt(state ?? SessionState(), into: session)
-        self.claimElsewhere(session, connection, request, isPresent: state != nil)
+        self.migration.adopt(state ?? SessionState(), into: session)
+        self.migration.claimElsewhere(session, connection, request, isPresent: state != nil)
     }
 
     /// All parts of the session are here. Checks whether the client may keep its subscriptions, and goes on.
@@ -167,7 +167,7 @@ extension Shard {
         self.storeSession(session, disconnectedAt: 0)
         self.storeEarly(session)
         if let will = connection.will { self.storeWill(will, of: session) }
-        if isPresent { self.awaitCopy(of: session) }
+        if isPresent { self.migration.awaitCopy(of: session) }
         session.phase = .joining
         self.onArrivalStored(session)
         self.whenWillIsCopied(of: connection) {
@@ -189,7 +189,7 @@ extension Shard {
 
     /// Keeps a session whose client has gone before it was told that it is connected.
     private func keepAway(_ session: Session, isKnown: Bool) {
-        guard !isKnown, session.state.expirySeconds == 0 else { return self.keepAway(session) }
+        guard !isKnown, session.state.expirySeconds == 0 else { return self.migration.keepAway(session) }
         // Nobody has heard of this session, so nobody is told of its end.
         self.end(session, nil)
     }
@@ -258,7 +258,7 @@ extension Shard {
         }
         if !ends, session.endDue < .distantFuture || session.delayedWill != nil {
             if !staysPostponed { session.willDue = min(session.willDue, session.heldWillDue) }
-            session.state.absence = self.absence(of: session)
+            session.state.absence = self.migration.absence(of: session)
         }
         session.delayedWill = nil
         self.forgetWill(of: session)
@@ -387,6 +387,11 @@ extension Shard {
         self.setAwayInGroups(session, true)
         if expiry != .max { session.endDue = self.due(afterSeconds: expiry) }
         self.scheduleTimer(of: session)
+    }
+
+    /// A time of `nowMilliseconds` as one of the loop's clock.
+    func due(at time: UInt64) -> NIODeadline {
+        time > self.nowMilliseconds ? self.now + .milliseconds(Int64(clamping: time - self.nowMilliseconds)) : self.now
     }
 
     /// Counts from now, not from the beginning of the tick. [MQTT-3.1.2-8], [MQTT-4.1.0-2]

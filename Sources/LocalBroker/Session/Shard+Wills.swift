@@ -100,6 +100,16 @@ extension Shard {
         session.willNumber = 0
     }
 
+    /// The broker stops, and without storage its sessions end with it. Their wills are due then, whatever their delay.
+    /// [MQTT-3.1.2-8]
+    func publishDelayedWills() {
+        for session in self.sessions.values {
+            guard let will = session.delayedWill else { continue }
+            session.delayedWill = nil
+            self.publish(will, of: session)
+        }
+    }
+
     /// Publishes wills from an earlier process, of clients whose sessions have ended.
     func publishLeftWills() {
         self.beginTick()

@@ -42,6 +42,7 @@ final class Shard {
     let reader: RoutingReader
     private(set) lazy var delivery = Delivery(self)
     private(set) lazy var reconciler: SessionReconciler = SessionReconciler(self)
+    var migration: SessionMigration { SessionMigration(shard: self) }
     /// Changes still to be stored.
     @exclusivity(unchecked) var journal = ShardJournal()
     /// Wills to publish as soon as the broker serves clients.

@@ -57,7 +57,7 @@ struct StandInTests {
             try await storage.write([.put(.session(session))], isDurable: false)
             let standIn = try await self.standIn(at: test.broker, storage, heldSeconds: heldSeconds)
             let endsAt = try await standIn.linkLoop.submit {
-                standIn.linkShard.sessions.values.first.flatMap { standIn.linkShard.absence(of: $0).endsAt }
+                standIn.linkShard.sessions.values.first.flatMap { standIn.linkShard.migration.absence(of: $0).endsAt }
             }.get()
             await standIn.stop()
             // A provisional persistent session is kept for another day, to be merged with its original.

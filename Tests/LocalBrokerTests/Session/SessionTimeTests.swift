@@ -119,11 +119,11 @@ struct SessionTimeTests {
                 will: try StoredWill(self.makeWill(delay: 9)),
                 willDueAt: shard.nowMilliseconds + 1_300
             )
-            shard.keepAway(session)
+            shard.migration.keepAway(session)
             broker.pass(.milliseconds(500))
             shard.beginTick()
             // What it would take along if it moved on.
-            let absence = shard.absence(of: session)
+            let absence = shard.migration.absence(of: session)
             let endsAt = try #require(absence.endsAt)
             #expect((1_800...1_801).contains(endsAt - shard.nowMilliseconds))
             #expect((800...801).contains(absence.willDueAt - shard.nowMilliseconds))

@@ -1,0 +1,226 @@
+import NIOCore
+import Protocol
+import Synchronization
+
+/// The destination side, on the shard that will own the session: creating claims and applying their replies.
+extension SessionMigration {
+    // MARK: Connecting clients
+
+    /// The service that claims sessions from other nodes, or nil if this connection needs no claim.
+    func sessionClaims(for connection: Connection) -> (any SessionClaims)? {
+        guard
+            self.shard.shared.peerCount.load(ordering: .relaxed) > 0
+                || self.shard.shared.alwaysClaims.load(ordering: .relaxed)
+        else { return nil }
+        // This process has just made the client identifier, so no other node can have a session for it.
+        if connection.connect.assignedClientID != nil, !connection.listener.configuration.usesUserNameAsClientID {
+            return nil
+        }
+        return self.shard.shared.sessionClaims.withLock { $0 }
+    }
+
+    /// Claims the client's session from other nodes, once this node's state for it has been collected.
+    func claimElsewhere(_ session: Session, _ connection: Connection, _ request: Shard.SessionRequest, isPresent: Bool)
+    {
+        session.state.epoch = self.shard.shared.makeEpoch()
+        let claims: (any SessionClaims)? = self.sessionClaims(for: connection)
+        guard connection.isOpen, let claims else {
+            var request: Shard.SessionRequest = request
+            // The client has gone before other nodes were asked. One of them may have its session, so none is begun
+            // here.
+            if !isPresent, claims != nil { request.expirySeconds = 0 }
+            return self.shard.authorize(session, connection, request, isPresent: isPresent)
+        }
+        let bound = NIOLoopBound(
+            (session: session, connection: connection, request: request),
+            eventLoop: self.shard.eventLoop
+        )
+        claims.claim(
+            SessionClaim(
+                clientID: session.clientID.text,
+                userName: request.userName,
+                discards: request.isCleanStart,
+                epoch: session.state.epoch,
+                target: session.subscriberID,
+                filters: session.state.settledFilters,
+                lineage: self.shard.reconciler.lineage(of: session),
+                isNew: !isPresent
+            ) { shard, reply in
+                let (session, connection, request) = bound.value
+                shard.reconciler.readTail(of: session, for: reply) { tail in
+                    shard.migration.onClaimed(session, connection, request, isPresent: isPresent, reply, tail: tail)
+                }
+            }
+        )
+    }
+
+    private func onClaimed(
+        _ session: Session,
+        _ connection: Connection,
+        _ request: Shard.SessionRequest,
+        isPresent: Bool,
+        _ reply: ClaimReply,
+        tail: NumberRuns
+    ) {
+        var request: Shard.SessionRequest = request
+        let isFound: Bool = isPresent || !reply.states.isEmpty
+        for (index, state) in reply.states.enumerated() {
+            if index == 0, !isPresent {
+                self.adopt(state, into: session)
+            } else {
+                var state: SessionState = state
+                self.shard.reconciler.prefer(&state, over: session)
+                self.unite(state, into: session, tail: tail)
+            }
+            session.isUnstored = true
+        }
+        if !reply.states.isEmpty {
+            session.wasSubscribed = true
+            self.shard.noteEarly(session)
+        }
+        if !isFound { self.shard.limitSessions(connection, &request) }
+        // The client has gone and does not know of a new session. It may find its old one when it comes again.
+        if !isFound, !connection.isOpen { request.expirySeconds = 0 }
+        if let reason = reply.refusal, connection.isOpen {
+            // The session here, if there is one, stays as it was.
+            request.expirySeconds = isFound ? session.state.expirySeconds : 0
+            connection.refuseTakeover(of: session, reason)
+        }
+        self.shard.authorize(session, connection, request, isPresent: isFound, onTaken: reply.onTaken)
+    }
+
+    // MARK: Offered sessions
+
+    /// Creates an empty session for one that another node offers, and the claim that fills it.
+    ///
+    /// - Returns: nil if the client already has a session here.
+    func adopt(_ offered: OfferedSession) -> SessionClaim? {
+        self.shard.beginTick()
+        let clientID: ClientID = ClientID(text: offered.clientID)
+        let userName: UserName? = offered.userName.map { UserName($0) }
+        guard let owner = self.shard.shared.directory.claimFree(clientID, shard: self.shard.index, userName: userName)
+        else {
+            return nil
+        }
+        let session: Session = self.shard.makeSession(clientID, owner: owner, phase: .arriving)
+        let bound: NIOLoopBound<Session> = NIOLoopBound(session, eventLoop: self.shard.eventLoop)
+        return SessionClaim(
+            clientID: offered.clientID,
+            userName: offered.userName,
+            discards: false,
+            // If the client connects anywhere meanwhile, that claim is higher and wins.
+            epoch: offered.epoch,
+            target: session.subscriberID,
+            filters: [],
+            isNew: true
+        ) { shard, reply in shard.migration.onAdopted(bound.value, userName, epoch: offered.epoch, reply) }
+    }
+
+    private func onAdopted(_ session: Session, _ userName: UserName?, epoch: UInt64, _ reply: ClaimReply) {
+        for (index, state) in reply.states.enumerated() {
+            if index == 0 { self.adopt(state, into: session) } else { self.unite(state, into: session) }
+        }
+        guard !reply.states.isEmpty else {
+            // Another node has claimed it first.
+            session.phase = .departing
+            self.shard.shared.directory.release(session.clientID, owner: session.owner)
+            return self.shard.retire(session, []) { self.shard.forget($0) }
+        }
+        session.state.userName = userName
+        session.state.epoch = epoch
+        session.isUnstored = true
+        session.wasSubscribed = true
+        self.shard.noteEarly(session)
+        session.phase = .present
+        self.shard.shared.directory.settle(session.clientID, owner: session.owner)
+        self.keepAway(session)
+        self.shard.storeEarly(session)
+        self.shard.shrinkQueue(of: session)
+        self.shard.onArrivalStored(session)
+        self.shard.whenStored(session, reply.onTaken)
+        self.shard.reconciler.review(session)
+        self.shard.goOn(withHeldHandOversOf: session)
+    }
+
+    // MARK: Duplicate sessions
+
+    /// Compares the local session with another node's session for the same client, and returns a claim for the other one
+    /// if the local one is newer. The client stays connected during the merge; other claims wait.
+    func union(
+        _ clientID: ClientID,
+        _ owner: SessionDirectory.Owner,
+        isNewer: (_ epoch: UInt64) -> Bool
+    ) -> Union {
+        guard let session = self.shard.sessions[clientID], session.owner == owner, session.phase == .present,
+            !session.isUniting
+        else { return .later }
+        guard isNewer(session.state.epoch) else {
+            return .older(HeldSession(clientID: clientID.text, epoch: session.state.epoch))
+        }
+        self.shard.beginTick()
+        session.isUniting = true
+        let bound: NIOLoopBound<Session> = NIOLoopBound(session, eventLoop: self.shard.eventLoop)
+        let claim: SessionClaim = SessionClaim(
+            clientID: clientID.text,
+            userName: session.state.userName?.text,
+            discards: false,
+            epoch: session.state.epoch,
+            target: session.subscriberID,
+            filters: session.state.settledFilters,
+            lineage: self.shard.reconciler.lineage(of: session),
+            isNew: false
+        ) { shard, reply in
+            shard.reconciler.readTail(of: bound.value, for: reply) {
+                shard.migration.onUnited(bound.value, reply, tail: $0)
+            }
+        }
+        return .claim(claim)
+    }
+
+    /// Completes the claim for another node's older session, whether or not one arrived.
+    private func onUnited(_ session: Session, _ reply: ClaimReply, tail: NumberRuns) {
+        guard session.phase == .present, self.shard.delivery.slots[Int(session.slot)] === session else {
+            // The session here has ended meanwhile, and the other node's ends with it.
+            let from: SubscriberID = session.subscriberID
+            session.wasSubscribed = true
+            let filters: [FilterKey] = reply.states.flatMap(\.subscriptions.keys)
+            reply.onTaken()
+            return self.shard.retire(session, filters.map { .unsubscribe(filter: $0.bytes, from) }) { session in
+                session.isUniting = false
+                self.shard.forget(session)
+            }
+        }
+        session.isUniting = false
+        for state in reply.states {
+            self.unite(state, into: session, tail: tail)
+            session.isUnstored = true
+        }
+        if !reply.states.isEmpty {
+            session.wasSubscribed = true
+            // Its new shared subscriptions do not know yet whether the client is connected.
+            session.state.isAwayInGroups = true
+            self.shard.setAwayInGroups(session, session.connection == nil)
+            self.shard.storeEarly(session)
+            if session.connection == nil { self.shard.shrinkQueue(of: session) }
+            // The other session may be from a time when the client had more rights.
+            if session.connection == nil { session.readable = .unknown }
+            session.connection?.reauthorizeTopics()
+            session.connection?.pump()
+        }
+        self.shard.whenStored(session, reply.onTaken)
+        self.shard.goOn(withHeldHandOversOf: session)
+    }
+
+    /// Merges the same client's state from another node into a session.
+    private func unite(_ state: SessionState, into session: Session, tail: NumberRuns = NumberRuns()) {
+        let messages: OutboundLog = session.state.unite(state, tail: tail)
+        session.mayBeReplaying = true
+        session.connection?.sendOwedReleases()
+        if session.state.log.tail.count > 0 {
+            // They come after what is in the storage only.
+            self.shard.appendEarly(messages, to: session)
+        } else {
+            session.state.log.appendWaiting(of: messages)
+        }
+    }
+}

@@ -1,0 +1,160 @@
+import NIOCore
+import Protocol
+
+/// The destination side: receiving a session from the source node and passing it to the shard that claimed it.
+extension SessionMigration {
+    /// Longer than the timeout for an unresponsive replica node.
+    private static let copyPatience: TimeAmount = .seconds(3)
+
+    // MARK: On the link shard
+
+    /// Creates an arriving session with its routes. It accepts a node's messages only after that node's marker.
+    func receive(
+        _ clientID: ClientID,
+        _ subscriptions: ByteBuffer,
+        _ published: @escaping @Sendable () -> Void
+    ) -> ArrivingSession? {
+        self.shard.beginTick()
+        guard let subscriptions = SessionImage.decodeSubscriptions(subscriptions) else { return nil }
+        let session: Session = self.shard.makeTransient(clientID)
+        let crossing: Crossing = Crossing(.arriving)
+        session.crossing = crossing
+        session.wasSubscribed = true
+        session.state.isAwayInGroups = true
+        var operations: [RouteOperation] = []
+        for (filter, held) in subscriptions {
+            let isNew: Bool = session.state.subscriptions.updateValue(held, forKey: FilterKey(filter)) == nil
+            if isNew { session.state.filterBytes += filter.count }
+            var route: Route = Route(
+                subscriber: session.subscriberID,
+                options: held.options,
+                subscriptionIdentifier: held.identifier
+            )
+            route.options.isStored = self.shard.shared.storage != nil
+            // How long it is kept is known only when the session is here. Until then no message may be dropped or
+            // acknowledged too early.
+            route.options.isKept = true
+            if filter.starts(with: "$share/".utf8),
+                let share = session.state.shares.assign(filter)
+            {
+                route.share = share
+                operations.append(.subscribe(filter: filter, route))
+                operations.append(.setAway(filter: filter, session.subscriberID, true))
+            } else {
+                operations.append(.subscribe(filter: filter, route))
+            }
+        }
+        self.shard.shared.routes.apply(operations, published: published)
+        return ArrivingSession(session, crossing, shard: self.shard)
+    }
+
+    /// Discards an arriving session whose migration has been cancelled.
+    func abandon(_ session: Session) {
+        session.phase = .departing
+        let from: SubscriberID = session.subscriberID
+        self.shard.retire(session, session.state.subscriptions.keys.map { .unsubscribe(filter: $0.bytes, from) }) {
+            session in
+            // Messages for its share groups have no other receiver yet.
+            self.shard.delivery.redistribute(session)
+            self.shard.forget(session)
+        }
+    }
+
+    /// Hands the arrived sessions to the client's shard, one after the other, and then answers the claim.
+    func finish(_ claim: SessionClaim, _ arrived: ArraySlice<ArrivingSession>, _ reply: ClaimReply) {
+        self.shard.beginTick()
+        guard let session = arrived.first?.session else {
+            return self.answer(claim, reply, group: nil)
+        }
+        session.phase = .departing
+        let from: SubscriberID = session.subscriberID
+        // An earlier one of them may have brought the same subscription.
+        var known: Set<FilterKey> = reply.states.reduce(into: claim.filters) { $0.formUnion($1.subscriptions.keys) }
+        let lineage: [SessionHome] = claim.lineage + reply.states.flatMap { $0.ledger?.homes ?? [] }
+        known.formUnion(session.state.supersede(by: lineage, settled: known))
+        let operations: [RouteOperation] = session.state.subscriptions.keys.map { filter -> RouteOperation in
+            known.contains(filter)
+                ? .unsubscribe(filter: filter.bytes, from)
+                : .retarget(filter: filter.bytes, from: from, to: claim.target)
+        }
+        self.shard.retire(session, operations) { session in
+            var reply: ClaimReply = reply
+            // Their routes were just removed, so the merge must not add these subscriptions.
+            for filter in known { session.state.subscriptions[filter] = nil }
+            reply.states.append(session.state)
+            self.shard.forget(session)
+            let group: StorageGroup? = self.shard.leaveArrived(session, to: Int(claim.target.shard))
+            let rest: ArraySlice<ArrivingSession> = arrived.dropFirst()
+            if rest.isEmpty {
+                self.answer(claim, reply, group: group)
+            } else {
+                // Several nodes had a session of the client, as after a partition.
+                if let group { self.shard.join(group) }
+                self.finish(claim, rest, reply)
+            }
+        }
+    }
+
+    private func answer(_ claim: SessionClaim, _ reply: ClaimReply, group: StorageGroup?) {
+        let target: Int = Int(claim.target.shard)
+        guard target != self.shard.index else { return claim.reply(self.shard, reply) }
+        self.shard.shared.mailboxes[target].post(
+            .command { shard in
+                if let group { shard.join(group) }
+                claim.reply(shard, reply)
+            }
+        )
+    }
+
+    // MARK: On the session's shard
+
+    /// Adds messages that an unreachable peer had sent to the source node.
+    ///
+    /// - Parameter place: the session's last known slot.
+    /// - Returns: false if the session has moved to another slot.
+    func add(_ rest: OutboundLog, ofMove move: UInt64, _ clientID: ClientID, at place: SubscriberID?) -> Bool {
+        guard place == self.shard.shared.stragglers.place(of: move),
+            let session = place.map({ self.shard.delivery.slots[Int($0.slot)] }) ?? self.shard.sessions[clientID],
+            session.clientID == clientID
+        else { return false }
+        self.shard.beginTick()
+        rest.forEachWaiting { entry, record in
+            guard let message = MessageRecord.read(record), self.shard.mayRead(message.topic, session) else { return }
+            self.shard.delivery.publishSerial &+= 1
+            self.shard.delivery.beginMessage()
+            if let crossing = session.crossing, crossing.side == .departing, crossing.isCaptured {
+                crossing.rest.append(
+                    message,
+                    qos: entry.qos,
+                    retain: entry.retain,
+                    subscriptionIdentifier: entry.subscriptionIdentifier,
+                    share: 0
+                )
+                return
+            }
+            let crossing: Crossing? = session.crossing.take()
+            self.shard.delivery.enqueue(
+                message,
+                for: session,
+                qos: entry.qos,
+                retain: entry.retain,
+                subscriptionIdentifier: entry.subscriptionIdentifier
+            )
+            session.crossing = crossing
+        }
+        self.shard.flushOverdue()
+        // The publisher is at another node, so there is nobody to slow down here.
+        self.shard.delivery.stallRequest = nil
+        return true
+    }
+
+    /// Delays a client's QoS 2 messages until the resumed session, which may have just migrated, is replicated.
+    ///
+    /// If this node fails, the replica recognizes a retransmitted message. Without the replica the session would
+    /// continue on the source node, which would publish the message twice.
+    func awaitCopy(of session: Session) {
+        guard session.state.storedNumber != 0, self.shard.shared.storage?.hasCopies == true else { return }
+        session.copyAwaitedUntil = self.shard.now + Self.copyPatience
+        self.shard.whenStored { session.copyAwaitedUntil = .distantPast }
+    }
+}

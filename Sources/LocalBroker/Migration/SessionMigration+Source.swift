@@ -1,0 +1,204 @@
+import NIOCore
+import Protocol
+
+/// The source side: the node that gives up a session.
+extension SessionMigration {
+    // MARK: On every shard
+
+    var heldSessions: [HeldSession] {
+        self.shard.sessions.values.compactMap { session in
+            guard session.phase != .departing, session.crossing == nil else { return nil }
+            return HeldSession(clientID: session.clientID.text, epoch: session.state.epoch)
+        }
+    }
+
+    var sessionsAway: [OfferedSession] {
+        self.shard.sessions.values.compactMap { session in
+            guard session.phase == .present, session.connection == nil else { return nil }
+            return OfferedSession(
+                clientID: session.clientID.text,
+                userName: session.state.userName?.text,
+                epoch: session.state.epoch
+            )
+        }
+    }
+
+    // MARK: On the link shard
+
+    /// Takes a client's session from its shard, as a new connection here would, and keeps it for another node.
+    func fence(
+        _ clientID: ClientID,
+        _ userName: UserName?,
+        discards: Bool,
+        by newcomer: Newcomer,
+        isTransfer: Bool = false,
+        _ done: @escaping (FenceOutcome) -> Void
+    ) {
+        self.shard.beginTick()
+        let owner: SessionDirectory.Owner
+        let previous: SessionDirectory.Owner
+        switch self.shard.shared.directory.take(clientID, shard: self.shard.index, userName: userName) {
+        case .none: return done(.none)
+        case .claiming: return done(.claiming)
+        case .otherUser: return done(.notAuthorized)
+        case .taken(let taken, let from): (owner, previous) = (taken, from)
+        }
+        let session: Session = self.shard.makeSession(clientID, owner: owner, phase: .arriving)
+        let bound = NIOLoopBound((session: session, done: done), eventLoop: self.shard.eventLoop)
+        let mailbox: ShardMailbox = self.shard.shared.mailboxes[self.shard.index]
+        let handOver: HandOver = HandOver(
+            clientID: clientID,
+            previous: previous,
+            target: session.subscriberID,
+            discards: discards,
+            userName: userName,
+            newcomer: newcomer,
+            isTransfer: isTransfer
+        ) { state in
+            mailbox.post(
+                .command { shard in
+                    let (session, done) = bound.value
+                    shard.migration.onFenced(session, state, done)
+                }
+            )
+        }
+        self.shard.shared.mailboxes[previous.shard].post(.command { $0.handOver(handOver) })
+    }
+
+    private func onFenced(_ session: Session, _ state: SessionState?, _ done: (FenceOutcome) -> Void) {
+        guard let state else {
+            session.phase = .departing
+            self.shard.shared.directory.release(session.clientID, owner: session.owner)
+            self.shard.onArrivalStored(session)
+            self.shard.retire(session, []) { self.shard.forget($0) }
+            return done(.none)
+        }
+        self.adopt(state, into: session)
+        self.shard.setAwayInGroups(session, true)
+        self.shard.storeEarly(session)
+        self.shard.onArrivalStored(session)
+        session.phase = .departing
+        self.shard.reconciler.onDeparting(session)
+        let crossing: Crossing = Crossing(.departing)
+        session.crossing = crossing
+        done(.held(DepartingSession(session, crossing, shard: self.shard)))
+    }
+
+    /// Handles a message that a migrating session does not queue. The destination delivers it; the source keeps a copy
+    /// in case the destination fails.
+    func leave(
+        _ message: MessageView,
+        to crossing: Crossing,
+        _ session: Session,
+        _ qos: QoS,
+        _ retain: Bool,
+        _ subscriptionIdentifier: UInt32,
+        _ share: UInt16
+    ) {
+        guard crossing.side == .departing,
+            crossing.keptCount < self.shard.shared.configuration.maximumQueuedMessages,
+            crossing.keptBytes + message.payload.count < self.shard.limits.queuedBytesMax
+        else { return }
+        let isRest: Bool = crossing.isOfStraggler(
+            self.shard.delivery.nodeAtHand,
+            fanOut: self.shard.delivery.fanOutAtHand,
+            isShared: share != 0
+        )
+        guard isRest || share != 0 || !crossing.isLeft else { return }
+        let log = isRest ? \Crossing.rest : \Crossing.copies
+        crossing[keyPath: log].append(
+            message,
+            qos: qos,
+            retain: retain,
+            subscriptionIdentifier: subscriptionIdentifier,
+            share: share
+        )
+        if let entry = crossing[keyPath: log].last { self.storeBeside(message, entry, session, crossing) }
+    }
+
+    /// Removes a session that the destination has stored.
+    ///
+    /// - Parameter keepsRoutes: whether unreachable peers may still send messages for the session to this node.
+    func leaveDeparted(_ session: Session, _ crossing: Crossing, keepsRoutes: Bool) {
+        self.shard.beginTick()
+        crossing.isLeft = true
+        crossing.earlyRest = OutboundLog()
+        self.forgetStoredBeside(session, crossing)
+        self.shard.forgetStored(session, hasEnded: false)
+        self.shard.shared.directory.release(session.clientID, owner: session.owner)
+        if keepsRoutes { self.hide(session) }
+        let from: SubscriberID = session.subscriberID
+        let filters: [FilterKey] = session.state.subscriptions.keys.filter { !keepsRoutes || $0.isShared }
+        self.shard.retire(session, filters.map { .unsubscribe(filter: $0.bytes, from) }) { session in
+            // Messages that it took for its share groups have gone with it. Those it was given since are for other
+            // members.
+            session.state.log = crossing.copies
+            crossing.copies = OutboundLog()
+            self.shard.delivery.redistribute(session)
+            session.state.log = OutboundLog()
+            if !keepsRoutes { self.shard.forget(session) }
+        }
+    }
+
+    /// Removes the session from those that clients can find here.
+    private func hide(_ session: Session) {
+        if self.shard.sessions[session.clientID] === session { self.shard.sessions[session.clientID] = nil }
+        self.shard.leavingSessions[session.owner.token] = nil
+        for handOver in session.heldHandOvers { handOver.reply(nil) }
+        session.heldHandOvers = []
+    }
+
+    /// Removes the remaining routes of a migrated session once no peer uses them.
+    func forgetLeft(_ session: Session) {
+        self.shard.beginTick()
+        let from: SubscriberID = session.subscriberID
+        let filters: [FilterKey] = session.state.subscriptions.keys.filter { !$0.isShared }
+        self.shard.retire(session, filters.map { .unsubscribe(filter: $0.bytes, from) }) { self.shard.forget($0) }
+    }
+
+    /// Rolls back a migration. The session stays on this node, offline.
+    func takeBack(_ session: Session, _ crossing: Crossing) {
+        self.shard.beginTick()
+        session.crossing = nil
+        session.phase = .present
+        session.lacksEarlier(self.shard.shared)
+        self.forgetStoredBeside(session, crossing)
+        // Of each node's messages `copies` has the newer ones, so `rest` comes first.
+        self.shard.appendEarly(crossing.earlyRest, to: session)
+        self.shard.appendEarly(crossing.rest, to: session)
+        self.shard.appendEarly(crossing.copies, to: session)
+        self.keepAway(session)
+        self.shard.storeEarly(session)
+        self.shard.goOn(withHeldHandOversOf: session)
+    }
+
+    // MARK: Replication
+
+    /// Stores a message that a departing session leaves to the destination.
+    ///
+    /// The sender discards the message once this node acknowledges it. Without it the replica would have a gap, which
+    /// the destination could not fill in order.
+    private func storeBeside(
+        _ message: MessageView,
+        _ entry: OutboundLog.Entry,
+        _ session: Session,
+        _ crossing: Crossing
+    ) {
+        guard entry.share == 0, entry.qos != .atMostOnce, session.state.storedNumber != 0,
+            self.shard.shared.storage?.hasCopies == true
+        else { return }
+        var entry: OutboundLog.Entry = entry
+        session.state.log.setNumber(self.shard.delivery.storedNumber(for: session), of: &entry)
+        crossing.storedBeside.insert(entry.message)
+        self.shard.store(
+            .enqueue(Stored.Delivery(entry, session), record: self.shard.delivery.storedRecord(of: message))
+        )
+    }
+
+    /// Deletes those messages when the migration ends. They are at the destination, or join the session's queue.
+    private func forgetStoredBeside(_ session: Session, _ crossing: Crossing) {
+        for message in exchange(&crossing.storedBeside, with: []).sorted() {
+            self.shard.store(.delete(.delivery(session: session.state.storedNumber, message: message)))
+        }
+    }
+}

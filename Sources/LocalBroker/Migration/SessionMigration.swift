@@ -1,0 +1,78 @@
+import NIOCore
+import Protocol
+
+/// Carries out one shard's part in migrating sessions between nodes.
+///
+/// The state of a migration is in its session's `Crossing`, so this is a value that the shard creates on demand and
+/// never stores. The reference to the shard is strong: a pending callback keeps the shard alive.
+///
+/// Confined to the shard's event loop.
+struct SessionMigration {
+    let shard: Shard
+
+    /// Gives a session its state from another shard or node. Messages queued here in the meantime follow that state's.
+    func adopt(_ state: SessionState, into session: Session) {
+        let early: OutboundLog = session.state.log
+        let epoch: UInt64 = session.state.epoch
+        session.state = state
+        session.mayBeReplaying = true
+        session.state.epoch = max(epoch, state.epoch)
+        session.wasSubscribed = session.wasSubscribed || !state.subscriptions.isEmpty
+        // Messages that were routed to this session are newer than all that were queued elsewhere.
+        self.shard.appendEarly(early, to: session)
+    }
+
+    // MARK: Offline sessions
+
+    func absence(of session: Session) -> Absence {
+        Absence(
+            endsAt: session.endDue == .distantFuture ? nil : self.time(of: session.endDue),
+            will: session.delayedWill,
+            willDueAt: session.willDue == .distantFuture ? 0 : self.time(of: session.willDue)
+        )
+    }
+
+    /// A time of the loop's clock as one of `nowMilliseconds`, rounded up.
+    private func time(of due: NIODeadline) -> UInt64 {
+        due > self.shard.now
+            ? self.shard.nowMilliseconds + UInt64((due - self.shard.now).nanoseconds) / 1_000_000 + 1
+            : self.shard.nowMilliseconds
+    }
+
+    /// Keeps a session offline for its remaining lifetime, after a migration or a failed attempt at one.
+    func keepAway(_ session: Session) {
+        if session.state.provisional != nil { session.state.epoch = ProvisionalSession.epoch }
+        guard let absence = session.state.absence.take() else { return self.shard.onDisconnected(session, will: nil) }
+        let postponedSeconds: UInt64 = session.state.postponedEndSeconds
+        guard session.state.expirySeconds > 0 || postponedSeconds > 0 else {
+            // The session ends now, and the will's delay with it. [MQTT-3.1.2-8]
+            session.delayedWill = absence.will
+            return self.shard.onDisconnected(session, will: nil)
+        }
+        session.connection = nil
+        session.disconnects += 1
+        let expiry: UInt64 = (UInt64(session.state.expirySeconds) + postponedSeconds) * 1_000
+        let left: UInt64 =
+            absence.endsAt.map { min(max($0, self.shard.nowMilliseconds) - self.shard.nowMilliseconds, expiry) }
+            ?? expiry
+        session.since = self.shard.wallTime(ago: expiry - left)
+        self.shard.storeSession(
+            session,
+            disconnectedAt: self.shard.nowMilliseconds - min(expiry - left, self.shard.nowMilliseconds)
+        )
+        self.shard.storeConfirmation(of: session)
+        if let will = absence.will {
+            session.delayedWill = will
+            session.willDue = self.shard.due(at: absence.willDueAt)
+            session.noteWillPostponement()
+            self.shard.storeWill(will, of: session, dueAt: absence.willDueAt)
+        }
+        self.shard.shrinkQueue(of: session)
+        self.shard.setAwayInGroups(session, true)
+        if let endsAt = absence.endsAt { session.endDue = self.shard.due(at: endsAt) }
+        self.shard.scheduleTimer(of: session)
+    }
+}
+
+@available(*, unavailable)
+extension SessionMigration: Sendable {}
