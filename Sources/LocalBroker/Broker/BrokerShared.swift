@@ -13,6 +13,8 @@ import Darwin
 final class BrokerShared: Sendable {
     let configuration: BrokerConfiguration
     let mailboxes: [ShardMailbox]
+    /// Each shard's queue of requests from the embedding application.
+    let entrances: [LocalEntrance]
     let routes: RoutingTable
     let retained: RetainedStore
     /// This node's topics under `$SYS`. Peers do not get them.
@@ -103,6 +105,7 @@ final class BrokerShared: Sendable {
         self.admission = Admission(configuration)
         self.flapping = Mutex(configuration.flapLimit.map { FlapDetector($0) })
         self.mailboxes = eventLoops.map { ShardMailbox(eventLoop: $0) }
+        self.entrances = eventLoops.map { _ in LocalEntrance() }
         self.routes = Self.makeRoutes(eventLoops, seed: seed)
         self.retained = RetainedStore(
             limits: RetainedLimits(

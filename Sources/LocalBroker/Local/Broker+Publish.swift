@@ -61,7 +61,7 @@ extension Broker {
         let shard = publisher.withBytes { Int(StableHash.hash($0) % UInt64(self.shared.shardCount)) }
         receipt?.begin()
         let batch = LocalBatch(publisher: publisher, records: records, receipt: receipt)
-        let isTaken = await self.shared.routes.entrances[shard].submit(batch, self.shared.mailboxes[shard])
+        let isTaken = await self.shared.entrances[shard].submit(batch, self.shared.mailboxes[shard])
         if !isTaken { receipt?.end(.stopped) }
         return isTaken
     }
@@ -85,7 +85,7 @@ extension Broker {
             let receipt = LocalReceipt()
             receipt.begin()
             let isHere: Bool? = await withCheckedContinuation { continuation in
-                let entrance = self.shared.routes.entrances[owner.shard]
+                let entrance = self.shared.entrances[owner.shard]
                 let isOpen = entrance.post(to: self.shared.mailboxes[owner.shard]) { shard in
                     continuation.resume(returning: shard.delivery.send(record, to: id, owner, receipt))
                 }

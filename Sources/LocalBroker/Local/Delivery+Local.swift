@@ -33,7 +33,7 @@ extension Delivery {
     /// What a record costs beside its bytes, in bytes of the same cost.
     private static let recordCost = 64
 
-    var entrance: LocalEntrance { self.shared.routes.entrances[self.shard.index] }
+    var entrance: LocalEntrance { self.shared.entrances[self.shard.index] }
 
     /// Publishes what waits in the entrance, a part at a time.
     func publishLocal() {

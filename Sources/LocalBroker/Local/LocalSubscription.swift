@@ -28,7 +28,7 @@ final class LocalSubscription: Sendable {
     deinit {
         let (session, filters) = (self.session, self.filters)
         // Of a broker that has stopped nothing is left.
-        _ = self.shared.routes.entrances[self.shard].post(to: self.shared.mailboxes[self.shard]) { shard in
+        _ = self.shared.entrances[self.shard].post(to: self.shared.mailboxes[self.shard]) { shard in
             shard.close(session.value, filters)
         }
     }
@@ -60,7 +60,7 @@ extension Broker {
         // Any shard will do.
         let index = Int.random(in: 0..<self.shared.shardCount)
         let subscription: LocalSubscription? = await withCheckedContinuation { continuation in
-            let isOpen = self.shared.routes.entrances[index].post(to: self.shared.mailboxes[index]) { shard in
+            let isOpen = self.shared.entrances[index].post(to: self.shared.mailboxes[index]) { shard in
                 continuation.resume(returning: shard.open(feed, filters))
             }
             if !isOpen { continuation.resume(returning: nil) }

@@ -29,8 +29,6 @@ package final class RoutingTable: @unchecked Sendable {
     private let right: RouteTrie
     private let onlyReader: OnlyReader?
     private let readers: [ReaderState]
-    /// The application's way to each reader: see `LocalEntrance`.
-    let entrances: [LocalEntrance]
     /// Index of the published copy.
     private let active = Atomic<Int>(0)
     /// The writer waits for readers: who leaves shall go on with its work.
@@ -50,7 +48,6 @@ package final class RoutingTable: @unchecked Sendable {
         self.right = RouteTrie(seed: seed)
         self.onlyReader = nil
         self.readers = (0..<readers).map { _ in ReaderState() }
-        self.entrances = self.readers.map { _ in LocalEntrance() }
     }
 
     /// The thread of a table's one reader.
@@ -74,7 +71,6 @@ package final class RoutingTable: @unchecked Sendable {
         self.right = self.left
         self.onlyReader = onlyReader
         self.readers = [ReaderState()]
-        self.entrances = [LocalEntrance()]
     }
 
     // MARK: Set before use
