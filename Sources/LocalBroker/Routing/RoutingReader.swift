@@ -28,8 +28,6 @@ package final class RoutingReader {
         self.state = state
     }
 
-    package var isInside: Bool { self.view != nil }
-
     /// Enters the published copy. Not to be nested.
     package func enter() {
         precondition(self.view == nil, "The reader is inside already")

@@ -42,8 +42,6 @@ extension Frame {
 
 /// Finds whole packets in inbound bytes.
 package enum FrameScanner {
-    /// The largest Remaining Length there can be (MQTT 5, section 2.1.4).
-    package static let remainingLengthMax = VariableByteInteger.max
     /// The largest packet there can be: the remaining length, its four bytes and the first byte.
     package static let packetSizeMax = VariableByteInteger.max + 5
 
