@@ -31,7 +31,7 @@ package struct FileLines: Sequence, IteratorProtocol {
         self.hasComments = hasComments
     }
 
-    mutating func next() -> Line? {
+    package mutating func next() -> Line? {
         let bytes: ArraySlice<UInt8> = self.bytes
         while self.position < bytes.endIndex {
             let start: Int = self.position
