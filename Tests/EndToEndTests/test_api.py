@@ -7,10 +7,10 @@ import urllib.parse
 from contextlib import closing
 
 import pytest
-from jsonschema import Draft202012Validator
 
 from documentation import names
 from dunlin import PATIENCE, ROOT, Client, unique, until
+from openapi import PATHS, validate_response
 from test_console import FREE, TOKEN, ask
 
 
@@ -38,26 +38,24 @@ def three(shared_cluster):
 
 
 def test_answers_are_as_the_document_says(three):
-    document = found(three[0], "openapi.json")
     asked = {"id": "known", "publish": "known/1", "topic": "known/1"}
     with Client(three[1], client_id="known") as client:
         client.subscribe("known/#", qos=1)
         client.publish("known/1", "x", qos=1, retain=True)
         until(lambda: found(three[0], "retained")["items"], "the message is everywhere")
-        for path, operations in document["paths"].items():
+        for path, operations in PATHS.items():
             answers = operations["get"]["responses"]["200"]["content"]
             if "application/json" not in answers:
                 continue
             needed = {one["name"] for one in operations["get"].get("parameters", [])} & set(asked)
             answer = found(three[0], path[1:], **{name: asked[name] for name in needed})
-            schema = answers["application/json"]["schema"]
-            Draft202012Validator(schema | {"components": document["components"]}).validate(answer)
+            validate_response("GET", path, 200, answer)
             assert answer.get("items") != [] or path in ["/trace"], path
     documented = names((ROOT / "docs/reference/http-api.md").read_text(), "path below `/api/v1/`")
-    assert {f"/{path}" for path in documented} == set(document["paths"])
+    assert {f"/{path}" for path in documented} == set(PATHS)
     status, problem = get(three[0], "clients", limit=0)
     assert status == 400
-    Draft202012Validator(document["components"]["schemas"]["Problem"]).validate(problem)
+    validate_response("GET", "/clients", status, problem)
 
 
 def test_clients_of_all_nodes_come_page_by_page(three):

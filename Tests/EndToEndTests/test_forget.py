@@ -5,12 +5,10 @@ import signal
 import subprocess
 from pathlib import Path
 
-from jsonschema import Draft202012Validator
-
 from conftest import Cluster
 from documentation import names, section
 from dunlin import Node, until
-from test_api import found
+from openapi import validate_response
 from test_api_actions import do, token_of
 from test_console import FREE, ask
 from test_members import by_name, command, wait_for_state
@@ -109,9 +107,7 @@ def test_the_api_requires_a_login(cluster: Cluster) -> None:
     assert do(first, "DELETE", "members", headers)[0] == 400
     code, answer = do(first, "DELETE", path, headers)
     assert (code, answer["confirmed"]) == (200, [first.name])
-    document = found(first, "openapi.json")
-    schema = document["paths"]["/members"]["delete"]["responses"]["200"]["content"]["application/json"]["schema"]
-    Draft202012Validator(schema | {"components": document["components"]}).validate(answer)
+    validate_response("DELETE", "/members", code, answer)
 
 
 def test_the_survivor_of_a_pair_is_reported_until_its_forgotten_partner_resumes(cluster: Cluster) -> None:

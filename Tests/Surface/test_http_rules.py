@@ -61,3 +61,12 @@ def test_changes_to_metrics(old, new, breaks):
 def test_changes_to_the_api(old, new, breaks):
     assert old in DOCUMENT
     assert bool(compare(api(json.loads(DOCUMENT)), api(json.loads(DOCUMENT.replace(old, new))))) == breaks
+
+
+def test_moving_parameters_and_responses_into_components_changes_nothing():
+    document = json.loads(DOCUMENT)
+    operation = document["paths"]["/clients"]["get"]
+    document["components"] |= {"Limit": operation["parameters"][0], "Page": operation["responses"]["200"]}
+    operation["parameters"][0] = {"$ref": "#/components/Limit"}
+    operation["responses"]["200"] = {"$ref": "#/components/Page"}
+    assert api(document) == api(json.loads(DOCUMENT))

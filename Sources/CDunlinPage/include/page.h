@@ -13,3 +13,6 @@ struct dunlin_page_file {
 
 /// The files, one after the other; null behind the last one.
 const struct dunlin_page_file *_Nullable dunlin_page_file(size_t index);
+
+/// The contents of openapi.json as a static, null-terminated UTF-8 string.
+const char *_Nonnull dunlin_openapi_document(void);

@@ -6,18 +6,28 @@ import Testing
 
 @Suite("Routes of the console")
 struct RouteTests {
-    @Test("the document for machines has each route with its parameters, and no other")
+    @Test("the OpenAPI document has exactly the routes, parameters and permissions of the code")
     func document() throws {
         let json = try JSONSerialization.jsonObject(with: Data(OpenAPI.document.utf8)) as? [String: Any]
         let paths = try #require(json?["paths"] as? [String: [String: [String: Any]]])
+        let components = try #require(json?["components"] as? [String: Any])
+        let shared = try #require(components["parameters"] as? [String: [String: Any]])
+        func name(of parameter: [String: Any]) -> String? {
+            guard let reference = parameter["$ref"] as? String else { return parameter["name"] as? String }
+            let key = String(reference.dropFirst("#/components/parameters/".count))
+            return shared[key]?["name"] as? String
+        }
         #expect(Set(paths.keys) == Set(Route.allCases.map { "/\($0.rawValue)" }))
         for route in Route.allCases {
             let operations = paths["/\(route.rawValue)"] ?? [:]
             #expect(Set(operations.keys) == Set(route.methods.map(\.rawValue)), "\(route)")
             for method in route.methods {
                 let parameters = operations[method.rawValue]?["parameters"] as? [[String: Any]] ?? []
-                let names = Set(parameters.compactMap { $0["name"] as? String })
-                #expect(names == route.parameters(method), "\(method) \(route)")
+                let names: [String] = parameters.compactMap { name(of: $0) }
+                #expect(names.sorted() == route.parameters(method).sorted(), "\(method) \(route)")
+                // Operations that are open to every user have no `x-permission`.
+                let permission: String = operations[method.rawValue]?["x-permission"] as? String ?? "metrics"
+                #expect(permission == route.right(method)?.rawValue, "\(method) \(route)")
             }
         }
     }
