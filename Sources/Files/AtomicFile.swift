@@ -14,8 +14,10 @@ package enum AtomicFile {
         let directory = open(Self.directory(of: Self.resolved(path)), O_RDONLY | O_CLOEXEC)
         guard directory >= 0 else { throw TextFile.Failure.last }
         defer { close(directory) }
-        while flock(directory, LOCK_EX) != 0 {
-            guard errno == EINTR else { throw TextFile.Failure.last }
+        do throws(SystemCallError) {
+            try FileLock.acquire(directory)
+        } catch {
+            throw TextFile.Failure.system(error.description)
         }
         try body()
     }
@@ -34,17 +36,17 @@ package enum AtomicFile {
         let file = mkstemp(&template)
         guard file >= 0 else { throw .last }
         let temporary = template.withUnsafeBufferPointer { $0.baseAddress.map { String(cString: $0) } ?? "" }
-        do throws(TextFile.Failure) {
+        do throws(SystemCallError) {
             defer { close(file) }
-            try Self.writeAll(text, to: file)
+            try DurableFile.writeAll(FileText.encode(text), to: file)
             try access?.give(to: file)
-            guard fsync(file) == 0 else { throw .last }
-            guard rename(temporary, target) == 0 else { throw .last }
+            try DurableFile.sync(file)
+            try DurableFile.move(temporary, to: target)
         } catch {
             unlink(temporary)
-            throw error
+            throw .system(error.description)
         }
-        Self.syncDirectory(of: target)
+        DurableFile.syncDirectoryIfPossible(Self.directory(of: target))
     }
 
     /// The file that symbolic links lead to; the path itself if there is no file yet.
@@ -52,23 +54,6 @@ package enum AtomicFile {
         guard let real = realpath(path, nil) else { return path }
         defer { free(real) }
         return String(cString: real)
-    }
-
-    private static func writeAll(_ text: String, to file: Int32) throws(TextFile.Failure) {
-        var rest = FileText.encode(text)[...]
-        while !rest.isEmpty {
-            let count = rest.withUnsafeBytes { write(file, $0.baseAddress, $0.count) }
-            guard count > 0 else { throw .last }
-            rest = rest.dropFirst(count)
-        }
-    }
-
-    /// Waits until the new name is on the disk. Some file systems do not support that.
-    private static func syncDirectory(of path: String) {
-        let descriptor = open(Self.directory(of: path), O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { return }
-        fsync(descriptor)
-        close(descriptor)
     }
 
     private static func directory(of path: String) -> String {
@@ -105,7 +90,7 @@ private struct FileAccess {
         self.init(directory) { $0 & 0o2000 == 0 ? 0o600 : 0o640 }
     }
 
-    func give(to file: Int32) throws(TextFile.Failure) {
+    func give(to file: Int32) throws(SystemCallError) {
         // Only root may give files away. Others stay the owner, but may set a group that they belong to.
         if fchown(file, self.owner, self.group) != 0 { _ = fchown(file, uid_t.max, self.group) }
         guard fchmod(file, self.mode) == 0 else { throw .last }

@@ -53,7 +53,9 @@ final class QueueFiles: Sendable {
         let lock = Platform.open(directory, O_RDONLY | O_CLOEXEC, 0)
         guard lock >= 0 else { throw Self.error("cannot open the queue directory \(directory): \(Self.reason)") }
         do throws(MQTTError) {
-            guard flock(lock, LOCK_EX | LOCK_NB) == 0 else {
+            do throws(SystemCallError) {
+                try FileLock.acquireNow(lock, mode: .exclusive)
+            } catch {
                 throw Self.error("the queue directory \(directory) is in use; use a separate directory for each client")
             }
             var files: [(number: UInt64, bytes: ByteBuffer)] = []
@@ -117,8 +119,12 @@ final class QueueFiles: Sendable {
     func write(_ batch: QueueLog.Batch) throws(Failure) {
         try self.state.withLock { state throws(Failure) in
             if state.file != batch.file { try self.begin(batch.file, &state) }
-            try Self.write(batch.bytes, to: state.descriptor, at: state.length)
-            guard fsync(state.descriptor) == 0 else { throw Failure(description: Self.reason) }
+            do throws(SystemCallError) {
+                try DurableFile.writeAll(batch.bytes.readableBytesView, to: state.descriptor, at: state.length)
+                try DurableFile.sync(state.descriptor)
+            } catch {
+                throw Failure(description: error.description)
+            }
             state.length += batch.bytes.readableBytes
             while state.first < batch.firstNeeded {
                 unlink(Self.path(self.directory, state.first))
@@ -133,26 +139,9 @@ final class QueueFiles: Sendable {
         let descriptor = Platform.open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
         guard descriptor >= 0 else { throw Failure(description: "\(path): \(Self.reason)") }
         // The new name must be there after a loss of power, too. Some file systems do not support that.
-        fsync(state.lock)
+        try? DurableFile.sync(state.lock)
         if state.descriptor >= 0 { close(state.descriptor) }
         (state.file, state.descriptor, state.length) = (file, descriptor, 0)
-    }
-
-    private static func write(_ bytes: ByteBuffer, to descriptor: Int32, at start: Int) throws(Failure) {
-        var written = 0
-        while written < bytes.readableBytes {
-            let count = bytes.withUnsafeReadableBytes { bytes in
-                pwrite(
-                    descriptor,
-                    bytes.baseAddress.map { $0 + written },
-                    bytes.count - written,
-                    off_t(start + written)
-                )
-            }
-            if count < 0, errno == EINTR { continue }
-            guard count > 0 else { throw Failure(description: Self.reason) }
-            written += count
-        }
     }
 }
 

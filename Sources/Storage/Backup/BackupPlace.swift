@@ -1,3 +1,5 @@
+import DunlinFiles
+
 #if canImport(Glibc)
 import Glibc
 #elseif canImport(Musl)
@@ -45,10 +47,12 @@ struct BackupPlace {
 
     /// Gives the complete copy its final name.
     func finish() throws {
-        guard rename(self.draft, self.path) == 0 else {
-            throw BackupError("cannot rename the finished backup to \(self.path): \(DataBackup.reason)")
+        do throws(SystemCallError) {
+            try DurableFile.move(self.draft, to: self.path)
+        } catch {
+            throw BackupError("cannot rename the finished backup to \(self.path): \(error.description)")
         }
-        FileCopy.synchroniseNames(self.path + "/..")
+        DurableFile.syncDirectoryIfPossible(self.path + "/..")
     }
 
     /// Removes an incomplete copy.

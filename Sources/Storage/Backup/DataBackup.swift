@@ -1,3 +1,5 @@
+import DunlinFiles
+
 #if canImport(Glibc)
 import Glibc
 #elseif canImport(Musl)
@@ -51,7 +53,7 @@ package struct DataBackup: Sendable, Equatable {
             for name in others {
                 bytes += try FileCopy.copy("\(directory)/\(name)", to: "\(place.draft)/\(name)")
             }
-            FileCopy.synchroniseNames(place.draft)
+            DurableFile.syncDirectoryIfPossible(place.draft)
             try place.finish()
             return DataBackup(path: FileCopy.realPath(place.path) ?? place.path, node: node, bytes: bytes)
         } catch {

@@ -27,7 +27,7 @@ package enum FileCopy {
             guard mkdir(target, 0o700) == 0 else { throw self.failure(target) }
             var bytes = 0
             for name in try self.names(source) { bytes += try self.copy("\(source)/\(name)", to: "\(target)/\(name)") }
-            self.synchroniseNames(target)
+            DurableFile.syncDirectoryIfPossible(target)
             return bytes
         case .typeSymbolicLink?:
             let end = try FileManager.default.destinationOfSymbolicLink(atPath: source)
@@ -53,15 +53,10 @@ package enum FileCopy {
             let count = read(input, &part, part.count)
             guard count >= 0 else { throw self.failure(source) }
             guard count > 0 else { break }
-            var rest = part[..<count]
-            while !rest.isEmpty {
-                let written = rest.withUnsafeBytes { write(output, $0.baseAddress, $0.count) }
-                guard written > 0 else { throw self.failure(target) }
-                rest = rest.dropFirst(written)
-            }
+            try self.naming(target) { try DurableFile.writeAll(part[..<count], to: output) }
             bytes += count
         }
-        guard fsync(output) == 0 else { throw self.failure(target) }
+        try self.naming(target) { try DurableFile.sync(output) }
         return bytes
     }
 
@@ -70,15 +65,8 @@ package enum FileCopy {
         let file = open(path, O_RDONLY | O_CLOEXEC)
         guard file >= 0 else { throw self.failure(path) }
         defer { close(file) }
-        guard fchmod(file, 0o600) == 0, fsync(file) == 0 else { throw self.failure(path) }
-    }
-
-    /// Waits until the names in a directory are on the disk. Some file systems do not support that.
-    package static func synchroniseNames(_ directory: String) {
-        let descriptor = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        guard descriptor >= 0 else { return }
-        fsync(descriptor)
-        close(descriptor)
+        guard fchmod(file, 0o600) == 0 else { throw self.failure(path) }
+        try self.naming(path) { try DurableFile.sync(file) }
     }
 
     static func names(_ directory: String) throws -> [String] {
@@ -105,6 +93,15 @@ package enum FileCopy {
         guard let real = realpath(path, nil) else { return nil }
         defer { free(real) }
         return String(cString: real)
+    }
+
+    /// Runs a step and adds the file's path to its error.
+    private static func naming(_ path: String, _ step: () throws -> Void) throws {
+        do {
+            try step()
+        } catch let error as SystemCallError {
+            throw BackupError("\(path): \(error.description)")
+        }
     }
 
     private static func failure(_ path: String) -> BackupError {

@@ -1,3 +1,5 @@
+import DunlinFiles
+
 #if canImport(Glibc)
 import Glibc
 #elseif canImport(Musl)
@@ -58,15 +60,20 @@ enum DamagedDatabase {
     }
 
     private static func move(_ path: String, to target: String) throws {
-        guard rename(path, target) == 0 else { throw Self.failure() }
+        do throws(SystemCallError) {
+            try DurableFile.move(path, to: target)
+        } catch {
+            throw StorageError.failed(reason: error.description)
+        }
     }
 
     private static func synchroniseNames(_ path: String) throws {
         let parent = path.lastIndex(of: "/").map { String(path[...$0]) } ?? "."
-        let directory = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        guard directory >= 0 else { throw Self.failure() }
-        defer { close(directory) }
-        guard fsync(directory) == 0 else { throw Self.failure() }
+        do throws(SystemCallError) {
+            try DurableFile.syncDirectory(parent)
+        } catch {
+            throw StorageError.failed(reason: error.description)
+        }
     }
 
     private static func failure() -> StorageError { .failed(reason: String(cString: strerror(errno))) }

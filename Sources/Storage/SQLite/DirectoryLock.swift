@@ -1,3 +1,4 @@
+import DunlinFiles
 import Synchronization
 
 #if canImport(Glibc)
@@ -28,7 +29,8 @@ package final class DirectoryLock: Sendable {
         }
         self.directory = directory
         self.state = Mutex(try Self.take(directory))
-        Self.keepName(of: directory)
+        // Otherwise a power loss could remove a new directory with everything in it.
+        DurableFile.syncDirectoryIfPossible(directory + "/..")
     }
 
     private static func take(_ directory: String) throws(StorageError) -> State {
@@ -48,8 +50,10 @@ package final class DirectoryLock: Sendable {
                 throw .notUsable(path: directory, reason: Self.reason(number, directory))
             }
         }
-        guard flock(state.descriptor, LOCK_EX | LOCK_NB) == 0 else {
-            let number = errno
+        do throws(SystemCallError) {
+            try FileLock.acquireNow(state.descriptor, mode: .exclusive)
+        } catch {
+            let number: CInt = error.code
             close(state.descriptor)
             throw number == EWOULDBLOCK
                 ? .inUse(path: directory) : .notUsable(path: directory, reason: Self.reason(number, directory))
@@ -94,22 +98,17 @@ package final class DirectoryLock: Sendable {
         }
         defer { close(descriptor) }
         // A shared lock, so that two checks at the same time do not disturb each other.
-        return flock(descriptor, LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK ? .inUse : .free
+        do throws(SystemCallError) {
+            try FileLock.acquireNow(descriptor, mode: .shared)
+            return .free
+        } catch {
+            return error.code == EWOULDBLOCK ? .inUse : .free
+        }
     }
 
     private static func parent(of directory: String) -> String {
         let names = directory.split(separator: "/").dropLast().joined(separator: "/")
         return directory.hasPrefix("/") ? "/" + names : names.isEmpty ? "." : names
-    }
-
-    /// Waits until the name of a new directory is on the disk. Otherwise a loss of power could remove the directory
-    /// with everything in it.
-    private static func keepName(of directory: String) {
-        let parent = open(directory + "/..", O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        // Without the right to read the parent it cannot be synchronised.
-        guard parent >= 0 else { return }
-        fsync(parent)
-        close(parent)
     }
 
     /// Unlocks the directory.

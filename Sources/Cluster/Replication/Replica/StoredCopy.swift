@@ -105,7 +105,7 @@ struct StoredCopy: Sendable {
 
     /// Makes the folders between the data directory and a replica survive a power loss.
     static func syncPath(to directory: String) {
-        for parent in ["/../../..", "/../..", "/.."] { FileCopy.synchroniseNames(directory + parent) }
+        for parent in ["/../../..", "/../..", "/.."] { DurableFile.syncDirectoryIfPossible(directory + parent) }
     }
 
     /// Opens one that another process has left; nil if it was not begun.
