@@ -1,3 +1,5 @@
+import HeapModule
+
 /// A topic that is removed completely, as its tombstone is over.
 struct RetainedRemoval: Sendable, Equatable {
     var topic: [UInt8]
@@ -19,9 +21,9 @@ struct RetainedState {
     private(set) var byTopic = RetainedIndex()
     private var byHash = RetainedHashIndex()
     /// Messages by expiry.
-    private var expiries = DeadlineHeap()
+    private var expiries: Heap<RetainedDeadline> = Heap()
     /// Tombstones by when they are forgotten.
-    private var tombstones = DeadlineHeap()
+    private var tombstones: Heap<RetainedDeadline> = Heap()
     private(set) var digests = [UInt64](repeating: 0, count: RetainedState.bucketCount)
     /// The same, as nodes with link version 1 compute it.
     private(set) var datedDigests = [UInt64](repeating: 0, count: RetainedState.bucketCount)
@@ -217,18 +219,18 @@ struct RetainedState {
     private mutating func noteDeadline(_ slot: UInt32, _ entry: RetainedEntry) {
         if entry.isTombstone {
             let end = entry.expiryMilliseconds ?? .max
-            self.tombstones.insert(DeadlineHeap.Item(deadline: end, slot: slot, stamp: entry.stamp))
+            self.tombstones.insert(RetainedDeadline(deadline: end, slot: slot, stamp: entry.stamp))
             while self.tombstoneCount > self.limits.countMax, self.tombstones.count > 0 {
                 self.forgetOldestTombstone()
             }
         } else if let expiry = entry.expiryMilliseconds {
-            self.expiries.insert(DeadlineHeap.Item(deadline: expiry, slot: slot, stamp: entry.stamp))
+            self.expiries.insert(RetainedDeadline(deadline: expiry, slot: slot, stamp: entry.stamp))
         }
         self.dropStaleDeadlines()
     }
 
     /// Whether the entry's version that the item was made for is still there.
-    private static func isCurrent(_ item: DeadlineHeap.Item, in slots: [RetainedEntry?], isTombstone: Bool) -> Bool {
+    private static func isCurrent(_ item: RetainedDeadline, in slots: [RetainedEntry?], isTombstone: Bool) -> Bool {
         guard let entry = slots[Int(item.slot)] else {
             return false
         }
@@ -240,12 +242,12 @@ struct RetainedState {
     /// - Returns: false if the limit was reached, so that more may be due.
     mutating func purge(nowMilliseconds: UInt64, limit: Int) -> Bool {
         var remaining = limit
-        while let item = self.expiries.first, item.deadline <= nowMilliseconds {
+        while let item = self.expiries.min, item.deadline <= nowMilliseconds {
             if remaining == 0 {
                 return false
             }
             remaining -= 1
-            self.expiries.removeFirst()
+            _ = self.expiries.popMin()
             guard Self.isCurrent(item, in: self.slots, isTombstone: false) else {
                 continue
             }
@@ -261,7 +263,7 @@ struct RetainedState {
                 self.replace(item.slot, with: entry.makeTombstone(until: end))
             }
         }
-        while let item = self.tombstones.first, item.deadline <= nowMilliseconds {
+        while let item = self.tombstones.min, item.deadline <= nowMilliseconds {
             if remaining == 0 {
                 return false
             }
@@ -272,10 +274,9 @@ struct RetainedState {
     }
 
     private mutating func forgetOldestTombstone() {
-        guard let item = self.tombstones.first else {
+        guard let item = self.tombstones.popMin() else {
             return
         }
-        self.tombstones.removeFirst()
         if Self.isCurrent(item, in: self.slots, isTombstone: true) {
             self.remove(item.slot)
         }
