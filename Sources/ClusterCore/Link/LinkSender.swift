@@ -1,3 +1,4 @@
+import DequeModule
 package import NIOCore
 
 /// The sending end of a message stream: the messages for one peer that are queued, or sent and not acknowledged.
@@ -69,8 +70,10 @@ package struct LinkSender: Sendable {
 
     /// The number of messages that can be dropped: those in unsent batches of QoS 0 alone.
     private var droppableMessages = 0
-    private var unacknowledged = Fifo<Batch>()
-    private var unsent = Fifo<Batch>()
+    private var unacknowledged: Deque<Batch> = Deque()
+    private var unacknowledgedPeak: Int = 0
+    private var unsent: Deque<Batch> = Deque()
+    private var unsentPeak: Int = 0
     private var nextSequence: UInt64 = 1
     private var acknowledged: UInt64 = 0
 
@@ -164,10 +167,11 @@ package struct LinkSender: Sendable {
         if content.sequenced == 0 { self.droppableMessages += content.count }
         let first = content.sequenced > 0 ? self.nextSequence : 0
         self.nextSequence += UInt64(content.sequenced)
-        if !self.unsent.isEmpty, let last = self.unsent.last, Self.canJoin(last, content) {
+        if let last = self.unsent.last, Self.canJoin(last, content) {
             // While the link is down, join small batches to larger ones. That takes less memory and compresses better.
-            self.unsent.last?.content.join(content)
-            self.unsent.last?.takenThrough = self.taken
+            let index: Int = self.unsent.count - 1
+            self.unsent[index].content.join(content)
+            self.unsent[index].takenThrough = self.taken
             return
         }
         if content.sequenced > 0 { self.sequencedBatches += 1 }
@@ -183,7 +187,8 @@ package struct LinkSender: Sendable {
 
     /// The batches of QoS 1 and 2 records that the peer has not acknowledged, in order.
     var heldRecords: [ByteBuffer] {
-        (self.unacknowledged.all + self.unsent.all).filter { $0.content.messages > 0 }.map(\.content.records)
+        let batches: [Batch] = Array(self.unacknowledged) + Array(self.unsent)
+        return batches.filter { $0.content.messages > 0 }.map(\.content.records)
     }
 
     // MARK: Bounds
@@ -252,7 +257,7 @@ package struct LinkSender: Sendable {
             )
         }
         while let batch = self.unsent.first, batch.wasSent, batch.last <= peerSequence {
-            _ = self.unsent.popFirst()
+            _ = self.unsent.popFirst(trackingPeak: &self.unsentPeak)
             self.lastSentSequence = batch.last
             self.counters.acknowledged += batch.content.messages
             self.release(batch)
@@ -265,7 +270,7 @@ package struct LinkSender: Sendable {
 
     /// The next batch to send on this connection.
     package mutating func next() -> RecordBatch? {
-        guard var batch = self.unsent.popFirst() else { return nil }
+        guard var batch = self.unsent.popFirst(trackingPeak: &self.unsentPeak) else { return nil }
         if batch.wasSent {
             self.counters.resent += batch.content.messages
         } else {
@@ -284,7 +289,7 @@ package struct LinkSender: Sendable {
     /// The peer has taken in everything up to `sequence`.
     package mutating func onAcknowledged(_ sequence: UInt64) throws(LinkError) {
         while let batch = self.unacknowledged.first, batch.last <= sequence {
-            _ = self.unacknowledged.popFirst()
+            _ = self.unacknowledged.popFirst(trackingPeak: &self.unacknowledgedPeak)
             self.acknowledged = batch.last
             self.counters.acknowledged += batch.content.messages
             self.release(batch)
@@ -303,7 +308,7 @@ package struct LinkSender: Sendable {
     /// The connection is gone. Unacknowledged batches will be sent again, before all others.
     package mutating func onDisconnected() {
         if let oldest = self.unacknowledged.first { self.lastSentSequence = oldest.first - 1 }
-        self.unsent.prepend(self.unacknowledged.all)
+        self.unsent.prepend(contentsOf: self.unacknowledged)
         self.unacknowledged.removeAll()
     }
 
@@ -317,7 +322,7 @@ package struct LinkSender: Sendable {
         self.nextSequence = 1
         self.lastSentSequence = 0
         self.acknowledged = 0
-        let batches = self.unsent.all
+        let batches: Deque<Batch> = self.unsent
         self.unsent.removeAll()
         for var batch in batches {
             batch.wasSent = false
@@ -331,7 +336,7 @@ package struct LinkSender: Sendable {
     /// kept for it.
     package mutating func onPeerAway() {
         self.onDisconnected()
-        let batches = self.unsent.all
+        let batches: Deque<Batch> = self.unsent
         self.unsent.removeAll()
         for var batch in batches {
             if batch.content.sequenced > 0 {
@@ -359,7 +364,7 @@ package struct LinkSender: Sendable {
         where isWanted: (ByteBuffer) -> Bool = { _ in true }
     ) throws(LinkError) -> ByteBuffer {
         var shares = ByteBuffer()
-        let batches = self.unsent.all
+        let batches: Deque<Batch> = self.unsent
         self.unsent.removeAll()
         for var batch in batches {
             guard !batch.content.isControl else {
@@ -409,7 +414,7 @@ package struct LinkSender: Sendable {
     package mutating func onPeerGone() -> Int {
         self.onDisconnected()
         var lost = 0
-        while let batch = self.unsent.popFirst() {
+        while let batch = self.unsent.popFirst(trackingPeak: &self.unsentPeak) {
             lost += Int(batch.content.messages) - batch.nobodys
             self.counters.droppedAtMostOnce += UInt64(batch.content.count - batch.content.sequenced)
             self.release(batch)

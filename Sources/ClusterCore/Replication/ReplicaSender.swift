@@ -1,3 +1,4 @@
+import DequeModule
 package import LocalBroker
 package import NIOCore
 
@@ -74,7 +75,8 @@ package struct ReplicaSender: Sendable {
     package private(set) var unconfirmedBytes = 0
 
     private let limits: Limits
-    private var unconfirmed = Fifo<Unconfirmed>()
+    private var unconfirmed: Deque<Unconfirmed> = Deque()
+    private var unconfirmedPeak: Int = 0
     /// What the backup has when everything is confirmed.
     private var last: CopyPosition
     private var cursor: CopyCursor
@@ -221,12 +223,12 @@ package struct ReplicaSender: Sendable {
         self.confirm(held, now)
         if self.unconfirmed.isEmpty { self.waitingSince = nil }
         self.lastSent = now
-        return self.unconfirmed.all.flatMap { self.frames(of: $0.copy) } + self.goOn()
+        return self.unconfirmed.flatMap { self.frames(of: $0.copy) } + self.goOn()
     }
 
     private mutating func confirm(_ position: CopyPosition, _ now: NIODeadline) {
         while let first = self.unconfirmed.first, first.position <= position {
-            _ = self.unconfirmed.popFirst()
+            _ = self.unconfirmed.popFirst(trackingPeak: &self.unconfirmedPeak)
             self.unconfirmedBytes -= first.bytes
             if first.copy.page?.isLast == true {
                 self.phase = .inStep
