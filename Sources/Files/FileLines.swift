@@ -3,18 +3,18 @@
 /// Works on UTF-8 bytes, because splitting a large file into strings takes many times its size. Line endings and
 /// whitespace are those of Unicode.
 package struct FileLines: Sequence, IteratorProtocol {
-    struct Line {
+    package struct Line {
         /// Counted from 1.
-        let number: Int
+        package let number: Int
         /// The line without its ending. The indices are offsets in the text.
-        let bytes: ArraySlice<UInt8>
+        package let bytes: ArraySlice<UInt8>
         /// The offset of the following line.
-        let end: Int
+        package let end: Int
 
         /// User names and topic filters are limited to 64 KiB, so no valid line is this long.
         private static let bytesMax: Int = 256 * 1024
 
-        func checkLength() throws(AccessFileError) {
+        package func checkLength() throws(AccessFileError) {
             guard self.bytes.count > Self.bytesMax else { return }
             throw AccessFileError(line: self.number, "the line is longer than \(Self.bytesMax) bytes")
         }

@@ -29,7 +29,7 @@ package enum FileText {
     }
 
     /// Whether there is no sign of UTF-16 or of a byte order mark, which may also be in the middle.
-    static func isUnmarked(_ bytes: [UInt8]) -> Bool { !bytes.contains(0) && !bytes.contains(0xEF) }
+    package static func isUnmarked(_ bytes: [UInt8]) -> Bool { !bytes.contains(0) && !bytes.contains(0xEF) }
 
     /// Returns nil if the number of damaged bytes reaches the limit.
     private static func decode(_ bytes: [UInt8], damageLimit: Int) -> String? {

@@ -1,4 +1,4 @@
-import NIOSSL
+package import NIOSSL
 
 /// The fields of a certificate that identify its subject and link it to its issuer.
 ///

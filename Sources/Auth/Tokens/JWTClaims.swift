@@ -1,5 +1,5 @@
 import DunlinFiles
-import JWTKit
+package import JWTKit
 import Support
 
 /// The claims of a token, whatever they are.
@@ -8,7 +8,7 @@ package struct JWTClaims: JWTPayload {
 
     init(_ values: [String: JWTClaimValue]) { self.values = values }
 
-    init(from decoder: any Decoder) throws {
+    package init(from decoder: any Decoder) throws {
         self.values = try decoder.singleValueContainer().decode([String: JWTClaimValue].self)
     }
 
@@ -115,7 +115,7 @@ package enum JWTClaimValue: Codable, Hashable, Sendable {
     case array([JWTClaimValue])
     case object([String: JWTClaimValue])
 
-    init(from decoder: any Decoder) throws {
+    package init(from decoder: any Decoder) throws {
         let container = try decoder.singleValueContainer()
         // Each attempt fails for a value of another type.
         if container.decodeNil() {

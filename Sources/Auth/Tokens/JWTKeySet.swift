@@ -1,7 +1,7 @@
 import Crypto
-import DunlinFiles
-import JWTKit
-import Logging
+package import DunlinFiles
+package import JWTKit
+package import Logging
 import Support
 
 #if canImport(FoundationEssentials)
