@@ -1,7 +1,8 @@
 import ArgumentParser
-import Dunlin
 import DunlinClient
 import Logging
+import Protocol
+import Support
 
 #if canImport(Glibc)
 import Glibc

@@ -1,7 +1,7 @@
-import Dunlin
-import DunlinControl
 import NIOCore
 import NIOPosix
+import Protocol
+import Support
 
 #if canImport(Glibc)
 import Glibc

@@ -1,4 +1,4 @@
-import ArgumentParser
+package import ArgumentParser
 import Support
 
 #if canImport(Glibc)
@@ -9,12 +9,15 @@ import Darwin
 
 /// The commands that are clients. They have mosquitto's flags, like `-h` for the host, and its exit status for mistakes; and they
 /// begin without reading the settings of a node.
-struct MessageCommand {
+package struct MessageCommand {
+    /// The client commands, for the program's help and shell completion.
+    package static var all: [any ParsableCommand.Type] { [PubCommand.self, SubCommand.self, RRCommand.self] }
+
     private let type: any AsyncParsableCommand.Type
 
     /// - Parameter name: the first argument.
     /// - Returns: nil if it is none of them.
-    init?(_ name: String?) {
+    package init?(_ name: String?) {
         switch name {
         case "pub": self.type = PubCommand.self
         case "sub": self.type = SubCommand.self
@@ -23,7 +26,7 @@ struct MessageCommand {
         }
     }
 
-    func main() async {
+    package func main() async {
         let file: OptionFile? = OptionFile(command: self.type.configuration.commandName ?? "")
         do {
             let options: [MessageOption] = MessageOption.group(Array(try ProcessArguments.readBytes().dropFirst()))

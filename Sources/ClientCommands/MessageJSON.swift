@@ -1,5 +1,5 @@
-import Dunlin
 import NIOCore
+import Protocol
 
 /// A message as JSON, with the names that mosquitto gives its parts: `%j` and `%J` of `-F`.
 struct MessageJSON {

@@ -1,6 +1,7 @@
 import ArgumentParser
-import Dunlin
 import DunlinClient
+import Protocol
+import Support
 import Synchronization
 import UnixSignals
 

@@ -1,15 +1,15 @@
-import ArgumentParser
-import Dunlin
+package import ArgumentParser
 import DunlinClient
+package import Protocol
 import Support
 
 /// 0, 1 or 2.
-enum MessageQoS: String, ExpressibleByArgument, CaseIterable {
+package enum MessageQoS: String, ExpressibleByArgument, CaseIterable, Sendable {
     case zero = "0"
     case one = "1"
     case two = "2"
 
-    var qos: QoS {
+    package var qos: QoS {
         switch self {
         case .zero: .atMostOnce
         case .one: .atLeastOnce

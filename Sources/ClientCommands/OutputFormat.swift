@@ -1,5 +1,5 @@
-import Dunlin
 import NIOCore
+import Protocol
 
 /// What `-F` describes, in mosquitto's language: `%` begins a part of the message, `@` one of the time, `\` a character.
 struct OutputFormat: Equatable {

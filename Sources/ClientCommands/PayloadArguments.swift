@@ -1,6 +1,4 @@
 import ArgumentParser
-import Dunlin
-import DunlinControl
 import DunlinFiles
 import NIOCore
 import Support

@@ -1,5 +1,5 @@
-import Dunlin
 import DunlinClient
+import Protocol
 
 #if canImport(Glibc)
 import Glibc

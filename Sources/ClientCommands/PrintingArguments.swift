@@ -1,8 +1,8 @@
 import ArgumentParser
-import Dunlin
 import DunlinClient
-import DunlinControl
 import NIOCore
+import Protocol
+import Support
 
 #if canImport(Glibc)
 import Glibc

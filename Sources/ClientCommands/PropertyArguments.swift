@@ -1,5 +1,5 @@
 import ArgumentParser
-import Dunlin
+import Protocol
 import Support
 
 /// The properties that `-D` sets: a packet, a property and its value, as in `-D publish content-type json`. A user property has a

@@ -1,6 +1,6 @@
 import ArgumentParser
-import Dunlin
 import DunlinClient
+import Protocol
 import Support
 
 /// `node pub`: publishes messages, with the flags of `mosquitto_pub`.

@@ -1,6 +1,6 @@
 import ArgumentParser
-import Dunlin
 import DunlinClient
+import Protocol
 import Support
 
 /// `node rr`: sends a request and prints the answer, with the flags of `mosquitto_rr`.

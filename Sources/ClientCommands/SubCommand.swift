@@ -1,6 +1,6 @@
 import ArgumentParser
-import Dunlin
 import DunlinClient
+import Protocol
 import Support
 
 /// `node sub`: prints messages, with the flags of `mosquitto_sub`.

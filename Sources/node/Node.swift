@@ -1,7 +1,8 @@
 import ArgumentParser
 import Dunlin
-import DunlinControl
+import DunlinClientCommands
 import Logging
+import Support
 
 #if canImport(Glibc)
 import Glibc
@@ -28,13 +29,16 @@ struct Node: AsyncParsableCommand {
             which override the file. The config command prints the effective settings.
             """,
         version: BrokerVersion.current,
-        subcommands: [
+        subcommands: Node.administrationCommands + MessageCommand.all
+    )
+
+    private static var administrationCommands: [any ParsableCommand.Type] {
+        [
             ConfigCommand.self, MembersCommand.self, StatusCommand.self, ClientsCommand.self, TopCommand.self,
             TraceCommand.self, CheckCommand.self, DrainCommand.self, ForgetCommand.self, BackupCommand.self,
-            PasswdCommand.self, KeyCommand.self, TokenCommand.self, ConsoleCommand.self, PubCommand.self,
-            SubCommand.self, RRCommand.self,
+            PasswdCommand.self, KeyCommand.self, TokenCommand.self, ConsoleCommand.self,
         ]
-    )
+    }
 
     /// Declared only so that they are checked. `run` combines them with the file and the environment.
     @OptionGroup var options: NodeOptions
@@ -103,18 +107,5 @@ struct Node: AsyncParsableCommand {
         case .json: Output.write(JSONLogHandler.line(level: .critical, message: text), to: STDERR_FILENO)
         }
         return .failure
-    }
-}
-
-/// Writes whole texts to standard output or standard error, at once and unbuffered.
-enum Output {
-    static func write(_ text: String, to descriptor: Int32) {
-        var rest = Array(text.utf8)[...]
-        while !rest.isEmpty {
-            let count = rest.withUnsafeBytes { Platform.write(descriptor, $0.baseAddress, $0.count) }
-            // Nobody is reading any more, so nothing can be reported.
-            guard count > 0 else { return }
-            rest = rest.dropFirst(count)
-        }
     }
 }

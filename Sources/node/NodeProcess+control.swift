@@ -1,5 +1,6 @@
 import Cluster
 import Dunlin
+import DunlinClientCommands
 import DunlinConsole
 import DunlinControl
 import Gossip

@@ -1,10 +1,12 @@
 import Cluster
 import Dunlin
+import DunlinClientCommands
 import DunlinConsole
 import DunlinControl
 import Gossip
 import Logging
 import ServiceLifecycle
+import Support
 import UnixSignals
 
 #if canImport(Glibc)

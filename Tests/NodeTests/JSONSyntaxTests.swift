@@ -1,6 +1,6 @@
 import Testing
 
-@testable import node
+@testable import DunlinClientCommands
 
 @Suite("Payloads that are to be JSON")
 struct JSONSyntaxTests {

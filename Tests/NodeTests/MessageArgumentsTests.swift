@@ -1,9 +1,9 @@
 import ArgumentParser
-import Dunlin
 import DunlinClient
+import Protocol
 import Testing
 
-@testable import node
+@testable import DunlinClientCommands
 
 @Suite("The arguments of node pub, sub and rr")
 struct MessageArgumentsTests {

@@ -1,9 +1,9 @@
-import Dunlin
 import Foundation
 import NIOCore
+import Protocol
 import Testing
 
-@testable import node
+@testable import DunlinClientCommands
 
 @Suite("How node sub prints messages")
 struct MessageOutputTests {

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import node
+@testable import DunlinClientCommands
 
 @Suite("The arguments of the process")
 struct ProcessArgumentsTests {

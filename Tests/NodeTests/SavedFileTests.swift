@@ -1,3 +1,4 @@
+import DunlinClientCommands
 import Foundation
 import Gossip
 import LocalBroker

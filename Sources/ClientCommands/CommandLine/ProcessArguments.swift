@@ -1,4 +1,5 @@
 import ArgumentParser
+import Support
 
 #if canImport(Glibc)
 import Glibc
@@ -11,11 +12,11 @@ import Darwin
 /// On Linux the Swift runtime searches for it beside the environment. If a preloaded library has set a variable, as
 /// monitoring agents do, it finds nothing or something wrong there. A node would then start without its flags, and
 /// without its password file it would admit everybody.
-enum ProcessArguments {
+package enum ProcessArguments {
     /// The words after the program's name.
     ///
     /// - Throws: the exit status 1, after a message, if they cannot be determined.
-    static func read() throws -> [String] {
+    package static func read() throws -> [String] {
         guard let words = Self.known else {
             let reason =
                 Self.kernel.isEmpty
@@ -28,7 +29,7 @@ enum ProcessArguments {
     }
 
     /// The first word after the program's name, if it is known.
-    static var first: String? { Self.known?.dropFirst().first }
+    package static var first: String? { Self.known?.dropFirst().first }
 
     /// The same words as `read` returns, without replacing bytes that are not valid UTF-8.
     static func readBytes() throws -> [[UInt8]] {

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Dunlin
+import DunlinClientCommands
 import DunlinControl
 import Support
 

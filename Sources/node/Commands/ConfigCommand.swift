@@ -1,5 +1,7 @@
 import ArgumentParser
 import Dunlin
+import DunlinClientCommands
+import Support
 
 #if canImport(Glibc)
 import Glibc

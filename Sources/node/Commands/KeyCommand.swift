@@ -3,6 +3,7 @@ import Dunlin
 import DunlinControl
 import Gossip
 import NIOCore
+import Support
 
 #if canImport(Glibc)
 import Glibc

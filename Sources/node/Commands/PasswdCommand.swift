@@ -1,5 +1,6 @@
 import ArgumentParser
 import Dunlin
+import Support
 
 #if canImport(Glibc)
 import Glibc

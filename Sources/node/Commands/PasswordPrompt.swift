@@ -1,3 +1,5 @@
+import Support
+
 #if canImport(Glibc)
 import Dunlin
 import Glibc

@@ -1,6 +1,7 @@
 import ArgumentParser
 import DunlinControl
 import NIOCore
+import Support
 
 #if canImport(Glibc)
 import Glibc

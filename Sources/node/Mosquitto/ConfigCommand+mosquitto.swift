@@ -1,4 +1,6 @@
 import Dunlin
+import DunlinClientCommands
+import Support
 
 #if canImport(FoundationEssentials)
 import FoundationEssentials

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Dunlin
+import DunlinClientCommands
 
 /// Who may connect, and what they may do.
 struct AccessOptions: ParsableArguments {

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Dunlin
+import DunlinClientCommands
 
 /// What clients are served, and how they are named. A listener of the settings file may have other values.
 struct ClientOptions: ParsableArguments {

@@ -1,4 +1,5 @@
 import Dunlin
+import DunlinClientCommands
 
 extension NodeOptions {
     /// The listeners that have flags.

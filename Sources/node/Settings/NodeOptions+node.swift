@@ -1,4 +1,5 @@
 import Dunlin
+import DunlinClientCommands
 import Support
 
 extension NodeOptions {

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Dunlin
+import DunlinClientCommands
 import DunlinConsole
 import Gossip
 import Support

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Dunlin
+import DunlinClientCommands
 import Logging
 import Support
 
@@ -178,20 +179,8 @@ enum Duration: SettingValue, Equatable {
     }
 }
 
-/// A file that the node reads.
-struct FilePath: SettingValue, Equatable {
-    var path: String
-
-    static let valid = "a path, such as /etc/dunlin/file"
-
-    init?(argument: String) {
-        guard !argument.isEmpty else { return nil }
-        self.path = argument
-    }
-
-    var defaultValueDescription: String { self.path }
-
-    static var defaultCompletionKind: CompletionKind { .file() }
+extension FilePath: SettingValue {
+    static let valid: String = "a path, such as /etc/dunlin/file"
 }
 
 /// Parsers for numbers with a range, which their errors name.

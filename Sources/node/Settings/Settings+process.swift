@@ -1,4 +1,5 @@
 import ArgumentParser
+import DunlinClientCommands
 import Support
 
 #if canImport(FoundationEssentials)

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Dunlin
+import DunlinClientCommands
 
 /// The certificates for all listeners with TLS.
 struct TLSOptions: ParsableArguments {
