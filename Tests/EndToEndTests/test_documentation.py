@@ -20,7 +20,8 @@ def source_files(*folders):
     return [path for folder in folders for path in (ROOT / folder).rglob("*.swift")]
 
 
-SOURCES = source_files("Sources/Protocol", "Sources/LocalBroker", "Sources/Cluster", "Sources/node")
+FOLDERS = ("Protocol", "Files", "Storage", "Auth", "LocalBroker", "ClusterCore", "Cluster", "ClientCommands", "node")
+SOURCES = source_files(*(f"Sources/{folder}" for folder in FOLDERS))
 TESTS = {}
 for path in [*source_files("Tests"), *(ROOT / "Tests/EndToEndTests").glob("*.py")]:
     # Two modules may have a file of the same name.

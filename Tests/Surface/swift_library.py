@@ -4,16 +4,9 @@ import re
 from pathlib import Path
 
 from surface import Surface
-from swift_source import TYPES, Declaration, closing, declarations, split
+from swift_source import TYPES, Declaration, closing, declarations, reexports, split
 
-# With their folders below `Sources`.
-MODULES = {
-    "Protocol": "Protocol",
-    "LocalBroker": "LocalBroker",
-    "Dunlin": "Dunlin",
-    "DunlinClient": "Client",
-    "DunlinConsole": "Console",
-}
+MODULES: tuple[str, ...] = ("Protocol", "LocalBroker", "Dunlin", "DunlinClient", "DunlinConsole")
 
 # What conforms to the first does so to the others, whether it says so or not.
 IMPLIED = {
@@ -27,10 +20,18 @@ IMPLIED = {
 def library(sources: Path) -> Surface:
     """The surface of all modules below a folder `Sources`."""
     surface: Surface = {}
-    for module, folder in MODULES.items():
-        texts = [path.read_text() for path in sorted((sources / folder).rglob("*.swift"))]
-        surface |= public_surface(module, texts)
+    for module in MODULES:
+        surface |= public_surface(module, _exported_texts(sources, module))
     return surface
+
+
+def _exported_texts(sources: Path, module: str) -> list[str]:
+    """The files of a module and of the modules that it re-exports, except those listed under their own names."""
+    folder: Path = sources / (module.removeprefix("Dunlin") or module)
+    texts: list[str] = [path.read_text() for path in sorted(folder.rglob("*.swift"))]
+    for other in sorted(reexports(texts).difference(MODULES)):
+        texts += _exported_texts(sources, other)
+    return texts
 
 
 def public_surface(module: str, texts: list[str]) -> Surface:

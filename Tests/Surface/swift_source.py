@@ -17,6 +17,8 @@ HEAD = re.compile(
 )
 # An attribute, with brackets that hold brackets once, or a directive.
 PREFIX = re.compile(r"@[\w.]+(?:\((?:[^()]|\([^()]*\))*\))?|#[^\n]*")
+# A re-export of a whole module, as opposed to one of its declarations.
+REEXPORT: re.Pattern[str] = re.compile(r"@_exported\s+(?:public\s+)?import\s+(\w+)\s*$", re.MULTILINE)
 # A line that begins or ends like this belongs to the one before or after it.
 GOES_ON_WITH = re.compile(r"\s*(?:where\b|throws\b|async\b|->|[{.?:]|&&|\|\||[+-] )")
 GOES_ON_AFTER = ("=", ",", ":", "->", "&&", "||", "+", "-")
@@ -78,6 +80,11 @@ def declarations(texts: Iterable[str]) -> list[Declaration]:
     """All declarations in the texts of some files, outside of functions."""
     sources = [_strip(text) for text in texts]
     return [found for source in sources for found in _declarations(source, source.text, _Scope())]
+
+
+def reexports(texts: Iterable[str]) -> set[str]:
+    """The modules that these files re-export."""
+    return {module for text in texts if "@_exported" in text for module in REEXPORT.findall(_strip(text).text)}
 
 
 def split(text: str, separator: str = ",") -> list[str]:
