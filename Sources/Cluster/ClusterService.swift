@@ -33,15 +33,19 @@ package final class ClusterService: Sendable {
     final class Links {
         let host: ClusterHost
         let hub: LinkHub
+        let failover: FailoverCoordinator
+        let requests: PeerRequests
         /// Nil until the links are there.
         var takeover: TakeoverShell?
         /// Nil without replicas.
         var backups: BackupShell?
         var succession: Succession?
 
-        init(host: ClusterHost, hub: LinkHub) {
+        init(host: ClusterHost, hub: LinkHub, failover: FailoverCoordinator, requests: PeerRequests) {
             self.host = host
             self.hub = hub
+            self.failover = failover
+            self.requests = requests
         }
     }
 
@@ -174,9 +178,10 @@ package final class ClusterService: Sendable {
             transport: transport,
             generator: generator
         )
+        let (failover, requests): (FailoverCoordinator, PeerRequests) = Self.installDelegates(on: hub)
         for position in broker.peerPositions { hub.restore(position) }
-        hub.failover.firstWords = configuration.lastBootEpoch.map { FirstWords(bootEpoch: $0) }
-        let links = NIOLoopBound(Links(host: host, hub: hub), eventLoop: loop)
+        failover.firstWords = configuration.lastBootEpoch.map { FirstWords(bootEpoch: $0) }
+        let links = NIOLoopBound(Links(host: host, hub: hub, failover: failover, requests: requests), eventLoop: loop)
         let routes = RouteObserver(loop: loop, links: links)
         var settings = TakeoverCore.Settings()
         settings.ownerTimeout = configuration.verdictTimeout
@@ -185,19 +190,32 @@ package final class ClusterService: Sendable {
             name: configuration.name,
             broker: broker,
             hub: hub,
+            failover: failover,
             logger: configuration.logger,
             settings: settings,
             routes: routes
         )
         links.value.takeover = takeover
         hub.observer = takeover
-        hub.failover.broker = broker
-        hub.failover.isMerging = { [weak takeover] in takeover?.isMerging ?? false }
+        failover.observer = takeover
+        failover.broker = broker
+        failover.isMerging = { [weak takeover] in takeover?.isMerging ?? false }
         host.onFirstPeer = { [unowned hub] in
             hub.ownTableChanged(broker.observe(routes).map(TableChange.init))
             broker.setSessionClaims(ClaimForwarder(loop: loop, shell: NIOLoopBound(takeover, eventLoop: loop)))
         }
         return links
+    }
+
+    /// Creates the delegates that every node's transport has, with or without replication. The hub retains them.
+    static func installDelegates(on hub: LinkHub) -> (FailoverCoordinator, PeerRequests) {
+        let failover: FailoverCoordinator = FailoverCoordinator(hub)
+        let requests: PeerRequests = PeerRequests(hub: hub, failover: failover)
+        hub.admission = failover
+        hub.lifecycle = failover
+        hub.routePolicy = failover
+        hub.requestHandler = requests
+        return (failover, requests)
     }
 
     /// Tells this ring of members that are proven dead from now on.
@@ -229,13 +247,13 @@ package final class ClusterService: Sendable {
     ) async -> LinkHello.Successor? {
         // Fails only if the loop is gone.
         (try? await self.loop.flatSubmit {
-            self.state.value.hub.failover.whenFirstWords(within: timeout, orAloneFor: patience)
+            self.state.value.failover.whenFirstWords(within: timeout, orAloneFor: patience)
         }.get()) ?? nil
     }
 
     /// Opens and accepts links from now on, if they have waited for the broker's sessions.
     package func beginLinks() {
-        self.loop.execute { self.state.value.hub.failover.beginLinks() }
+        self.loop.execute { self.state.value.failover.beginLinks() }
     }
 
     /// Waits until the broker has the subscriptions and retained messages of all members found so far, so that the
@@ -256,7 +274,7 @@ package final class ClusterService: Sendable {
     /// Has `firstSync` return at once, as the node is not going to serve clients.
     package func endFirstSync() {
         self.loop.execute {
-            self.state.value.hub.failover.finishFirstWords()
+            self.state.value.failover.finishFirstWords()
             self.state.value.hub.finishFirstSync(false)
             self.state.value.hub.isStartAbandoned = true
         }
@@ -273,7 +291,7 @@ package final class ClusterService: Sendable {
     package func onMembership(_ event: MembershipEvent) {
         self.loop.execute {
             self.state.value.backups?.noteTags(event)
-            self.state.value.hub.onMembership(event)
+            self.state.value.onMembership(event)
             self.state.value.backups?.updateMembers()
         }
     }
@@ -299,7 +317,7 @@ package final class ClusterService: Sendable {
     }
 }
 
-extension LinkHub {
+extension ClusterService.Links {
     fileprivate func onMembership(_ event: MembershipEvent) {
         switch event {
         case .joined(let member), .updated(let member):
@@ -308,14 +326,14 @@ extension LinkHub {
             // A suspect stays a member until it is declared dead. Its link notices soon enough if it does not answer.
             break
         case .failed(let member):
-            self.memberFailed(name: member.name, epoch: member.bootEpoch ?? .max)
+            self.hub.memberFailed(name: member.name, epoch: member.bootEpoch ?? .max)
         case .left(let member):
-            self.memberGone(name: member.name, epoch: member.bootEpoch ?? .max, hasLeft: true)
+            self.hub.memberGone(name: member.name, epoch: member.bootEpoch ?? .max, hasLeft: true)
         case .replaced(let old, let new):
-            self.memberGone(name: old.name, epoch: old.bootEpoch ?? .max)
+            self.hub.memberGone(name: old.name, epoch: old.bootEpoch ?? .max)
             self.onAlive(new)
         case .renumbered(let epoch):
-            self.renumber(epoch: epoch)
+            self.hub.renumber(epoch: epoch)
         }
     }
 
@@ -325,9 +343,9 @@ extension LinkHub {
         guard let epoch = member.bootEpoch, let port = member.tags[ClusterService.linkTag].flatMap(UInt16.init),
             port > 0,
             let address = try? SocketAddress(ipAddress: member.address, port: Int(port))
-        else { return self.memberGone(name: member.name, epoch: member.bootEpoch ?? .max) }
+        else { return self.hub.memberGone(name: member.name, epoch: member.bootEpoch ?? .max) }
         if member.tags[ReplicaConfiguration.countTag] != nil { self.failover.broker?.enableReconciliation() }
-        self.memberAlive(name: member.name, epoch: epoch, address: address)
+        self.hub.memberAlive(name: member.name, epoch: epoch, address: address)
     }
 }
 

@@ -116,7 +116,7 @@ extension ClusterSimulation {
         var left = packets
         self.network.onPacketBetweenNodes = { [unowned self] in
             left -= 1
-            self.wasSuccessionOver = !self.isBusy || backup.process?.hub.failover.hasSuccessor(owner) == true
+            self.wasSuccessionOver = !self.isBusy || backup.process?.failover.hasSuccessor(owner) == true
             guard left <= 0 || self.wasSuccessionOver else { return }
             self.network.onPacketBetweenNodes = nil
             self.time.plan(inMilliseconds: 0) { if self.isBusy { self.end(backup, isTold: true) } }

@@ -109,7 +109,7 @@ extension ClusterSimulation {
         self.wait("all messages are acknowledged") { !publisher.hasUnacknowledged }
         // Without the backlog, only the provisional session has the messages.
         if let process = roles.backup.process {
-            self.time.plan(at: self.time.now, on: process.loop) { process.hub.failover.forget(roles.owner.name) }
+            self.time.plan(at: self.time.now, on: process.loop) { process.failover.forget(roles.owner.name) }
         }
         self.runWhileSound(milliseconds: 2_000)
         self.healPartition()

@@ -51,7 +51,7 @@ extension ClusterSimulation {
         self.network.cut(roles.backup.site, roles.third.site)
         self.end(roles.owner, isTold: true)
         self.send(3, by: publisher)
-        self.wait("the replica is promoted") { roles.backup.process?.hub.failover.standIns.isEmpty == false }
+        self.wait("the replica is promoted") { roles.backup.process?.failover.standIns.isEmpty == false }
         if script == .restartBeforeLink {
             self.start(roles.owner)
         } else {

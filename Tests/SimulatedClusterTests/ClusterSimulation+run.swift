@@ -218,7 +218,7 @@ extension ClusterSimulation {
         // Routes are kept for a host that may return, until the operator runs `node forget`.
         for process in self.living.compactMap(\.process) {
             for name in self.nodes.filter(\.isRetired).map(\.name) {
-                self.time.plan(at: self.time.now, on: process.loop) { process.hub.failover.forget(name) }
+                self.time.plan(at: self.time.now, on: process.loop) { process.failover.forget(name) }
             }
         }
         self.run(milliseconds: 2_000)

@@ -147,7 +147,7 @@ extension ClusterSimulation {
             self.backup(of: owner) != nil && second.process?.hub.isInStep == true
         }
         // A real node takes time to open a copy. If it is alone then and has not begun, its clients do not wait.
-        if second.process?.hub.failover.hasCopies(owner.name) != true {
+        if second.process?.failover.hasCopies(owner.name) != true {
             self.breaks("the backup has not begun with copies")
         }
         self.end(owner, isTold: true)

@@ -263,8 +263,8 @@ final class ClusterSimulation: @unchecked Sendable {
         !self.network.silent.isEmpty
             || self.ledger.deaths.values.contains { self.time.now - $0 < 3_000_000_000 }
             || self.living.contains { node in
-                guard let hub = node.process?.hub else { return true }
-                return hub.failover.lacksBackup() || hub.failover.standIns.values.contains { !$0.isOver }
+                guard let failover = node.process?.failover else { return true }
+                return failover.lacksBackup() || failover.standIns.values.contains { !$0.isOver }
             }
     }
 

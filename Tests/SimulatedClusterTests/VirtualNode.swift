@@ -64,6 +64,7 @@ final class VirtualNode: @unchecked Sendable {
         }
 
         var hub: LinkHub { self.links.hub }
+        var failover: FailoverCoordinator { self.links.failover }
     }
 
     init(index: Int, hasDisk: Bool, simulation: ClusterSimulation) {
@@ -234,7 +235,7 @@ final class VirtualNode: @unchecked Sendable {
         }
         let serve = { Self.awaitCluster(service, loop, executor, then: accept) }
         if broker.hasHadCopies {
-            self.loadSessions(of: broker, links.value.hub, loop, executor, then: serve)
+            self.loadSessions(of: broker, links, loop, executor, then: serve)
         } else {
             serve()
         }
@@ -262,14 +263,13 @@ final class VirtualNode: @unchecked Sendable {
     /// With copies, another node may have taken over the sessions that are on the disk.
     private func loadSessions(
         of broker: Broker,
-        _ hub: LinkHub,
+        _ links: NIOLoopBound<ClusterService.Links>,
         _ loop: VirtualLoop,
         _ executor: VirtualExecutor,
         then serve: @escaping () -> Void
     ) {
         let done = NIOLoopBound(serve, eventLoop: loop)
-        let hub = NIOLoopBound(hub, eventLoop: loop)
-        hub.value.failover.whenFirstWords(within: .seconds(2), orAloneFor: nil).whenSuccess { taken in
+        links.value.failover.whenFirstWords(within: .seconds(2), orAloneFor: nil).whenSuccess { taken in
             Task(executorPreference: executor) {
                 do {
                     let goneCount = try await broker.loadSessions(taken: taken?.batch, isOld: taken?.isOld == true)
@@ -281,7 +281,7 @@ final class VirtualNode: @unchecked Sendable {
                     if !loop.isDead { self.simulation.breaks("\(self.name) cannot load its sessions: \(error)") }
                 }
                 guard !loop.isDead else { return }
-                hub.value.failover.beginLinks()
+                links.value.failover.beginLinks()
                 done.value()
             }
         }
@@ -308,8 +308,8 @@ final class VirtualNode: @unchecked Sendable {
         guard let process = self.process else { return }
         process.loop.isDead = true
         if self.disk != nil {
-            let replicas: [any Storage] = process.hub.failover.keeper?.stores.compactMap(\.wholeStorage) ?? []
-            let promoted: [any Storage] = process.hub.failover.succession?.promotedStorages ?? []
+            let replicas: [any Storage] = process.failover.keeper?.stores.compactMap(\.wholeStorage) ?? []
+            let promoted: [any Storage] = process.failover.succession?.promotedStorages ?? []
             self.storedReplicas = replicas + promoted
         }
         self.isServing = false

@@ -14,7 +14,7 @@ extension ClusterService {
         while true {
             // Fails only if the loop is gone, and the links with it.
             let answers = try? await self.loop.flatSubmit {
-                self.state.value.hub.gatherReports(within: Self.answerTimeout)
+                self.state.value.requests.gatherReports(within: Self.answerTimeout)
             }.get()
             check.add(answers ?? [])
             guard !check.findings.isEmpty, NIODeadline.now() < deadline else { return check }

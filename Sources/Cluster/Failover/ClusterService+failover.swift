@@ -9,7 +9,7 @@ extension ClusterService {
     /// accepted.
     package func awaitFailoverRoutes(within timeout: TimeAmount) async {
         guard !self.replicaTags.isEmpty else { return }
-        await self.wait(atMost: timeout) { $0.isStartAbandoned || $0.failover.routesToAllSessions }
+        await self.wait(atMost: timeout) { $0.hub.isStartAbandoned || $0.failover.routesToAllSessions }
         await self.broker.peerRoutesApplied()
     }
 
@@ -18,23 +18,23 @@ extension ClusterService {
         guard !self.replicaTags.isEmpty else { return }
         let start: NIODeadline = self.loop.now
         await self.run {
-            self.state.value.hub.failover.succession?.prepareToLeave()
-            self.state.value.hub.failover.probePeers()
+            self.state.value.failover.succession?.prepareToLeave()
+            self.state.value.failover.probePeers()
         }
         await self.wait(atMost: timeout) { $0.failover.canLeave(probedAt: start) }
     }
 
     /// Treats an unreachable member as dead for good.
     package func forget(member name: String) async {
-        await self.run { self.state.value.hub.failover.forget(name) }
+        await self.run { self.state.value.failover.forget(name) }
     }
 
     /// Returns early if the task is cancelled.
-    func wait(atMost timeout: TimeAmount, until condition: @escaping @Sendable (LinkHub) -> Bool) async {
+    func wait(atMost timeout: TimeAmount, until condition: @escaping @Sendable (Links) -> Bool) async {
         let deadline: NIODeadline = self.loop.now + timeout
         var delay: TimeAmount = .zero
         while !Task.isCancelled, self.loop.now < deadline,
-            await self.run(in: delay, { condition(self.state.value.hub) }) == false
+            await self.run(in: delay, { condition(self.state.value) }) == false
         {
             delay = Self.pollInterval
         }

@@ -1,3 +1,4 @@
+import DequeModule
 import DunlinClusterCore
 import LocalBroker
 import NIOCore
@@ -25,7 +26,7 @@ final class FailoverBacklogs {
 
     private unowned let failover: FailoverCoordinator
     private var hub: LinkHub { self.failover.hub }
-    private var redirections: Fifo<Redirection> = Fifo()
+    private var redirections: Deque<Redirection> = Deque()
     private var incomplete: [Redirection] = []
     private var unsafeCounted: UInt64 = 0
 

@@ -26,13 +26,13 @@ extension FailoverCoordinator {
         case .outdated: return self.dismissStandIns(at: host)
         }
         // It was promoted while its host was unreachable from here, and may have handed over sessions already.
-        if self.hub.peers[host]?.hasToldStandIns == false, self.hub.gone[notice.owner.name]?.isPassedOn == false {
+        if self.hub.peers[host]?.hasAnnouncedState == false, self.hub.gone[notice.owner.name]?.isPassedOn == false {
             self.hub.collect(forGone: notice.owner.name)
             self.backlogs.redirect(self.hub.gone[notice.owner.name]?.sender, of: notice.owner)
         }
         self.core.standIns[notice.owner] = KnownStandIn(notice: notice, host: host)
         self.meetStandIn(of: notice.owner)
-        self.hub.observer?.standInKnown(notice.node.name, of: notice.owner)
+        self.observer?.standInKnown(notice.node.name, of: notice.owner)
     }
 
     /// Tells a member which of its stand-ins are out of date, as soon as there is a link to it: its own may have been quicker.
@@ -83,14 +83,14 @@ extension FailoverCoordinator {
         }
         // The host may hear of the owner's return before this node does. No client must go on with half a session then.
         if !isDone, let gone = self.hub.gone[owner.name], gone.epoch == owner.epoch, gone.isSilent {
-            self.hub.observer?.standInDismissed(node.name)
+            self.observer?.standInDismissed(node.name)
         }
         self.hub.memberGone(name: node.name, epoch: node.epoch, hasLeft: true)
         // Its host may have been taken for gone before.
         self.loseStandIn(node.name)
         if isDone { self.finish(node.name, of: owner, wasLinked: wasLinked) }
         if self.hub.gone[node.name] == nil { self.core.standIns[owner] = nil }
-        if isDone { self.hub.observer?.sessionsMoved(from: owner) } else { self.turnToRival(of: known) }
+        if isDone { self.observer?.sessionsMoved(from: owner) } else { self.turnToRival(of: known) }
     }
 
     /// A promoted replica has handed over all sessions. The last changes of its table may not have arrived, and messages
@@ -116,14 +116,16 @@ extension FailoverCoordinator {
 
     /// Has this node's publishers wait until the sessions of its own stand-in are at nodes with backups, for a bounded time.
     func awaitCopies(of standIn: String) {
-        self.uncopied.insert(standIn)
-        self.hub.loop.assumeIsolated().scheduleTask(in: LinkHub.standInPatience) { [weak self] in
+        self.hub.withheldAcknowledgements.insert(standIn)
+        self.hub.loop.assumeIsolated().scheduleTask(in: Self.standInPatience) { [weak self] in
             self?.onCopied(standIn)
         }
     }
 
     func onCopied(_ standIn: String) {
-        if self.uncopied.remove(standIn) != nil { self.hub.peers[standIn]?.outgoing.reportProgress() }
+        if self.hub.withheldAcknowledgements.remove(standIn) != nil {
+            self.hub.peers[standIn]?.outgoing.reportProgress()
+        }
     }
 
     /// Stand-ins end with the process that they are in.
@@ -167,7 +169,7 @@ extension FailoverCoordinator {
                 self.backlogs.redirect(link.sender, of: owner)
             }
         }
-        self.hub.peers[peer]?.hasToldStandIns = true
+        self.hub.peers[peer]?.hasAnnouncedState = true
     }
 
     /// Whether another member has opened a copy of the owner that is not older than this node's.
@@ -185,7 +187,7 @@ extension FailoverCoordinator {
 
     /// Whether a member that is back has not accepted this node's link yet. Its former sessions may be at a stand-in that is not
     /// known here, and then their routes are still needed.
-    func mayBeTakenOver(_ peer: LinkPeer) -> Bool {
+    func keepsOldRoutes(of peer: LinkPeer) -> Bool {
         peer.outgoing.connects == 0 && peer.outgoing.owner == nil && self.hasCopies(peer.name)
     }
 
@@ -236,7 +238,7 @@ extension FailoverCoordinator {
     var untoldPeers: [NodeID] {
         self.hub.peers.values.filter { peer in
             let hasCopies = (peer.outgoing.feed?.version).map { $0 >= LinkProtocol.copiesSince } ?? true
-            return !peer.hasToldStandIns && hasCopies && !self.isStandIn(peer.name)
+            return !peer.hasAnnouncedState && hasCopies && !self.isStandIn(peer.name)
         }.map { NodeID(name: $0.name, epoch: $0.epoch) }
     }
 
@@ -277,7 +279,7 @@ extension FailoverCoordinator {
         // If the owner lives it needs all of this, too. So does the next stand-in if this one dies.
         let isKept = !isOwnerDead || self.hasSeveralCopies(owner.name)
         if isKept { self.hub.expect(owner.name) }
-        if isOwnerDead { self.hub.onProvenDead(owner) }
+        if isOwnerDead { self.confirmDeath(of: owner) }
         guard let gone = self.hub.gone[owner.name] else { return nil }
         if isKept { self.hub.gone[owner.name]?.outlet = nil } else { self.hub.gone[owner.name] = nil }
         self.hub.gone[owner.name]?.isPassedOn = true
@@ -304,7 +306,7 @@ extension FailoverCoordinator {
     /// its way there when the node fell silent is the most likely one.
     ///
     /// - Parameter known: the routes that the stand-in has itself.
-    func routesOfOwner(of standIn: LinkPeer, besides known: [TableChange]) -> [TableChange] {
+    func additionalRoutes(of standIn: LinkPeer, besides known: [TableChange]) -> [TableChange] {
         guard let owner = standIn.outgoing.owner, let gone = self.hub.gone[owner.name], gone.epoch == owner.epoch,
             !gone.isDead
         else { return [] }
@@ -314,7 +316,7 @@ extension FailoverCoordinator {
     }
 
     /// Keeps the routes of sessions that leave a promoted replica, so that its primary's backlog has no gaps.
-    func keepingRoutesOfOwner(_ changes: [TableChange], of standIn: LinkPeer) -> [TableChange] {
+    func applicableChanges(_ changes: [TableChange], of standIn: LinkPeer) -> [TableChange] {
         guard let owner = standIn.outgoing.owner, self.core.adoptsEarly,
             self.hub.gone[owner.name]?.epoch == owner.epoch,
             self.hub.gone[owner.name]?.isDead == false
@@ -324,25 +326,12 @@ extension FailoverCoordinator {
         }
     }
 
-    /// Messages were taken over for a stand-in. The member gets them too if it was not dead.
-    func keep(_ records: ByteBuffer, for owner: NodeID) {
-        guard self.hub.gone[owner.name]?.epoch == owner.epoch else { return }
-        do throws(LinkError) {
-            try self.hub.gone[owner.name]?.sender?.enqueue(records)
-        } catch {
-            self.hub.logger.error(
-                "cannot decode messages queued for a peer; they may be lost; report this as a bug",
-                metadata: ["error": "\(error)"]
-            )
-        }
-    }
-
     /// The member was not dead: its messages are collected for itself again.
     func dismissStandIn(of owner: NodeID) {
         if !self.isStandIn(owner.name) { self.broker?.onReturned(bootEpoch: owner.epoch) }
         if self.core.successors[owner.name]?.epoch == owner.epoch { self.core.successors[owner.name] = nil }
         guard let node = self.core.standIns[owner]?.notice.node else { return }
-        self.hub.observer?.standInDismissed(node.name)
+        self.observer?.standInDismissed(node.name)
         if self.hub.gone[owner.name]?.epoch == owner.epoch, self.hub.gone[owner.name]?.routes.isEmpty == false {
             self.takeBack(from: node.name, for: owner)
         } else {
@@ -361,7 +350,7 @@ extension FailoverCoordinator {
             if self.hub.gone[owner.name]?.epoch != owner.epoch { self.hub.gone[owner.name]?.receiver = LinkReceiver() }
             self.hub.expect(owner.name)
             self.hub.gone[owner.name]?.epoch = owner.epoch
-            for records in former.sender?.heldRecords ?? [] { self.keep(records, for: owner) }
+            for records in former.sender?.heldRecords ?? [] { self.hub.keep(records, for: owner) }
             if let unused = self.hub.gone[owner.name]?.outlet.take() { self.hub.detach(unused) }
             former.outlet?.renumber(unconfirmed: self.hub.gone[owner.name]?.sender?.taken ?? 0)
         }

@@ -10,8 +10,11 @@ final class FailoverCoordinator {
     /// How long publishers wait for a promotion that a reachable member is expected to make.
     private static let promotionPatience: TimeAmount = .seconds(5)
     private static let mergePatience: TimeAmount = .seconds(5)
+    /// How long publishers wait for the stand-in of a member with several backups.
+    static let standInPatience = TimeAmount.seconds(2)
 
     unowned let hub: LinkHub
+    weak var observer: (any FailoverObserver)?
     var core: FailoverCore = FailoverCore()
     weak var broker: Broker?
     /// Holds the replicas of other nodes; nil if this node takes none.
@@ -20,8 +23,6 @@ final class FailoverCoordinator {
     private(set) lazy var backlogs: FailoverBacklogs = FailoverBacklogs(self)
     /// Set if this node is a promoted replica itself.
     var standsInFor: NodeID?
-    /// Promoted replicas in this process whose confirmations do not count yet, as they would die with this node.
-    var uncopied: Set<String> = []
     /// The backlogs of dead processes whose nodes have restarted without their sessions.
     var orphaned: [NodeID: GonePeer] = [:]
     /// Set while a restarted node waits to learn whether its sessions were taken over.
@@ -83,7 +84,7 @@ final class FailoverCoordinator {
         if self.core.expectsPromotion(of: NodeID(name: peer.name, epoch: peer.epoch)) {
             return now + Self.promotionPatience
         }
-        return self.hasSeveralCopies(peer.outgoing.owner?.name ?? peer.name) ? now + LinkHub.standInPatience : nil
+        return self.hasSeveralCopies(peer.outgoing.owner?.name ?? peer.name) ? now + Self.standInPatience : nil
     }
 
     /// The process may have ended long ago behind a partition, and its clients may be connected again. Their provisional
@@ -92,6 +93,15 @@ final class FailoverCoordinator {
         guard !self.isStandIn(node.name) else { return }
         self.core.onEnded(node.name, mayRestart: !hasLeft)
         self.provenDeaths[node.epoch] = self.hub.loop.now + Self.mergePatience
+    }
+
+    /// A member was declared dead before this node had proof of it.
+    func confirmDeath(of node: NodeID) {
+        guard let gone = self.hub.gone[node.name], gone.epoch == node.epoch, !gone.isDead else { return }
+        self.hub.gone[node.name]?.isDead = true
+        self.onProvenDead(node)
+        self.hub.observer?.memberLost(node.name)
+        self.loseStandIns(at: node.name)
     }
 
     /// Makes sessions keep ledgers. Call it before anything is acknowledged that a second copy might lack.
@@ -128,7 +138,7 @@ final class FailoverCoordinator {
         self.succession?.onForgotten(name)
         if let successor = self.core.successors[name] { self.broker?.onProvenDead(bootEpoch: successor.epoch) }
         guard let gone = self.hub.gone[name] else { return }
-        self.hub.onProvenDead(NodeID(name: name, epoch: gone.epoch))
+        self.confirmDeath(of: NodeID(name: name, epoch: gone.epoch))
         // A replica that is being promoted right now still needs the backlog.
         let isNeeded: Bool = !gone.isPassedOn && self.hasCopies(name)
         self.hub.gone[name]?.until = self.hub.loop.now + (isNeeded ? Self.promotionPatience : .zero)

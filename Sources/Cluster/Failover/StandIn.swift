@@ -122,7 +122,7 @@ final class StandIn: Sendable {
 
     /// Gives all sessions to a node. Returns when none is left, or the task is cancelled.
     func giveAll(to node: String) async {
-        if !self.notice.isOwnerDead { await self.cluster.wait(atMost: Self.agreementTimeMax) { $0.isInStep } }
+        if !self.notice.isOwnerDead { await self.cluster.wait(atMost: Self.agreementTimeMax) { $0.hub.isInStep } }
         while !Task.isCancelled {
             let (_, left) = await self.cluster.giveSessionsAway(to: [node], within: Self.roundTimeMax)
             guard left == 0 else { continue }
@@ -157,17 +157,17 @@ extension ClusterService {
     fileprivate func follow(_ view: StandIn.View, for owner: NodeID) {
         self.loop.execute {
             let hub = self.state.value.hub
-            hub.failover.standsInFor = owner
-            hub.failover.core.successors = view.successors
-            hub.failover.core.opening = view.open
+            let failover: FailoverCoordinator = self.state.value.failover
+            failover.standsInFor = owner
+            failover.core.successors = view.successors
+            failover.core.opening = view.open
             let names = Set(view.members.map(\.node.name))
-            for peer in hub.peers.values where !names.contains(peer.name) && !hub.failover.isStandIn(peer.name) {
+            for peer in hub.peers.values where !names.contains(peer.name) && !failover.isStandIn(peer.name) {
                 hub.memberGone(name: peer.name, epoch: peer.epoch)
             }
             for (name, gone) in hub.gone
-            where gone.isSilent && !names.contains(name) && !view.silent.contains(name) && !hub.failover.isStandIn(name)
-            {
-                hub.onProvenDead(NodeID(name: name, epoch: gone.epoch))
+            where gone.isSilent && !names.contains(name) && !view.silent.contains(name) && !failover.isStandIn(name) {
+                failover.confirmDeath(of: NodeID(name: name, epoch: gone.epoch))
             }
             for member in view.members.sorted(by: { $0.node < $1.node }) {
                 hub.memberAlive(name: member.node.name, epoch: member.node.epoch, address: member.address)

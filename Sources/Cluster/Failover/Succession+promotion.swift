@@ -1,3 +1,4 @@
+import DequeModule
 import DunlinClusterCore
 import LocalBroker
 import Logging
@@ -10,7 +11,7 @@ extension Succession {
         let opened = Opened(clients: self.keeper.clients(of: owner.name), isOwnerDead: isOwnerDead)
         self.opened[owner] = opened
         // The owner may be back before the copy is open.
-        self.hub.failover.core.opening[owner] = LinkHello.Successor(
+        self.failover.core.opening[owner] = LinkHello.Successor(
             epoch: owner.epoch,
             batch: self.keeper.batch(of: owner.name),
             isOld: self.keeper.isOld(owner.name)
@@ -48,11 +49,11 @@ extension Succession {
             "replica promoted; this node now serves the sessions of an unavailable node",
             metadata: ["owner": "\(notice.owner.name)", "dead": "\(opened.isOwnerDead)"]
         )
-        if self.hub.failover.hasSeveralCopies(notice.owner.name) { self.hub.failover.awaitCopies(of: notice.node.name) }
+        if self.failover.hasSeveralCopies(notice.owner.name) { self.failover.awaitCopies(of: notice.node.name) }
         standIn.begin(with: self.view)
         self.sendToAll(.standIn(notice))
-        self.hub.failover.onStandIn(notice, at: self.hub.configuration.name)
-        self.hub.failover.core.opening[notice.owner] = nil
+        self.failover.onStandIn(notice, at: self.hub.configuration.name)
+        self.failover.core.opening[notice.owner] = nil
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
         standIn.start(on: self.maker.executor) {
             await standIn.serve()
@@ -90,7 +91,7 @@ extension Succession {
             guard !Task.isCancelled else { return }
             bound.eventLoop.execute {
                 bound.value.opened[owner]?.isGiven = true
-                bound.value.hub.failover.onCopied(standIn.notice.node.name)
+                bound.value.failover.onCopied(standIn.notice.node.name)
             }
         }
     }
@@ -154,12 +155,12 @@ extension Succession {
         self.ended.append((node, isDone))
         if self.ended.count > Self.endedMax { _ = self.ended.popFirst() }
         self.sendToAll(.standInOver(node, isDone: isDone))
-        self.hub.failover.onStandInOver(node, isDone: isDone)
+        self.failover.onStandInOver(node, isDone: isDone)
     }
 
     private func onClosed(_ owner: NodeID) {
         self.opened[owner] = nil
-        self.hub.failover.core.opening[owner] = nil
+        self.failover.core.opening[owner] = nil
         self.keeper.onDeleted(owner.name)
         self.core.onClosed(owner)
         self.noteOpen(owner)

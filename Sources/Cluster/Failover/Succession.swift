@@ -1,3 +1,4 @@
+import DequeModule
 import DunlinClusterCore
 import LocalBroker
 import NIOCore
@@ -34,6 +35,7 @@ final class Succession {
     static let endedMax = 100
 
     unowned let hub: LinkHub
+    unowned let failover: FailoverCoordinator
     let keeper: ReplicaKeeper
     let maker: any StandInMaker
     let settings: SuccessionCore.Settings
@@ -41,7 +43,7 @@ final class Succession {
     var order: SuccessionOrder
     var opened: [NodeID: Opened] = [:]
     /// Stand-ins that were here. A node that was taken for dead when they ended has not heard of it.
-    var ended = Fifo<(node: NodeID, isDone: Bool)>()
+    var ended = Deque<(node: NodeID, isDone: Bool)>()
     private var timer: RepeatedTask?
     var isStopping = false
     /// What an earlier process has left and this one opens before it serves clients.
@@ -61,11 +63,13 @@ final class Succession {
 
     init(
         hub: LinkHub,
+        failover: FailoverCoordinator,
         keeper: ReplicaKeeper,
         maker: any StandInMaker,
         settings: SuccessionCore.Settings = SuccessionCore.Settings()
     ) {
         self.hub = hub
+        self.failover = failover
         self.keeper = keeper
         self.maker = maker
         self.settings = settings
@@ -92,7 +96,7 @@ final class Succession {
 
     var hasSessionsToAdopt: Bool { !self.opened.isEmpty || self.heldReplicas.contains(where: self.core.isAbsent) }
 
-    var adoptsEarly: Bool { self.hub.failover.core.adoptsEarly || self.isLeaving }
+    var adoptsEarly: Bool { self.failover.core.adoptsEarly || self.isLeaving }
 
     func prepareToLeave() {
         self.isLeaving = true
@@ -101,7 +105,7 @@ final class Succession {
     // MARK: Members
 
     func onAlive(_ node: NodeID) {
-        guard !self.hub.failover.isStandIn(node.name) else { return }
+        guard !self.failover.isStandIn(node.name) else { return }
         var goesOn: Bool = self.goesOn(node.name)
         // The member is about to replace its replica, which may have data that the member lacks.
         if let owner = self.keeper.wholeOwners.first(where: { $0.name == node.name }) {
@@ -128,7 +132,7 @@ final class Succession {
 
     /// - Parameter address: where the node accepted links.
     func onGone(_ node: NodeID, isDead: Bool, address: SocketAddress) {
-        guard !self.hub.failover.isStandIn(node.name), !self.isStopping else { return }
+        guard !self.failover.isStandIn(node.name), !self.isStopping else { return }
         if !isDead { self.seekProof(of: node, at: address) }
         self.core.onGone(node, isDead: isDead, now: self.hub.loop.now)
         self.decide()
@@ -144,7 +148,7 @@ final class Succession {
             case .failure(let error):
                 let isBack = self?.hub.peers[node.name]?.epoch == node.epoch
                 guard let self, !isBack, OutgoingLink.isRefusal(error) else { return }
-                self.hub.onProvenDead(node)
+                self.failover.confirmDeath(of: node)
                 self.core.onGone(node, isDead: true, now: self.hub.loop.now)
                 self.decide()
             }
@@ -153,16 +157,16 @@ final class Succession {
 
     /// Tells a peer of all stand-ins here, and of those that were. Only nodes that can be backups know what they are.
     func onLinkUp(_ peer: String) {
-        for (node, isDone) in self.ended.all { self.send(.standInOver(node, isDone: isDone), to: peer) }
+        for (node, isDone) in self.ended { self.send(.standInOver(node, isDone: isDone), to: peer) }
         for opened in self.opened.values {
             if let notice = opened.standIn?.notice, !opened.isClosing { self.send(.standIn(notice), to: peer) }
         }
         self.tellOfBackups(peer)
         self.announceReplicas(to: peer)
         // The peer will never hear of a stand-in that is just ending, so it must hear that its sessions have moved.
-        var successors = self.hub.failover.core.successors
+        var successors = self.failover.core.successors
         for (owner, opened) in self.opened
-        where opened.isClosing && opened.isGiven && self.hub.failover.isStoodInFor(owner) {
+        where opened.isClosing && opened.isGiven && self.failover.isStoodInFor(owner) {
             successors[owner.name] = opened.standIn?.notice.successor
         }
         self.send(.successors(successors), to: peer)
@@ -171,7 +175,7 @@ final class Succession {
     /// Tells all peers which replicas are here if that has changed, and a newly linked one in any case.
     private func announceReplicas(to newPeer: String? = nil) {
         let held: [NodeID] = self.heldReplicas
-        let before: [NodeID]? = self.hub.failover.core.heldReplicas.updateValue(
+        let before: [NodeID]? = self.failover.core.heldReplicas.updateValue(
             held,
             forKey: self.hub.configuration.name
         )
@@ -207,7 +211,7 @@ final class Succession {
         for owner in self.order.duties
         where self.core.isAbsent(owner) && self.opened[owner] == nil && !whole.contains(owner) {
             self.order.onNoCopy(of: owner, at: self.hub.configuration.name)
-            if !self.hub.failover.hasSuccessor(owner) { self.sendToAll(.noCopy(owner: owner)) }
+            if !self.failover.hasSuccessor(owner) { self.sendToAll(.noCopy(owner: owner)) }
         }
         self.order.keep { name in
             self.hub.peers[name] != nil || self.hub.gone[name] != nil || whole.contains { $0.name == name }
@@ -223,32 +227,32 @@ final class Succession {
     func closeOutdated() {
         for (owner, opened) in self.opened {
             guard let notice = opened.standIn?.notice else { continue }
-            let counted = self.hub.failover.core.standIns[owner]
+            let counted = self.failover.core.standIns[owner]
             if counted?.notice.node != notice.node || counted?.isOver == true { self.close(owner, isDone: false) }
         }
         for owner in self.keeper.wholeOwners where self.isRecovered(owner) {
             if self.keeper.wasPromoted(owner.name) { self.salvage(owner) } else { self.keeper.discard(owner.name) }
         }
-        self.keeper.removeUnusable { self.hub.peers[$0] == nil && self.hub.failover.core.successors[$0] != nil }
+        self.keeper.removeUnusable { self.hub.peers[$0] == nil && self.failover.core.successors[$0] != nil }
     }
 
     /// Whether a completed failover has recovered every acknowledged message that the replica here has.
     private func isRecovered(_ owner: NodeID) -> Bool {
         // A replica in the primary's list was in sync, even if it lacks the last unacknowledged batches.
         let wasInSync: Bool =
-            self.hub.failover.core.adopters[owner.name].map { self.order.isInSync($0, for: owner) } ?? false
-        return self.hub.failover.core.isRecovered(owner, through: wasInSync ? 0 : self.keeper.batch(of: owner.name))
+            self.failover.core.adopters[owner.name].map { self.order.isInSync($0, for: owner) } ?? false
+        return self.failover.core.isRecovered(owner, through: wasInSync ? 0 : self.keeper.batch(of: owner.name))
     }
 
     /// Whether the copy of an owner is the newest one, as far as is known.
     private func isNewest(_ owner: NodeID) -> Bool {
-        !self.isRecovered(owner) && !self.hub.failover.isOpenElsewhere(owner, since: self.keeper.batch(of: owner.name))
+        !self.isRecovered(owner) && !self.failover.isOpenElsewhere(owner, since: self.keeper.batch(of: owner.name))
     }
 
     /// Owners that may have had another backup before they died, and members that could know it have not said so. Also those
     /// with a backup that comes before this node and is only silent: it may be taking over on its side.
     private var doubtful: Set<NodeID> {
-        let untold = self.hub.failover.untoldMembers
+        let untold = self.failover.untoldMembers
         return self.core.dead.filter { owner in
             let isNext = self.order.isNext(for: owner) { self.hub.gone[$0.name]?.isSilent == true }
             return !isNext
@@ -267,14 +271,14 @@ final class Succession {
         self.announceReplicas()
         for opened in self.opened.values { opened.standIn?.follow(self.view) }
         // Unreachable members may still have messages for its sessions, and older releases cannot redirect them.
-        guard self.adoptsEarly || !self.hub.failover.hasSilentMembers else { return }
+        guard self.adoptsEarly || !self.failover.hasSilentMembers else { return }
         for (owner, opened) in self.opened where opened.isGiven { self.close(owner, isDone: true) }
     }
 
     /// This node and its peers, for a stand-in. Stand-ins find each other through their hosts.
     var view: StandIn.View {
         var members: Set<StandIn.Member> = []
-        for peer in self.hub.peers.values where !self.hub.failover.isStandIn(peer.name) {
+        for peer in self.hub.peers.values where !self.failover.isStandIn(peer.name) {
             let node = NodeID(name: peer.name, epoch: peer.epoch)
             members.insert(StandIn.Member(node: node, address: peer.outgoing.address))
         }
@@ -286,13 +290,13 @@ final class Succession {
         return StandIn.View(
             members: members,
             silent: silent,
-            successors: self.hub.failover.core.successors,
-            open: self.hub.failover.core.openCopies
+            successors: self.failover.core.successors,
+            open: self.failover.core.openCopies
         )
     }
 
     func send(_ message: TakeoverMessage, to peer: String) {
-        if self.hub.failover.knowsStandIns(peer) { self.hub.send(control: message.encode(), to: peer) }
+        if self.failover.knowsStandIns(peer) { self.hub.send(control: message.encode(), to: peer) }
     }
 
     func sendToAll(_ message: TakeoverMessage) {
@@ -305,7 +309,7 @@ final class Succession {
     func onClient(_ clientID: String) -> [NodeID] {
         // One that another backup has opened may be needed yet, if that dies.
         let kept = self.keeper.owners(of: clientID).filter {
-            self.isNewest($0) || self.hub.failover.hasSeveralCopies($0.name) && !self.hub.failover.hasSuccessor($0)
+            self.isNewest($0) || self.failover.hasSeveralCopies($0.name) && !self.failover.hasSuccessor($0)
         }
         let client = ClientIndex.hash(clientID)
         let opened = self.opened.filter { !$0.value.isClosing && $0.value.clients.contains(client) }.keys

@@ -8,14 +8,16 @@ final class WillBarrier {
     private static let pollTime = TimeAmount.milliseconds(2)
 
     private unowned let hub: LinkHub
+    private unowned let failover: FailoverCoordinator
     /// How many wills have been published.
     private let wills: () -> UInt64
     private var core = WillBarrierCore()
     private var waiting: [(wills: UInt64, body: () -> Void)] = []
     private var isTimerArmed = false
 
-    init(hub: LinkHub, wills: @escaping () -> UInt64) {
+    init(hub: LinkHub, failover: FailoverCoordinator, wills: @escaping () -> UInt64) {
         self.hub = hub
+        self.failover = failover
         self.wills = wills
     }
 
@@ -51,7 +53,7 @@ final class WillBarrier {
         let hub = self.hub
         let question = self.core.advance(
             wills: self.wills(),
-            peers: Set(hub.peers.keys.filter(hub.failover.knowsStandIns)),
+            peers: Set(hub.peers.keys.filter(self.failover.knowsStandIns)),
             areDelivered: hub.peers.values.allSatisfy { $0.outgoing.isDelivered() },
             now: hub.loop.now
         )

@@ -70,7 +70,7 @@ extension TakeoverShell {
                     discards: claim.discards,
                     epoch: claim.epoch,
                     isNew: claim.isNew,
-                    copies: self.hub.failover.succession?.onClient(claim.clientID) ?? [],
+                    copies: self.failover.succession?.onClient(claim.clientID) ?? [],
                     now: self.loop.now
                 )
             }

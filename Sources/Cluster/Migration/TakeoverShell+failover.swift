@@ -18,19 +18,19 @@ extension TakeoverShell {
             self.expedite(claim.clientID)
             if !claim.isTransfer { self.tellOfCopies(claim, peer) }
         // The copy is out of date.
-        case .copy(_, let owner) where self.hub.failover.hasSuccessor(owner): return
-        case .givenAway(_, let owner) where self.hub.failover.hasSuccessor(owner): return
-        case .standIn(let notice): self.hub.failover.onStandIn(notice, at: peer)
-        case .standInOver(let node, let isDone): self.hub.failover.onStandInOver(node, isDone: isDone)
+        case .copy(_, let owner) where self.failover.hasSuccessor(owner): return
+        case .givenAway(_, let owner) where self.failover.hasSuccessor(owner): return
+        case .standIn(let notice): self.failover.onStandIn(notice, at: peer)
+        case .standInOver(let node, let isDone): self.failover.onStandInOver(node, isDone: isDone)
         case .copiedElsewhere(let batch):
             let owner = NodeID(name: peer, epoch: self.hub.peers[peer]?.epoch ?? 0)
-            self.hub.failover.keeper?.noteOtherBackup(of: owner, goesOn: !self.hub.failover.beginsAnew(peer), batch)
-        case .backups(let nodes): self.hub.failover.succession?.onBackups(nodes, of: peer)
-        case .noCopy(let owner): self.hub.failover.succession?.onNoCopy(of: owner, at: peer)
-        case .successors(let successors): self.hub.failover.onSuccessors(successors, from: peer)
+            self.failover.keeper?.noteOtherBackup(of: owner, goesOn: !self.failover.beginsAnew(peer), batch)
+        case .backups(let nodes): self.failover.succession?.onBackups(nodes, of: peer)
+        case .noCopy(let owner): self.failover.succession?.onNoCopy(of: owner, at: peer)
+        case .successors(let successors): self.failover.onSuccessors(successors, from: peer)
         case .barrierPassed(let number, let wasStraggler):
             (self.willBarrier ?? self.adoptedWillBarrier).onPassed(number, wasStraggler: wasStraggler, at: peer)
-        case .heldReplicas(let owners): self.hub.failover.core.heldReplicas[peer] = owners
+        case .heldReplicas(let owners): self.failover.core.heldReplicas[peer] = owners
         case .owned(let sessions) where sessions.contains(where: \.isProvisional): self.endedSessions.notify(peer)
         case .ended(let sessions):
             guard self.broker.onEndedSessions(sessions) else {
@@ -59,7 +59,7 @@ extension TakeoverShell {
             self.carryOut(self.core.onRestRedirected(key, node: node))
         }
         // Older releases would deliver redirected messages to every subscriber.
-        guard self.hub.failover.core.adoptsEarly, let session = self.departing[key] else { return done() }
+        guard self.failover.core.adoptsEarly, let session = self.departing[key] else { return done() }
         session.redirectRest(done)
     }
 
@@ -67,7 +67,7 @@ extension TakeoverShell {
     func standIn(for clients: ClientIndex) {
         self.heldClaims = []
         self.copiedClients = clients
-        self.willBarrier = WillBarrier(hub: self.hub) { [broker] in broker.willCount }
+        self.willBarrier = WillBarrier(hub: self.hub, failover: self.failover) { [broker] in broker.willCount }
     }
 
     func releaseClaims() {
@@ -78,7 +78,7 @@ extension TakeoverShell {
 
     /// A client has connected to a peer, and its session may be in a copy here.
     private func tellOfCopies(_ claim: TakeoverMessage.Claim, _ peer: String) {
-        guard let succession = self.hub.failover.succession else { return }
+        guard let succession = self.failover.succession else { return }
         let process = NodeID(name: peer, epoch: self.hub.peers[peer]?.epoch ?? 0)
         for owner in succession.onClient(claim.clientID) where owner != process {
             succession.send(.copy(claim: claim.number, owner: owner), to: peer)

@@ -8,7 +8,7 @@ import Support
 /// Carries out the actions of `TakeoverCore`, with the broker and the links.
 ///
 /// Owned by the link loop.
-final class TakeoverShell: LinkObserver {
+final class TakeoverShell: LinkObserver, FailoverObserver {
     private typealias MoveKey = TakeoverCore.MoveKey
 
     /// A request for this node's marker that waits for the new owner's table.
@@ -28,6 +28,7 @@ final class TakeoverShell: LinkObserver {
     let loop: any EventLoop
     let logger: Logger
     unowned let hub: LinkHub
+    unowned let failover: FailoverCoordinator
     private let routes: RouteObserver
     private var slots: [String: PeerSlot] = [:]
     /// Who has had each slot last. A stand-in has its owner's.
@@ -49,7 +50,8 @@ final class TakeoverShell: LinkObserver {
     var copiedClients: ClientIndex?
     var willBarrier: WillBarrier?
     /// For the postponed wills of adopted sessions.
-    private(set) lazy var adoptedWillBarrier: WillBarrier = WillBarrier(hub: self.hub) { [broker] in
+    private(set) lazy var adoptedWillBarrier: WillBarrier = WillBarrier(hub: self.hub, failover: self.failover) {
+        [broker] in
         broker.releasedWillCount
     }
     private(set) lazy var endedSessions: EndedSessionsNotifier = EndedSessionsNotifier(
@@ -61,6 +63,7 @@ final class TakeoverShell: LinkObserver {
         name: String,
         broker: Broker,
         hub: LinkHub,
+        failover: FailoverCoordinator,
         logger: Logger,
         settings: TakeoverCore.Settings,
         routes: RouteObserver
@@ -70,6 +73,7 @@ final class TakeoverShell: LinkObserver {
         self.broker = broker
         self.loop = broker.linkLoop
         self.hub = hub
+        self.failover = failover
         self.logger = logger
         self.routes = routes
     }
@@ -95,8 +99,8 @@ final class TakeoverShell: LinkObserver {
         self.slots[peer] = nil
         self.tables[peer] = nil
         self.cuts[peer] = nil
-        self.core.awaitNextStandIn(after: peer, if: self.hub.failover.hasSeveralCopies, now: self.loop.now)
-        self.carryOut(self.core.onPeerGone(peer, hasCopies: self.hub.failover.hasCopies(peer), now: self.loop.now))
+        self.core.awaitNextStandIn(after: peer, if: self.failover.hasSeveralCopies, now: self.loop.now)
+        self.carryOut(self.core.onPeerGone(peer, hasCopies: self.failover.hasCopies(peer), now: self.loop.now))
     }
 
     func memberKnown(_ peer: String, epoch: UInt64) {
@@ -109,13 +113,13 @@ final class TakeoverShell: LinkObserver {
 
     func linkChanged(peer: String, isUp: Bool) {
         guard isUp else { return self.core.onLinkDown(peer, now: self.loop.now) }
-        guard self.hub.failover.isStandIn(peer) else {
-            self.hub.failover.succession?.onLinkUp(peer)
+        guard self.failover.isStandIn(peer) else {
+            self.failover.succession?.onLinkUp(peer)
             return self.carryOut(self.core.onLinkUp(peer, now: self.loop.now))
         }
         // A stand-in waits for `successors`, so that comes behind the list of its sessions that have moved here.
         self.carryOut(self.core.onLinkUp(peer, now: self.loop.now))
-        if let succession = self.hub.failover.succession {
+        if let succession = self.failover.succession {
             succession.onLinkUp(peer)
         } else {
             self.hub.send(control: TakeoverMessage.successors([:]).encode(), to: peer)
@@ -150,8 +154,8 @@ final class TakeoverShell: LinkObserver {
 
     private func carryOut(_ action: TakeoverCore.Action) {
         switch action {
-        case .send(.copy, let peer) where !self.hub.failover.knowsStandIns(peer): break
-        case .send(.givenAway, let peer) where !self.hub.failover.knowsStandIns(peer): break
+        case .send(.copy, let peer) where !self.failover.knowsStandIns(peer): break
+        case .send(.givenAway, let peer) where !self.failover.knowsStandIns(peer): break
         case .send(.claim(var claim), let peer)
         where !claim.isMerge && self.core.claims[claim.number]?.isNew == false && self.hub.hasIdentities(peer):
             claim.isMerge = true
@@ -246,7 +250,7 @@ final class TakeoverShell: LinkObserver {
         case .adopt(let session, let peer):
             self.adopt(session, peer)
         case .discard(let session):
-            guard self.hub.failover.standsInFor != nil else { return }
+            guard self.failover.standsInFor != nil else { return }
             self.broker.discardMoved(clientID: session.clientID, userName: session.userName)
         case .offersOver:
             self.onOffersOver.take()?.succeed()
@@ -386,7 +390,7 @@ final class TakeoverShell: LinkObserver {
                 move: move.number,
                 clientID: clientID,
                 shift: shift,
-                redirects: self.hub.failover.core.adoptsEarly
+                redirects: self.failover.core.adoptsEarly
             )
         guard !isAdded else { return }
         self.logger.error(

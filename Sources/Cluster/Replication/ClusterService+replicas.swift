@@ -27,7 +27,7 @@ extension ClusterService {
     package func openLeftCopies(within timeout: TimeAmount) async {
         // Fails only if the loop is gone.
         try? await self.loop.flatSubmit {
-            self.state.value.hub.failover.succession?.openLeft(within: timeout)
+            self.state.value.failover.succession?.openLeft(within: timeout)
                 ?? self.loop.makeSucceededVoidFuture()
         }.get()
     }
@@ -35,7 +35,7 @@ extension ClusterService {
     /// Ends the stand-ins. What they have on the disk stays for the next start.
     func endStandIns() async {
         // Fails only if the loop is gone, and the links with it.
-        let open = try? await self.loop.submit { self.state.value.hub.failover.succession?.stop() }.get()
+        let open = try? await self.loop.submit { self.state.value.failover.succession?.stop() }.get()
         for standIn in open?.standIns ?? [] { await standIn.stop() }
         for ending in open?.endings ?? [] { await ending.value }
     }
@@ -47,7 +47,7 @@ extension ClusterService {
         try? await self.broker.whenStored(within: Self.copiedTimeMax).get()
         let stores = try? await self.loop.submit {
             self.state.value.backups?.stop()
-            return self.state.value.hub.failover.keeper?.stores ?? []
+            return self.state.value.failover.keeper?.stores ?? []
         }.get()
         for store in stores ?? [] { await store.stop() }
     }
@@ -72,26 +72,28 @@ extension ClusterService.Links {
             executor: maker.executor,
             logger: configuration.logger
         )
-        hub.failover.keeper = keeper
+        self.failover.keeper = keeper
+        hub.copyReceiver = keeper
         let gate = CopyGate()
         let shell = BackupShell(
             hub: hub,
+            failover: self.failover,
             configuration: replicas,
             gate: gate,
             wakeStorage: { [weak broker] in broker?.wakeStorage() }
         )
         self.backups = shell
-        let succession = Succession(hub: hub, keeper: keeper, maker: maker)
+        let succession = Succession(hub: hub, failover: self.failover, keeper: keeper, maker: maker)
         succession.goesOn = { [weak shell] in shell?.goesOn($0) ?? true }
         succession.startBatch = { [weak shell] in shell?.startBatch(of: $0) }
         succession.copiedElsewhere = { [weak shell] in shell?.copied(elsewhereThan: $0) }
         if replicas.count > 1 { succession.backups = { [weak shell] in shell?.inStep ?? [] } }
-        hub.failover.replicaCount = { [weak shell] in shell?.backupCount(of: $0) ?? 0 }
-        hub.failover.beginsAnew = { [weak shell] in shell?.beginsAnew($0) ?? false }
+        self.failover.replicaCount = { [weak shell] in shell?.backupCount(of: $0) ?? 0 }
+        self.failover.beginsAnew = { [weak shell] in shell?.beginsAnew($0) ?? false }
         hub.onDeferredVerdict = { [weak shell] in shell?.updateMembers() }
         hub.onConnected = { [weak shell] in shell?.beginIfDue() }
-        hub.failover.succession = succession
-        hub.failover.replication = { [weak shell] in shell?.status }
+        self.failover.succession = succession
+        self.failover.replication = { [weak shell] in shell?.status }
         hub.tellsHeld = replicas.isHeldEnough
         shell.beginCopies = { [unowned self, unowned shell, unowned broker] in
             // Its clients may have sessions in a copy, whoever else is there.
@@ -105,18 +107,18 @@ extension ClusterService.Links {
 
     /// Other nodes need not wait for this one any more, and its own backups stay until the end.
     func beginEndingCopies() {
-        self.hub.failover.keeper?.dismissOwners()
+        self.failover.keeper?.dismissOwners()
         self.backups?.keepMembers()
     }
 
     /// Nil without replicas.
     var replicaStatus: ReplicaStatus? {
         guard var status = self.backups?.status else { return nil }
-        status.copies = self.hub.failover.keeper?.status ?? []
-        status.standIns = self.hub.failover.succession?.status ?? []
-        status.unsafeBacklog = self.hub.failover.unsafeBacklogMessages
+        status.copies = self.failover.keeper?.status ?? []
+        status.standIns = self.failover.succession?.status ?? []
+        status.unsafeBacklog = self.failover.unsafeBacklogMessages
         status.unsafeAnswers +=
-            self.hub.failover.backlogs.unsafeTotal + (self.hub.failover.succession?.unsafeMessages ?? 0)
+            self.failover.backlogs.unsafeTotal + (self.failover.succession?.unsafeMessages ?? 0)
         return status
     }
 }

@@ -16,7 +16,7 @@ extension ClusterService {
     ) async -> [PeerAnswer] {
         // Fails only if the loop is gone, and the links with it.
         let answers = try? await self.loop.flatSubmit {
-            self.state.value.hub.ask(question, of: name.map { [$0] }, within: timeout ?? Self.answerTimeout)
+            self.state.value.requests.ask(question, of: name.map { [$0] }, within: timeout ?? Self.answerTimeout)
         }.get()
         return answers ?? []
     }
@@ -25,6 +25,6 @@ extension ClusterService {
     ///
     /// - Parameter answerer: its answers have at most a mebibyte.
     package func answerQuestions(_ answerer: @escaping @Sendable (ByteBuffer) async -> ByteBuffer) {
-        self.loop.execute { self.state.value.hub.answerer = answerer }
+        self.loop.execute { self.state.value.requests.answerer = answerer }
     }
 }

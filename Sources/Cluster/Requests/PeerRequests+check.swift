@@ -1,25 +1,25 @@
 import DunlinClusterCore
-package import NIOCore
+import NIOCore
 
 /// Reports of all nodes for a check. Requests go over the links, so only members are asked, and they are protected like
 /// all else.
-extension LinkHub {
+extension PeerRequests {
     /// Asks every member once.
     ///
     /// - Returns: this node's own report first, then one answer for each member, after `timeout` at the latest.
-    package func gatherReports(within timeout: TimeAmount) -> EventLoopFuture<[CheckAnswer]> {
+    func gatherReports(within timeout: TimeAmount) -> EventLoopFuture<[CheckAnswer]> {
         self.lastCheck += 1
         let request = self.lastCheck
         let own = CheckAnswer(
-            name: self.configuration.name,
-            epoch: self.configuration.epoch,
+            name: self.hub.configuration.name,
+            epoch: self.hub.configuration.epoch,
             outcome: .report(self.withoutPromotedReplicas(self.report(for: request)))
         )
-        let promise = self.loop.makePromise(of: [CheckAnswer].self)
+        let promise = self.hub.loop.makePromise(of: [CheckAnswer].self)
         let gathering = CheckGathering(own: own, promise: promise)
         self.gatherings[request] = gathering
         // If a link fails meanwhile, its peer counts as silent.
-        for peer in self.peers.values where !self.failover.isStandIn(peer.name) {
+        for peer in self.hub.peers.values where !self.failover.isStandIn(peer.name) {
             if peer.outgoing.phase == .up {
                 gathering.onAsked(peer.name, epoch: peer.epoch)
                 peer.outgoing.send(.checkRequest(request))
@@ -27,17 +27,17 @@ extension LinkHub {
                 gathering.onUnlinked(peer.name, epoch: peer.epoch, reason: peer.outgoing.failure)
             }
         }
-        if gathering.isComplete { self.finish(request) }
-        self.loop.assumeIsolated().scheduleTask(in: timeout) { [weak self] in self?.finish(request) }
+        if gathering.isComplete { self.finishCheck(request) }
+        self.hub.loop.assumeIsolated().scheduleTask(in: timeout) { [weak self] in self?.finishCheck(request) }
         return promise.futureResult
     }
 
     /// Nobody will report any more.
     func finishChecks() {
-        for request in Array(self.gatherings.keys) { self.finish(request) }
+        for request in Array(self.gatherings.keys) { self.finishCheck(request) }
     }
 
-    private func finish(_ request: UInt64) {
+    private func finishCheck(_ request: UInt64) {
         self.gatherings.removeValue(forKey: request)?.finish()
     }
 
@@ -45,7 +45,7 @@ extension LinkHub {
     func onReport(_ part: CheckReport, from link: OutgoingLink) throws(LinkError) {
         guard let gathering = self.gatherings[part.request] else { return }
         try gathering.onPart(self.withoutPromotedReplicas(part), from: link.name, epoch: link.epoch)
-        if gathering.isComplete { self.finish(part.request) }
+        if gathering.isComplete { self.finishCheck(part.request) }
     }
 
     /// Promoted replicas are link peers but not members. The checking node removes them, rather than the reporting node,
@@ -58,7 +58,7 @@ extension LinkHub {
 
     /// This node's own report.
     func report(for request: UInt64) -> CheckReport {
-        let peers = self.peers.values.sorted { $0.name < $1.name }.map { peer in
+        let peers = self.hub.peers.values.sorted { $0.name < $1.name }.map { peer in
             CheckReport.Peer(
                 name: peer.name,
                 epoch: peer.epoch,
@@ -70,29 +70,18 @@ extension LinkHub {
         }
         var report = CheckReport(
             request: request,
-            retainedCount: UInt64(self.host.retainedCount),
-            retainedDigests: self.host.retainedDigests(isDated: true),
-            states: self.ownTable.latestStates,
+            retainedCount: UInt64(self.hub.host.retainedCount),
+            retainedDigests: self.hub.host.retainedDigests(isDated: true),
+            states: self.hub.ownTable.latestStates,
             peers: peers
         )
         report.addition = CheckReport.Addition(
-            wallMilliseconds: self.host.clocks.wall,
-            retainedDigests: self.host.retainedDigests(isDated: false),
+            wallMilliseconds: self.hub.host.clocks.wall,
+            retainedDigests: self.hub.host.retainedDigests(isDated: false),
             lacksBackup: self.failover.lacksBackup()
         )
         report.addition?.missingReplicas = UInt64(clamping: self.failover.missingReplicas)
         report.addition?.unsafeBacklog = UInt64(clamping: self.failover.unsafeBacklogMessages)
         return report
-    }
-}
-
-extension OutgoingLink {
-    /// Sends a frame without a sequence number, if the link is up.
-    func send(_ frame: LinkFrame) {
-        do throws(LinkError) {
-            try self.feed?.send(frame)
-        } catch {
-            self.fail(error)
-        }
     }
 }

@@ -1,13 +1,32 @@
 import DunlinClusterCore
 import NIOCore
 
-/// What nodes ask each other for people: who is connected there, how is it? The links carry questions and answers, and know
-/// nothing of them.
-extension LinkHub {
+/// Sends administrative requests and consistency checks to peers, collects the responses, and responds to theirs.
+///
+/// Owned by the link loop.
+final class PeerRequests: LinkRequestHandler {
     /// How long a node is waited for that has not answered lately, so that one sick node does not make everything slow.
     private static let patienceWithSilent = TimeAmount.milliseconds(50)
     /// How many questions of one peer are answered at a time.
-    static let questionsMax = 16
+    private static let questionsMax: Int = 16
+
+    unowned let hub: LinkHub
+    let failover: FailoverCoordinator
+    /// Responds to other nodes' requests; nil if this node does not.
+    var answerer: (@Sendable (ByteBuffer) async -> ByteBuffer)?
+    /// Pending consistency checks, by number.
+    var gatherings: [UInt64: CheckGathering] = [:]
+    var lastCheck: UInt64 = 0
+    /// Pending requests, by number.
+    private(set) var questions: [UInt64: PeerQuestion] = [:]
+    private var lastQuestion: UInt64 = 0
+    /// Peers that did not respond to the last request.
+    private var silentPeers: Set<String> = []
+
+    init(hub: LinkHub, failover: FailoverCoordinator) {
+        self.hub = hub
+        self.failover = failover
+    }
 
     /// - Parameter names: whom to ask; nil for all members.
     func ask(
@@ -17,15 +36,15 @@ extension LinkHub {
     ) -> EventLoopFuture<[PeerAnswer]> {
         self.lastQuestion += 1
         let number = self.lastQuestion
-        let promise = self.loop.makePromise(of: [PeerAnswer].self)
+        let promise = self.hub.loop.makePromise(of: [PeerAnswer].self)
         let asked = PeerQuestion(promise: promise)
-        guard !self.isStopping else {
+        guard !self.hub.isStopping else {
             asked.finish()
             return promise.futureResult
         }
         self.questions[number] = asked
         // If a link fails meanwhile, its peer counts as silent.
-        for peer in self.peers.values where names?.contains(peer.name) ?? !self.failover.isStandIn(peer.name) {
+        for peer in self.hub.peers.values where names?.contains(peer.name) ?? !self.failover.isStandIn(peer.name) {
             guard peer.outgoing.phase == .up, let version = peer.outgoing.feed?.version else {
                 asked.onNotAsked(peer.name, .unlinked)
                 continue
@@ -38,19 +57,19 @@ extension LinkHub {
             peer.outgoing.send(.question(number: number, question))
         }
         self.finishIfAnswered(number)
-        self.loop.assumeIsolated().scheduleTask(in: min(timeout, Self.patienceWithSilent)) { [weak self] in
+        self.hub.loop.assumeIsolated().scheduleTask(in: min(timeout, Self.patienceWithSilent)) { [weak self] in
             guard let self, let asked = self.questions[number] else { return }
             if asked.silent.allSatisfy(self.silentPeers.contains) { self.finish(number) }
         }
-        self.loop.assumeIsolated().scheduleTask(in: timeout) { [weak self] in self?.finish(number) }
+        self.hub.loop.assumeIsolated().scheduleTask(in: timeout) { [weak self] in self?.finish(number) }
         return promise.futureResult
     }
 
-    /// Nobody will answer any more.
-    func finishQuestions() {
+    func onStopping() {
         // What answers others refers to this node, which would never be freed.
         self.answerer = nil
         for number in Array(self.questions.keys) { self.finish(number) }
+        self.finishChecks()
     }
 
     private func finishIfAnswered(_ number: UInt64) {
@@ -60,7 +79,7 @@ extension LinkHub {
     private func finish(_ number: UInt64) {
         guard let question = self.questions.removeValue(forKey: number) else { return }
         // Names of peers that are gone are not kept.
-        self.silentPeers = self.silentPeers.union(question.silent).filter { self.peers[$0] != nil }
+        self.silentPeers = self.silentPeers.union(question.silent).filter { self.hub.peers[$0] != nil }
         question.finish()
     }
 
@@ -70,22 +89,25 @@ extension LinkHub {
         try self.questions[number]?.onPart(part, isLast: isLast, from: name)
         self.finishIfAnswered(number)
     }
-}
 
-extension IncomingLink {
     /// Answers in parts, between which other frames may come. A peer that asks too much at a time gets no answer.
-    func onQuestion(_ question: ByteBuffer, _ number: UInt64) {
-        guard let answerer = self.hub.answerer, self.openQuestions < LinkHub.questionsMax else { return }
-        self.openQuestions += 1
-        let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
+    func onQuestion(_ question: ByteBuffer, _ number: UInt64, on link: IncomingLink) {
+        guard let answerer = self.answerer, link.openQuestions < Self.questionsMax else { return }
+        link.openQuestions += 1
+        let bound = NIOLoopBound(link, eventLoop: self.hub.loop)
         let loop = self.hub.loop
         Task {
             let answer = await answerer(question)
             loop.execute { bound.value.send(answer: answer, to: number) }
         }
     }
+}
 
-    private func send(answer: ByteBuffer, to number: UInt64) {
+@available(*, unavailable)
+extension PeerRequests: Sendable {}
+
+extension IncomingLink {
+    fileprivate func send(answer: ByteBuffer, to number: UInt64) {
         self.openQuestions -= 1
         var rest = answer
         while rest.readableBytes > 0 {

@@ -5,8 +5,6 @@ package import NIOCore
 ///
 /// Most numbers on a link are small, and the fewest bytes are the cheapest to compress.
 enum LinkInteger {
-    /// A length in front of a record is at most four bytes, as in MQTT: 268,435,455.
-    static let recordLengthMax = 268_435_455
     /// The longest form of a 64-bit number.
     static let bytesMax = 10
 

@@ -31,7 +31,7 @@ struct LinkQuestionTests {
     func answers(count: Int) async throws {
         let nodes = try await self.pair()
         try await nodes[1].run { _, hub in
-            hub.answerer = { question in
+            hub.requests.answerer = { question in
                 var answer = question
                 answer.writeRepeatingByte(7, count: count)
                 return answer
@@ -50,7 +50,7 @@ struct LinkQuestionTests {
         #expect(try await self.ask(nodes[0], within: .milliseconds(100)) == silent)
         // With an hour to wait it would not return in time.
         #expect(try await self.ask(nodes[0], within: .hours(1)) == silent)
-        try await nodes[1].run { _, hub in hub.answerer = { $0 } }
+        try await nodes[1].run { _, hub in hub.requests.answerer = { $0 } }
         let answer = [PeerAnswer(name: "b", outcome: .answer(ByteBuffer(string: "how are you?")))]
         #expect(try await eventually { try await self.ask(nodes[0], within: .hours(1)) == answer })
         for node in nodes { try await node.stop() }
@@ -70,7 +70,7 @@ struct LinkQuestionTests {
     func stop() async throws {
         let nodes = try await self.pair()
         async let answers = self.ask(nodes[0], within: .hours(1))
-        #expect(try await nodes[0].waitForHub { !$0.questions.isEmpty })
+        #expect(try await nodes[0].waitForHub { !$0.requests.questions.isEmpty })
         try await nodes[0].stop()
         #expect(try await answers.allSatisfy { if case .answer = $0.outcome { false } else { true } })
         try await nodes[1].stop()

@@ -27,7 +27,7 @@ struct CopyingTests {
         func store(of owner: String) async throws -> ReplicaStore? {
             let cluster = self.node.cluster
             return try await cluster.loop.submit {
-                cluster.state.value.hub.failover.keeper?.stores.first { $0.owner == owner }
+                cluster.state.value.failover.keeper?.stores.first { $0.owner == owner }
             }.get()
         }
 
@@ -147,8 +147,12 @@ struct CopyingTests {
             try await backup.loop.submit {
                 let hub = backup.state.value.hub
                 let epoch = (hub.peers["a"]?.epoch ?? 0) + later
-                hub.failover.keeper?.noteOtherBackup(of: NodeID(name: "a", epoch: epoch), goesOn: goesOn, batch)
-                return hub.failover.keeper?.wholeOwners.map(\.name) ?? []
+                backup.state.value.failover.keeper?.noteOtherBackup(
+                    of: NodeID(name: "a", epoch: epoch),
+                    goesOn: goesOn,
+                    batch
+                )
+                return backup.state.value.failover.keeper?.wholeOwners.map(\.name) ?? []
             }.get()
         }
         // It is the backup still.
@@ -181,7 +185,7 @@ struct CopyingTests {
         let backup = nodes[1].node.cluster
         let ended = AsyncStream.makeStream(of: Int.self)
         try await backup.loop.submit {
-            let keeper = backup.state.value.hub.failover.keeper
+            let keeper = backup.state.value.failover.keeper
             keeper?.takeOut("a") { _ in ended.continuation.yield(keeper?.stores.count ?? -1) }
         }.get()
         // The owner has come again, in vain.
@@ -257,7 +261,7 @@ struct CopyingTests {
         let other = try #require(nodes.dropFirst().first { $0.name != first })
         let cluster = full.node.cluster
         try await cluster.loop.submit {
-            cluster.state.value.hub.failover.keeper?.room = ReplicaRoom { .memoryShort }
+            cluster.state.value.failover.keeper?.room = ReplicaRoom { .memoryShort }
         }.get()
         try await self.load(nodes[0].node, seed: 5)
         #expect(try await eventually { await nodes[0].backups() == [other.name] })

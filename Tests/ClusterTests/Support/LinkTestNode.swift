@@ -12,7 +12,7 @@ import Testing
 /// A node that has only links. It records what they would do with a broker.
 ///
 /// Everything but `state` is owned by its link loop.
-final class LinkTestNode: LinkHost, LinkObserver {
+final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {
     /// What a test may look at from outside.
     struct Seen {
         var numbers: [(number: UInt64, qos: UInt8)] = []
@@ -213,6 +213,16 @@ final class LinkTestNode: LinkHost, LinkObserver {
 @available(*, unavailable)
 extension LinkTestNode: Sendable {}
 
+/// The delegates that `RunningNode.start` installs.
+extension LinkHub {
+    var requests: PeerRequests {
+        guard let requests = self.requestHandler as? PeerRequests else { preconditionFailure("no request handler") }
+        return requests
+    }
+
+    var failover: FailoverCoordinator { self.requests.failover }
+}
+
 /// A running node with links, used from a test.
 struct RunningNode: Sendable {
     private let group: MultiThreadedEventLoopGroup
@@ -239,6 +249,8 @@ struct RunningNode: Sendable {
             if log == nil { logger.logLevel = .critical }
             let hub = LinkHub(loop: loop, configuration: final, host: node, logger: logger)
             hub.observer = node
+            let (failover, _) = ClusterService.installDelegates(on: hub)
+            failover.observer = node
             let bound = NIOLoopBound((node, hub), eventLoop: loop)
             return hub.listen(host: "127.0.0.1", port: port).map { (bound, $0) }
         }.get()
@@ -301,11 +313,11 @@ struct RunningNode: Sendable {
     }
 
     func gather(within timeout: TimeAmount) async throws -> [CheckAnswer] {
-        try await self.loop.flatSubmit { self.bound.value.1.gatherReports(within: timeout) }.get()
+        try await self.loop.flatSubmit { self.bound.value.1.requests.gatherReports(within: timeout) }.get()
     }
 
     func ask(_ question: ByteBuffer, within timeout: TimeAmount) async throws -> [PeerAnswer] {
-        try await self.loop.flatSubmit { self.bound.value.1.ask(question, of: nil, within: timeout) }.get()
+        try await self.loop.flatSubmit { self.bound.value.1.requests.ask(question, of: nil, within: timeout) }.get()
     }
 
     /// Waits for a condition, which is checked on the loop.

@@ -225,9 +225,9 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         case .clocks(let clocks):
             self.hub.onClocks(clocks, of: peer)
         case .checkRequest(let request):
-            for part in self.hub.report(for: request).parts { self.send(.checkReport(part)) }
+            for part in self.hub.requestHandler?.report(for: request).parts ?? [] { self.send(.checkReport(part)) }
         case .question(let number, let question):
-            self.onQuestion(question, number)
+            self.hub.requestHandler?.onQuestion(question, number, on: self)
         case .goodbye(let reason):
             throw LinkError(.goodbye, reason.explanation)
         case .skipped:
@@ -312,15 +312,15 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         self.decoder.frameBytesMax = self.hub.configuration.frameBytesMax
         if answer.compression == .zstd { self.decompressor = try ZstdDecompressor() }
         guard let owner = self.owner else { return }
-        self.hub.failover.keeper?.onConnected(self, from: owner, epoch: hello.originEpoch)
+        self.hub.copyReceiver?.onConnected(self, from: owner, epoch: hello.originEpoch)
         self.hub.onConnected()
     }
 
-    /// Copies have no sequence numbers. What is stored of them is confirmed by `ReplicaKeeper`.
+    /// Copies have no sequence numbers. What is stored of them is confirmed by the `CopyLaneReceiver`.
     private func onCopyFrame(_ frame: LinkFrame, from owner: String) throws(LinkError) {
         switch frame {
-        case .copy(let copy): try self.hub.failover.keeper?.onCopy(copy, from: owner, by: self)
-        case .clocks(let clocks): self.hub.failover.keeper?.onClocks(clocks, own: self.hub.host.clocks, of: owner)
+        case .copy(let copy): try self.hub.copyReceiver?.onCopy(copy, from: owner, by: self)
+        case .clocks(let clocks): self.hub.copyReceiver?.onClocks(clocks, own: self.hub.host.clocks, of: owner)
         case .goodbye(let reason): throw LinkError(.goodbye, reason.explanation)
         case .skipped: break
         default: throw LinkError(.unexpectedFrame, "frame type \(frame.type) on a replication connection")
@@ -340,7 +340,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     private func onHeartbeat(_ beat: LinkHeartbeat, from peer: LinkPeer) throws(LinkError) {
         try peer.receiver.onHeartbeat(sequence: beat.sequence)
         self.carryOut(peer.table.onHeartbeat(sequence: beat.tableSequence, digest: beat.tableDigest), for: peer)
-        if !peer.oldRoutes.isEmpty, peer.table.isWhole, !self.hub.failover.mayBeTakenOver(peer) {
+        if !peer.oldRoutes.isEmpty, peer.table.isWhole, self.hub.routePolicy?.keepsOldRoutes(of: peer) != true {
             self.replaceRoutes(peer.table.all, of: peer)
         }
         let digests = self.hub.host.retainedDigests(isDated: self.version < LinkProtocol.clocksSince)
@@ -357,7 +357,8 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         switch outcome {
         case .nothing: break
         case .changed(let changes):
-            self.hub.host.applyRoutes(self.hub.failover.keepingRoutesOfOwner(changes, of: peer), of: peer.outlet)
+            let applicable: [TableChange] = self.hub.routePolicy?.applicableChanges(changes, of: peer) ?? changes
+            self.hub.host.applyRoutes(applicable, of: peer.outlet)
             self.hub.observer?.tableAdvanced(peer: peer.name, to: peer.table.sequence)
         case .replaced(let all):
             self.replaceRoutes(all, of: peer)
@@ -367,10 +368,11 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     }
 
     private func replaceRoutes(_ all: [TableChange], of peer: LinkPeer) {
+        let policy: (any PeerRoutePolicy)? = self.hub.routePolicy
         // The route of a share group would take messages from its other members.
-        peer.oldRoutes = self.hub.failover.mayBeTakenOver(peer) ? peer.oldRoutes.filter { !$0.isShared } : []
-        let all: [TableChange] = self.hub.failover.keepingRoutesOfOwner(all, of: peer)
-        let routes = all + self.hub.failover.routesOfOwner(of: peer, besides: all)
+        peer.oldRoutes = policy?.keepsOldRoutes(of: peer) == true ? peer.oldRoutes.filter { !$0.isShared } : []
+        let all: [TableChange] = policy?.applicableChanges(all, of: peer) ?? all
+        let routes: [TableChange] = all + (policy?.additionalRoutes(of: peer, besides: all) ?? [])
         self.hub.host.replaceRoutes(routes + peer.oldRoutes(besides: routes), of: peer.outlet)
     }
 
@@ -452,7 +454,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         self.input = ByteBuffer()
         if !self.isIdentified { self.hub.onIdentified(self.source) }
         self.peer?.onIncomingClosed(self)
-        if let owner = self.owner { self.hub.failover.keeper?.onClosed(self, from: owner) }
+        if let owner = self.owner { self.hub.copyReceiver?.onClosed(self, from: owner) }
         self.hub.onIncomingClosed(self)
     }
 }

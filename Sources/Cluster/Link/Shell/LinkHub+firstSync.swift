@@ -22,15 +22,17 @@ extension LinkHub {
         return promise.futureResult
     }
 
+    private func isMember(_ name: String) -> Bool { self.admission?.isMember(name) ?? true }
+
     func linkedCount(besides name: String) -> UInt16 {
         let linked = self.peers.values.filter { $0.name != name && $0.outgoing.feed != nil }
-        return UInt16(clamping: linked.count { !self.failover.isStandIn($0.name) })
+        return UInt16(clamping: linked.count { self.isMember($0.name) })
     }
 
     /// Whether gossip has told this node of as many members as its peers have. It may tell of one after the other, and
     /// one that is still unknown may have sessions of this node's clients, or messages for them.
     var knowsAllMembers: Bool {
-        self.mostLinked.count == 0 || self.peers.keys.count { !self.failover.isStandIn($0) } > self.mostLinked.count
+        self.mostLinked.count == 0 || self.peers.keys.count { self.isMember($0) } > self.mostLinked.count
     }
 
     func noteLinkedCount(of hello: LinkHello) {
@@ -42,8 +44,7 @@ extension LinkHub {
     func onProgress() {
         if self.rejection.isRejected { self.rejection.update(from: self) }
         guard self.firstSync != nil, self.isInStep, self.knowsAllMembers else { return }
-        // A copy may have sessions that had left its owner. They must not be given out again.
-        guard self.failover.standsInFor == nil || self.failover.untoldPeers.isEmpty else { return }
+        guard self.admission?.delaysFirstSync != true else { return }
         self.finishFirstSync(true)
     }
 

@@ -6,9 +6,6 @@ package import NIOCore
 /// Members that come, go and come back: each has a link while it is alive, and what it has not acknowledged is kept for
 /// a while when it is gone.
 extension LinkHub {
-    /// How long publishers wait for the stand-in of a member with several backups.
-    static let standInPatience = TimeAmount.seconds(2)
-
     /// A member with a link port is alive: there is a link to it from now on.
     package func memberAlive(name: String, epoch: UInt64, address: SocketAddress) {
         guard !self.isStopping, name != self.configuration.name else { return }
@@ -18,33 +15,12 @@ extension LinkHub {
             known.deferredVerdict.take()?.cancel()
             if known.epoch == epoch, known.outgoing.address == address { return }
             self.forget(known)
-            if known.epoch < epoch {
-                self.failover.endStandIns(at: name, hasLeft: true)
-                // Otherwise it has the sessions of its last process itself.
-                if self.failover.beginsAnew(name) {
-                    let process = NodeID(name: name, epoch: known.epoch)
-                    self.failover.succession?.onGone(process, isDead: true, address: known.outgoing.address)
-                }
-            }
+            if known.epoch < epoch { self.lifecycle?.peerRestarted(known) }
         }
-        self.failover.dismissStandIn(of: NodeID(name: name, epoch: epoch))
-        self.failover.backlogs.countUnsafe()
+        let node: NodeID = NodeID(name: name, epoch: epoch)
+        self.lifecycle?.willAddPeer(node)
         var gone = self.gone.removeValue(forKey: name)
-        // What was kept for a process that is proven dead may have gone to its stand-in.
-        if gone?.epoch != epoch, gone?.owner == nil { self.failover.loseStandIns(at: name) }
-        // Epoch 0: this node has not met it before, so what waits is for this process.
-        if let earlier = gone, earlier.epoch != epoch, earlier.epoch > 0, earlier.owner == nil {
-            let process: NodeID = NodeID(name: name, epoch: earlier.epoch)
-            self.failover.onProvenDead(process)
-            // Sessions may have left it without this node's knowledge.
-            if !earlier.isPassedOn, wasUnreachable || self.failover.hasSuccessor(process) {
-                self.failover.backlogs.redirect(earlier.sender, of: process, isOrphaned: self.failover.beginsAnew(name))
-            }
-            if self.failover.beginsAnew(name) || self.failover.isStoodInFor(NodeID(name: name, epoch: earlier.epoch)) {
-                self.failover.orphan(earlier, of: name)
-                gone = nil
-            }
-        }
+        if self.lifecycle?.shouldResume(node, from: gone, wasUnreachable: wasUnreachable) == false { gone = nil }
         // A restarted peer counts its messages to us anew. Our messages to it resume where its hello says.
         let kept = gone.flatMap { $0.epoch == epoch ? $0 : nil }
         let sender = gone?.sender ?? LinkSender(stream: self.nextStream(), limits: self.configuration.sender)
@@ -78,8 +54,8 @@ extension LinkHub {
         }
         // Also for an empty table: its sequence number counts.
         if let kept { self.observer?.tableAdvanced(peer: name, to: kept.table.sequence) }
-        self.failover.succession?.onAlive(NodeID(name: name, epoch: epoch))
-        if self.failover.firstWords == nil { outgoing.connect() }
+        self.lifecycle?.didAddPeer(node)
+        if self.admission?.defersLinks != true { outgoing.connect() }
     }
 
     /// Gossip has declared a member dead.
@@ -116,20 +92,7 @@ extension LinkHub {
         let isDead = hasLeft || known.isDead
         self.gone[name]?.isDead = isDead
         if isDead { self.observer?.memberLost(name) }
-        self.failover.endStandIns(at: name, hasLeft: isDead)
-        self.failover.meetStandIn(of: NodeID(name: name, epoch: known.epoch))
-        let process = NodeID(name: name, epoch: known.epoch)
-        if isDead { self.failover.onProvenDead(process, hasLeft: hasLeft) }
-        self.failover.succession?.onGone(process, isDead: isDead, address: known.outgoing.address)
-    }
-
-    /// A member was declared dead before this node had proof of it.
-    func onProvenDead(_ node: NodeID) {
-        guard let gone = self.gone[node.name], gone.epoch == node.epoch, !gone.isDead else { return }
-        self.gone[node.name]?.isDead = true
-        self.failover.onProvenDead(node)
-        self.observer?.memberLost(node.name)
-        self.failover.loseStandIns(at: node.name)
+        self.lifecycle?.peerGone(known, isDead: isDead, hasLeft: hasLeft)
     }
 
     /// A member's process is proven dead.
@@ -140,10 +103,9 @@ extension LinkHub {
 
     func forget(_ peer: LinkPeer) {
         var sender = self.end(peer)
-        // Until a stand-in has them, messages are on this node alone.
-        let awaitedUntil: NIODeadline? = self.failover.onUnlinked(peer)
+        let awaitedUntil: NIODeadline? = self.lifecycle?.onUnlinked(peer)
         var routes = peer.keptRoutes
-        routes += self.failover.routesOfOwner(of: peer, besides: routes)
+        routes += self.routePolicy?.additionalRoutes(of: peer, besides: routes) ?? []
         let shares = self.takeShares(of: &sender, all: false)
         if routes.isEmpty {
             self.detach(peer.outlet)
@@ -165,10 +127,7 @@ extension LinkHub {
             outlet: routes.isEmpty ? nil : peer.outlet,
             takenBefore: peer.outgoing.takenBefore,
             owner: peer.outgoing.owner,
-            // As long as its backup takes it for one that may be alive.
-            until: self.loop.now
-                + (self.failover.hasCopies(peer.name)
-                    ? SuccessionCore.Settings().goneMax : self.configuration.goneGrace)
+            until: self.loop.now + (self.lifecycle?.retentionTime(for: peer.name) ?? self.configuration.goneGrace)
         )
         self.onProgress()
     }
@@ -234,7 +193,20 @@ extension LinkHub {
                 return self.detach(outlet)
             }
             try self.gone[name]?.sender?.enqueue(records)
-            if let owner = self.gone[name]?.owner { self.failover.keep(records, for: owner) }
+            if let owner = self.gone[name]?.owner { self.keep(records, for: owner) }
+        } catch {
+            self.logger.error(
+                "cannot decode messages queued for a peer; they may be lost; report this as a bug",
+                metadata: ["error": "\(error)"]
+            )
+        }
+    }
+
+    /// Adds messages that were queued for a gone member's replacement to the member's own backlog, in case it returns.
+    func keep(_ records: ByteBuffer, for owner: NodeID) {
+        guard self.gone[owner.name]?.epoch == owner.epoch else { return }
+        do throws(LinkError) {
+            try self.gone[owner.name]?.sender?.enqueue(records)
         } catch {
             self.logger.error(
                 "cannot decode messages queued for a peer; they may be lost; report this as a bug",
@@ -271,17 +243,13 @@ extension LinkHub {
 
     func forgetForGood(_ name: String, _ peer: GonePeer) {
         self.gone[name] = nil
-        self.failover.core.outdatedStandIns[name] = nil
-        self.failover.core.onEnded(name, mayRestart: true)
-        if let owner = peer.owner { self.failover.core.standIns[owner] = nil }
+        self.lifecycle?.peerExpired(name, peer)
         if !self.isStopping { self.observer?.memberLost(name) }
         let process = NodeID(name: name, epoch: peer.epoch)
-        guard peer.isPassedOn, !peer.isAdopted,
-            self.failover.isStoodInFor(process) || self.failover.hasSuccessor(process)
-        else {
+        guard peer.isPassedOn, !peer.isAdopted, self.lifecycle?.isReplaced(process) == true else {
             return self.drop(peer, of: name)
         }
-        // Its stand-in has all of it: nothing is lost, and nobody else must get what is for share groups.
+        // Its replacement has all of it: nothing is lost, and nobody else must get what is for share groups.
         self.past.sender.add(peer.sender?.counters ?? LinkSender.Counters())
     }
 

@@ -42,9 +42,8 @@ extension LinkHub {
             targetEpoch: epoch,
             stream: stream,
             via: via,
-            successor: self.failover.core.successor(of: name, before: epoch),
-            // Only then it is sure to be of a release that reads it.
-            linkedCount: self.failover.hasCopies(name) ? self.linkedCount(besides: name) : 0
+            successor: self.admission?.successor(of: name, before: epoch),
+            linkedCount: self.admission?.readsLinkedCount(name) == true ? self.linkedCount(besides: name) : 0
         )
         var buffer = channel.allocator.buffer(capacity: 128)
         LinkFrame.hello(hello).encode(into: &buffer)

@@ -15,7 +15,13 @@ package final class LinkHub {
     package unowned let host: any LinkHost
     /// Nil until sessions can move.
     weak var observer: (any LinkObserver)?
-    private(set) lazy var failover: FailoverCoordinator = FailoverCoordinator(self)
+    /// The hub retains these delegates, so they must not retain the hub. They are set before it listens.
+    var admission: (any LinkAdmission)?
+    var lifecycle: (any PeerLifecycle)?
+    var routePolicy: (any PeerRoutePolicy)?
+    var requestHandler: (any LinkRequestHandler)?
+    /// Nil if connections on the copy lane are refused.
+    var copyReceiver: (any CopyLaneReceiver)?
     /// This node's own table of subscriptions. Each link reads from it what its peer lacks.
     package private(set) var ownTable = OwnTable()
     let transport: any LinkTransport
@@ -35,6 +41,8 @@ package final class LinkHub {
     var mostLinked = (peer: "", count: 0)
     /// Members whose messages wait until `release`.
     private(set) var held: Set<String> = []
+    /// Peers whose acknowledgements are not reported to the broker for now.
+    var withheldAcknowledgements: Set<String> = []
     private var server: (any Channel)?
     /// Where a process on this host reaches this node's links.
     private(set) var ownAddress: SocketAddress?
@@ -51,16 +59,6 @@ package final class LinkHub {
     var past = LinkStatistics()
     private var heartbeat: RepeatedTask?
     private var lastStream: UInt64 = 0
-    /// Requests for reports that are not answered yet, by number.
-    var gatherings: [UInt64: CheckGathering] = [:]
-    var lastCheck: UInt64 = 0
-    /// Questions to other nodes that are not answered yet, by number.
-    var questions: [UInt64: PeerQuestion] = [:]
-    var lastQuestion: UInt64 = 0
-    /// Peers that left their last question unanswered.
-    var silentPeers: Set<String> = []
-    /// Answers other nodes' questions; nil if this node does not.
-    var answerer: (@Sendable (ByteBuffer) async -> ByteBuffer)?
     /// Called when the linked peers have the latest changes of this node's table.
     var barrier = TableBarrier<() -> Void>()
     var isBarrierTimerArmed = false
@@ -162,8 +160,7 @@ package final class LinkHub {
         self.heartbeat?.cancel()
         self.server?.close(promise: nil)
         self.finishFirstSync(false)
-        self.finishQuestions()
-        self.finishChecks()
+        self.requestHandler?.onStopping()
         for peer in self.peers.values { peer.outgoing.stopGracefully() }
         self.finishStoppingIfDone()
         self.loop.assumeIsolated().scheduleTask(in: self.configuration.stopTimeout) {
@@ -258,16 +255,15 @@ package final class LinkHub {
             frameBytesMax: UInt32(clamping: self.configuration.frameBytesMax)
         )
         self.noteLinkedCount(of: hello)
-        if self.failover.firstWords != nil, hello.target == self.configuration.name {
-            self.failover.firstWords?.onHello(hello)
-            self.failover.finishFirstWordsIfHeard()
+        if let admission = self.admission, admission.defersLinks, hello.target == self.configuration.name {
+            admission.helloDeferred(hello)
             // The opener tries again soon.
             answer.verdict = .unknownMember
             return (answer, nil)
         }
         let peer = self.peers[hello.origin]
         answer.verdict = self.verdict(hello, peer)
-        if answer.verdict == .accepted, self.failover.mustWait(hello) { answer.verdict = .unknownMember }
+        if answer.verdict == .accepted, self.admission?.mustWait(hello) == true { answer.verdict = .unknownMember }
         guard answer.verdict == .accepted, let peer, let version = self.commonVersion(hello) else {
             return (answer, nil)
         }
@@ -301,7 +297,7 @@ package final class LinkHub {
         }
         guard let peer, hello.originEpoch <= peer.epoch else { return .unknownMember }
         if hello.originEpoch < peer.epoch { return .staleOrigin }
-        let isForCopies = hello.lane == LinkProtocol.copyLane && self.failover.keeper != nil
+        let isForCopies = hello.lane == LinkProtocol.copyLane && self.copyReceiver != nil
         return hello.lane == LinkProtocol.messageLane || isForCopies ? .accepted : .wrongStream
     }
 
@@ -335,7 +331,7 @@ package final class LinkHub {
         for peer in self.peers.values { peer.outgoing.onHeartbeat(now: now) }
         for link in self.incoming.values { link.onTick(now: now) }
         for (name, peer) in self.gone where peer.until <= now { self.forgetForGood(name, peer) }
-        self.failover.onHeartbeat(now: now)
+        self.lifecycle?.onHeartbeat(now: now)
     }
 
 }

@@ -4,8 +4,6 @@ import NIOCore
 
 /// Hears from the links what sessions that move depend on: who is a member, which links are open, how much of a peer's
 /// table the broker has, and control messages. Everything is called on the link loop.
-///
-/// `TakeoverShell` implements this; tests have their own.
 protocol LinkObserver: AnyObject {
     /// Messages are collected for the peer from now on.
     func attached(peer: String, slot: PeerSlot)
@@ -25,15 +23,6 @@ protocol LinkObserver: AnyObject {
 
     /// The broker has the peer's subscriptions up to this change of the peer's table.
     func tableAdvanced(peer: String, to sequence: UInt64)
-
-    /// Another node stands in for a dead one. It is a peer, or will be soon.
-    func standInKnown(_ name: String, of owner: NodeID)
-
-    /// The owner of a stand-in is alive, and so the stand-in is about to be detached.
-    func standInDismissed(_ name: String)
-
-    /// A member's stand-in has given all sessions to other nodes.
-    func sessionsMoved(from owner: NodeID)
 
     /// A control message has come, in order with the peer's messages and the changes of its table.
     func onControl(_ body: ByteBuffer, from peer: String) throws(LinkError)

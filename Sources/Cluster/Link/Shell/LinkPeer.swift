@@ -21,8 +21,8 @@ package final class LinkPeer {
     var isDead = false
     /// Gossip has declared it dead. That counts when this task runs, or the link breaks.
     var deferredVerdict: Scheduled<Void>?
-    /// It has said which stand-ins it has, and which there were.
-    var hasToldStandIns = false
+    /// Its initial control messages have arrived. Set by the layer that interprets them.
+    var hasAnnouncedState = false
     var statistics = LinkStatistics()
     var clock = PeerClock()
     /// The log says that its wall clock is far off.

@@ -39,7 +39,7 @@ extension OutgoingLink {
         do throws(LinkError) {
             let records = self.outlet.take().records
             try self.sender.enqueue(records)
-            if let owner = self.owner { self.hub.failover.keep(records, for: owner) }
+            if let owner = self.owner { self.hub.keep(records, for: owner) }
         } catch {
             self.hub.logger.error(
                 "cannot decode messages queued for a peer; they may be lost; report this as a bug",
@@ -63,9 +63,18 @@ extension OutgoingLink {
         self.drain(flushes: flushes)
     }
 
+    /// Sends a frame without a sequence number, if the link is up.
+    func send(_ frame: LinkFrame) {
+        do throws(LinkError) {
+            try self.feed?.send(frame)
+        } catch {
+            self.fail(error)
+        }
+    }
+
     /// Tells the broker which messages the peer has, and whether to hold publishers back.
     func reportProgress() {
-        if self.sender.finished > self.takenBefore, !self.hub.failover.uncopied.contains(self.name) {
+        if self.sender.finished > self.takenBefore, !self.hub.withheldAcknowledgements.contains(self.name) {
             self.outlet.onFinished(self.sender.finished - self.takenBefore)
         }
         guard self.sender.isCongested != self.wasCongested else { return }

@@ -236,9 +236,9 @@ package final class OutgoingLink: LinkOpener {
             self.feed?.startRetained(digests: digests)
             self.drain()
         case (.up, .checkReport(let part)):
-            try self.hub.onReport(part, from: self)
+            try self.hub.requestHandler?.onReport(part, from: self)
         case (.up, .answer(let number, let isLast, let part)):
-            try self.hub.onAnswer(part, isLast: isLast, to: number, from: self.name)
+            try self.hub.requestHandler?.onAnswer(part, isLast: isLast, to: number, from: self.name)
         case (_, .goodbye(let reason)):
             throw LinkError(.goodbye, reason.explanation)
         case (_, .skipped):
@@ -281,7 +281,7 @@ package final class OutgoingLink: LinkOpener {
         )
         self.feed = feed
         self.version = answer.version
-        self.hub.failover.onLinkUp(self.name, version: answer.version)
+        self.hub.lifecycle?.onLinkUp(self.name, version: answer.version)
         self.tableAcknowledged = answer.tableSequence
         var metadata: Logger.Metadata = [
             "peer": "\(self.name.nodeDisplayName)", "compression": "\(answer.compression)",
@@ -299,7 +299,7 @@ package final class OutgoingLink: LinkOpener {
         guard self.phase == .up else { return }
         self.isAnnounced = true
         self.hub.observer?.linkChanged(peer: self.name, isUp: true)
-        self.hub.failover.dismissStandIns(at: self.name)
+        self.hub.lifecycle?.linkAnnounced(self.name)
         // One that gossip has not told of yet may be of a release without copies.
         if self.hub.knowsAllMembers { self.hub.onConnected() }
     }

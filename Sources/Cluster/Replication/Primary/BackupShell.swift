@@ -1,3 +1,4 @@
+import DequeModule
 import DunlinClusterCore
 import Gossip
 import LocalBroker
@@ -24,6 +25,7 @@ final class BackupShell {
     private static let replacementGrace: TimeAmount = .seconds(10)
 
     private let hub: LinkHub
+    private let failover: FailoverCoordinator
     private let gate: CopyGate
     /// Has the storage ask for what is to be read.
     private let wakeStorage: () -> Void
@@ -34,7 +36,7 @@ final class BackupShell {
     /// The tags of members, by name.
     private var tags: [String: [String: String]] = [:]
     private var members: [BackupChoice.Member] = []
-    private var waiting = Fifo<Waiting>()
+    private var waiting = Deque<Waiting>()
     private let owner: BackupChoice.Member
     private var lastBatch: UInt64 = 0
     private var timer: RepeatedTask?
@@ -61,11 +63,13 @@ final class BackupShell {
 
     init(
         hub: LinkHub,
+        failover: FailoverCoordinator,
         configuration: ReplicaConfiguration,
         gate: CopyGate,
         wakeStorage: @escaping () -> Void
     ) {
         self.hub = hub
+        self.failover = failover
         self.gate = gate
         self.wakeStorage = wakeStorage
         self.wanted = configuration.count
@@ -158,7 +162,7 @@ final class BackupShell {
     /// timer: until then this node would not have clients wait for the sessions of a member that dies.
     func beginIfDue() {
         guard !self.hasBegun, !self.isStopping else { return }
-        if BackupChoice.allowsCopies(self.presentMembers) || self.hub.failover.keeper?.stores.isEmpty == false {
+        if BackupChoice.allowsCopies(self.presentMembers) || self.failover.keeper?.stores.isEmpty == false {
             self.begin()
         }
     }
@@ -221,8 +225,8 @@ final class BackupShell {
                 self.links.removeValue(forKey: name)?.stop()
                 guard let index = self.inStep.firstIndex(where: { $0.name == name }) else { break }
                 self.inStep.remove(at: index)
-                self.hub.failover.onDisturbance()
-                if self.wanted > 1, !self.isStopping { self.hub.failover.succession?.tellOfBackups() }
+                self.failover.onDisturbance()
+                if self.wanted > 1, !self.isStopping { self.failover.succession?.tellOfBackups() }
             case .send(let copy, let name): self.links[name]?.send(copy)
             case .read(let read, let generation):
                 self.gate.want(read, generation: generation)
@@ -231,7 +235,7 @@ final class BackupShell {
             case .inStep(let name):
                 self.lastChange = ["peer": "\(name)"]
                 self.inStep.append(NodeID(name: name, epoch: self.hub.peers[name]?.epoch ?? 0))
-                self.hub.failover.succession?.tellOfBackups()
+                self.failover.succession?.tellOfBackups()
             case .givenUp(let name, let ending):
                 self.lastChange = ["peer": "\(name)", "reason": "\(ending.words)"]
                 let isDraining: Bool = self.tags[name]?[ClusterService.drainingTag] != nil

@@ -1,3 +1,4 @@
+import DequeModule
 import DunlinClusterCore
 import Logging
 import NIOCore
@@ -31,7 +32,7 @@ final class CopyLink: LinkOpener {
     private var connector = LinkConnector()
     private var keyChoice = LinkKeyChoice()
     /// What is to be sent on the present connection.
-    private var queue = Fifo<BatchCopy>()
+    private var queue = Deque<BatchCopy>()
     private var isTurnScheduled = false
     private var clocksDue = NIODeadline.uptimeNanoseconds(0)
 

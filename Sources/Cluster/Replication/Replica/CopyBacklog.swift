@@ -1,3 +1,4 @@
+import DequeModule
 import DunlinClusterCore
 import LocalBroker
 import NIOCore
@@ -24,9 +25,9 @@ struct CopyBacklog: Sendable {
     /// About what a change takes in memory, besides its message.
     private static let changeBytes = 128
 
-    private var confirmed = Fifo<Entry>()
+    private var confirmed = Deque<Entry>()
     private var confirmedBytes = 0
-    private var unconfirmed = Fifo<Entry>()
+    private var unconfirmed = Deque<Entry>()
     /// How often each client is in the entries.
     private var counts: [UInt64: Int] = [:]
     private var lastNumber: UInt64 = 0

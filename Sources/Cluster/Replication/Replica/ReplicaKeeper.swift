@@ -7,7 +7,7 @@ import NIOCore
 /// stores it.
 ///
 /// Owned by the link loop.
-final class ReplicaKeeper {
+final class ReplicaKeeper: CopyLaneReceiver {
     private final class Kept {
         var receiver: ReplicaReceiver
         let store: ReplicaStore

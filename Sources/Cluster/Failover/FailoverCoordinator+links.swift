@@ -1,0 +1,87 @@
+import DunlinClusterCore
+import NIOCore
+
+extension FailoverCoordinator: PeerRoutePolicy {}
+
+extension FailoverCoordinator: LinkAdmission {
+    var defersLinks: Bool { self.firstWords != nil }
+
+    /// A replica may contain sessions that had left its primary. They must not be handed out again.
+    var delaysFirstSync: Bool { self.standsInFor != nil && !self.untoldPeers.isEmpty }
+
+    func helloDeferred(_ hello: LinkHello) {
+        self.firstWords?.onHello(hello)
+        self.finishFirstWordsIfHeard()
+    }
+
+    func isMember(_ name: String) -> Bool { !self.isStandIn(name) }
+
+    func successor(of name: String, before epoch: UInt64) -> LinkHello.Successor? {
+        self.core.successor(of: name, before: epoch)
+    }
+
+    /// Every release that supports replication reads the field.
+    func readsLinkedCount(_ name: String) -> Bool { self.hasCopies(name) }
+}
+
+extension FailoverCoordinator: PeerLifecycle {
+    func peerRestarted(_ former: LinkPeer) {
+        self.endStandIns(at: former.name, hasLeft: true)
+        // A node that restarts with its sessions needs no failover.
+        guard self.beginsAnew(former.name) else { return }
+        let process: NodeID = NodeID(name: former.name, epoch: former.epoch)
+        self.succession?.onGone(process, isDead: true, address: former.outgoing.address)
+    }
+
+    func willAddPeer(_ node: NodeID) {
+        self.dismissStandIn(of: node)
+        self.backlogs.countUnsafe()
+    }
+
+    func shouldResume(_ node: NodeID, from retained: GonePeer?, wasUnreachable: Bool) -> Bool {
+        // The state of a process that is proven dead may have passed to its promoted replica.
+        if retained?.epoch != node.epoch, retained?.owner == nil { self.loseStandIns(at: node.name) }
+        // Epoch 0 means that this node has not met the member before, so the backlog is for the new process.
+        guard let earlier = retained, earlier.epoch != node.epoch, earlier.epoch > 0, earlier.owner == nil else {
+            return true
+        }
+        let process: NodeID = NodeID(name: node.name, epoch: earlier.epoch)
+        self.onProvenDead(process)
+        // Sessions may have left it without this node's knowledge.
+        if !earlier.isPassedOn, wasUnreachable || self.hasSuccessor(process) {
+            self.backlogs.redirect(earlier.sender, of: process, isOrphaned: self.beginsAnew(node.name))
+        }
+        guard self.beginsAnew(node.name) || self.isStoodInFor(process) else { return true }
+        self.orphan(earlier, of: node.name)
+        return false
+    }
+
+    func didAddPeer(_ node: NodeID) {
+        self.succession?.onAlive(node)
+    }
+
+    func linkAnnounced(_ name: String) {
+        self.dismissStandIns(at: name)
+    }
+
+    /// A primary's backlog is retained for as long as its replica node assumes that it may be alive.
+    func retentionTime(for name: String) -> TimeAmount? {
+        self.hasCopies(name) ? SuccessionCore.Settings().goneMax : nil
+    }
+
+    func peerGone(_ peer: LinkPeer, isDead: Bool, hasLeft: Bool) {
+        let process: NodeID = NodeID(name: peer.name, epoch: peer.epoch)
+        self.endStandIns(at: peer.name, hasLeft: isDead)
+        self.meetStandIn(of: process)
+        if isDead { self.onProvenDead(process, hasLeft: hasLeft) }
+        self.succession?.onGone(process, isDead: isDead, address: peer.outgoing.address)
+    }
+
+    func peerExpired(_ name: String, _ peer: GonePeer) {
+        self.core.outdatedStandIns[name] = nil
+        self.core.onEnded(name, mayRestart: true)
+        if let owner = peer.owner { self.core.standIns[owner] = nil }
+    }
+
+    func isReplaced(_ node: NodeID) -> Bool { self.isStoodInFor(node) || self.hasSuccessor(node) }
+}

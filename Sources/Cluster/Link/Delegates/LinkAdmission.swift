@@ -1,0 +1,27 @@
+import DunlinClusterCore
+
+/// Decides when links may open, and supplies the parts of the handshake that the transport does not interpret.
+///
+/// Called on the link loop.
+protocol LinkAdmission: AnyObject {
+    /// Whether the node neither opens nor accepts links yet.
+    var defersLinks: Bool { get }
+
+    /// Whether the initial synchronization must continue even though all peers are in sync.
+    var delaysFirstSync: Bool { get }
+
+    /// A hello for this node arrived while links are deferred. Its sender will retry.
+    func helloDeferred(_ hello: LinkHello)
+
+    /// Whether an otherwise acceptable link is refused for now.
+    func mustWait(_ hello: LinkHello) -> Bool
+
+    /// Whether a peer is a cluster member. Other peers run inside a member's process.
+    func isMember(_ name: String) -> Bool
+
+    /// The value of `LinkHello.successor` in a hello to this process.
+    func successor(of name: String, before epoch: UInt64) -> LinkHello.Successor?
+
+    /// Whether a peer is known to understand `LinkHello.linkedCount`.
+    func readsLinkedCount(_ name: String) -> Bool
+}

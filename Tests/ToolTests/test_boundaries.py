@@ -1,0 +1,59 @@
+"""Dependency rules that the compiler cannot enforce, because they apply to parts of a module."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+SOURCES = Path(__file__).resolve().parents[2] / "Sources"
+
+# Only top-level declarations count: a nested type is named through the type that contains it.
+DECLARATION = re.compile(r"^(?:@?\w+ )*(?:class|struct|enum|protocol|actor|typealias) (\w+)", re.MULTILINE)
+
+
+def swift_files(folder: Path) -> list[Path]:
+    found = sorted(folder.rglob("*.swift"))
+    assert found, f"{folder} has no Swift files"
+    return found
+
+
+def declared_in(*folders: Path) -> str:
+    """A pattern that matches the name of any type declared in the folders."""
+    texts = [path.read_text() for folder in folders for path in swift_files(folder)]
+    names = {name for text in texts for name in DECLARATION.findall(text)}
+    assert names, f"{folders} declare no types"
+    return "|".join(sorted(names))
+
+
+def uses(pattern: str, folder: str) -> list[str]:
+    """The places outside comment lines where an identifier matches the pattern."""
+    return [
+        f"{path.relative_to(SOURCES)}:{number}: {name}"
+        for path in swift_files(SOURCES / folder)
+        for number, line in enumerate(path.read_text().splitlines(), start=1)
+        if not line.lstrip().startswith("//")
+        for name in re.findall(rf"\b(?:{pattern})\b", line)
+    ]
+
+
+@pytest.mark.parametrize("folder", ["Cluster/Link", "ClusterCore/Link", "ClusterCore/Frames"])
+def test_transport_names_no_failover_or_migration_type(folder: str) -> None:
+    pattern = declared_in(*SOURCES.rglob("Failover"), *SOURCES.rglob("Migration"))
+    assert uses(pattern, "Cluster/Replication"), "the search misses known uses"
+    assert uses(pattern, folder) == []
+
+
+@pytest.mark.parametrize("layer", ["Replication", "Requests", "Check"])
+def test_transport_names_no_type_of_a_higher_layer(layer: str) -> None:
+    assert uses(declared_in(SOURCES / "Cluster" / layer), "Cluster/Link") == []
+
+
+def test_higher_layers_add_no_members_to_the_hub() -> None:
+    """Through such members the transport could use a higher layer without naming its types."""
+    assert uses("extension LinkHub", "Cluster") == uses("extension LinkHub", "Cluster/Link")
+
+
+def test_cluster_core_performs_no_io() -> None:
+    pattern = r"\w*EventLoop\w*|\w*Channel\w*|Logger|NIOPosix"
+    assert uses(pattern, "Cluster"), "the search misses known uses"
+    assert uses(pattern, "ClusterCore") == []
