@@ -43,7 +43,7 @@ public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
         Self.make(password: Array(password.utf8), salt: Self.randomSalt(), iterations: iterations)
     }
 
-    static func randomSalt() -> [UInt8] {
+    package static func randomSalt() -> [UInt8] {
         var generator = SystemRandomNumberGenerator()
         return (0..<16).map { _ in UInt8.random(in: .min ... .max, using: &generator) }
     }
@@ -53,7 +53,7 @@ public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
         return PasswordHash(verifier: SCRAMVerifier(password: password, salt: salt, iterations: rounds))
     }
 
-    init(verifier: SCRAMVerifier) {
+    package init(verifier: SCRAMVerifier) {
         self.init(form: .scram(verifier), text: verifier.description)
     }
 
