@@ -1,3 +1,4 @@
+import DequeModule
 import NIOCore
 
 /// How recent moves ended, to tell nodes that were out of reach then.
@@ -16,7 +17,7 @@ struct ClaimEndings: Sendable {
     /// The oldest beyond this are forgotten. The other node then waits for its timeout.
     private static let countMax = 10_000
 
-    private var endings = Fifo<Ending>()
+    private var endings: Deque<Ending> = []
     /// Claims that got no answer, as their node was taken for dead, and until when it waits for one.
     private var unanswered: [ClaimKey: NIODeadline] = [:]
 
@@ -40,7 +41,7 @@ struct ClaimEndings: Sendable {
         self.unanswered = self.unanswered.filter { $0.value > now }
         let unanswered = self.unanswered.keys.filter { $0.newOwner == peer }.map(\.number).sorted()
         // With an epoch it does not mean that there is no session.
-        return self.endings.all.filter { $0.peer == peer }.map(\.message)
-            + unanswered.map { .answer(claim: $0, .none, epoch: 1) }
+        let endings: [TakeoverMessage] = self.endings.filter { $0.peer == peer }.map(\.message)
+        return endings + unanswered.map { .answer(claim: $0, .none, epoch: 1) }
     }
 }

@@ -1,3 +1,4 @@
+import DequeModule
 import NIOCore
 
 /// Limits how many sessions this node fetches from one other node at a time.
@@ -10,7 +11,7 @@ package struct ClaimQueue<Claim> {
     private struct Owner {
         var running = 0
         /// Oldest first. Some may have been taken out of turn.
-        var clients = Fifo<String>()
+        var clients: Deque<String> = []
         /// When a session last came from it, or the first claim began.
         var progressAt: NIODeadline
     }
