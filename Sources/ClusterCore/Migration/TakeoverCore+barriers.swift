@@ -22,7 +22,7 @@ extension TakeoverCore {
         guard !self.barriers.isEmpty else { return [] }
         var actions: [Action] = []
         for (peer, barrier) in self.barriers.sorted(by: { $0.key < $1.key }) {
-            let isStraggler = self.id(of: peer).map { self.stragglingsOfNode[$0] != nil } ?? false
+            let isStraggler = self.id(of: peer).map { self.stragglings.isStraggler($0) } ?? false
             if isStraggler { self.barriers[peer]?.wasStraggler = true }
             guard !isStraggler, barrier.claims.allSatisfy({ self.claims[$0] == nil }) else { continue }
             self.barriers[peer] = nil

@@ -9,11 +9,8 @@ extension TakeoverCore {
     // MARK: The old owner
 
     mutating func takeEarlyRests(_ key: ClaimKey) -> [Action] {
-        guard let departure = self.departures[key], departure.sendsEarlyRests else { return [] }
-        let due = departure.stragglers.intersection(departure.marked)
-            .subtracting(departure.unsettled).subtracting(departure.earlyRests)
-        self.departures[key]?.earlyRests.formUnion(due)
-        return due.sorted().map { .takeEarlyRest(key, node: $0) }
+        let due: [NodeID] = self.departures[key]?.takeDueBacklogs() ?? []
+        return due.map { .takeEarlyRest(key, node: $0) }
     }
 
     /// The broker hands out what a straggler has sent before its marker. The new owner may have the session by now.
@@ -25,20 +22,17 @@ extension TakeoverCore {
 
     /// Notes which rests an arriving session has to wait for: none that a dead node would have to send or cause.
     mutating func awaitEarlyRests(_ number: UInt64, _ oldOwner: String, now: NIODeadline) {
-        guard var arrival = self.claims[number]?.arrivals[oldOwner], arrival.getsEarlyRests else { return }
-        let awaited = arrival.stragglers.intersection(arrival.marked)
-            .subtracting(arrival.restarted).subtracting(arrival.rests)
-            .filter { self.isKnown($0) && self.isMember($0.name) && self.isMember(oldOwner) }
-        if !awaited.isSubset(of: arrival.awaitedRests) {
-            arrival.deadline = max(arrival.deadline, now + self.settings.holdTimeout)
+        guard let missing = self.claims[number]?.arrivals[oldOwner]?.missingBacklogs else { return }
+        let awaited: Set<NodeID> = missing.filter {
+            self.isKnown($0) && self.isMember($0.name) && self.isMember(oldOwner)
         }
-        arrival.awaitedRests = awaited
-        self.claims[number]?.arrivals[oldOwner] = arrival
+        let deadline: NIODeadline = now + self.settings.holdTimeout
+        self.claims[number]?.arrivals[oldOwner]?.awaitBacklogs(of: awaited, until: deadline)
     }
 
     mutating func onEarlyRest(_ key: MoveKey, _ node: NodeID, _ rest: Rest, now: NIODeadline) -> [Action] {
         // Otherwise the old owner takes the session back, and these messages with it.
-        guard let claim = self.claims[key.number], let arrival = claim.arrivals[key.oldOwner], arrival.isWhole,
+        guard let claim = self.claims[key.number], let arrival = claim.arrivals[key.oldOwner], arrival.isReceived,
             !arrival.isPartial
         else { return [] }
         let add = Action.addRest(
@@ -49,8 +43,7 @@ extension TakeoverCore {
             isLast: rest.isLast
         )
         guard rest.isLast else { return [add] }
-        self.claims[key.number]?.arrivals[key.oldOwner]?.rests.insert(node)
-        self.claims[key.number]?.arrivals[key.oldOwner]?.awaitedRests.remove(node)
+        self.claims[key.number]?.arrivals[key.oldOwner]?.onBacklog(of: node)
         return [add] + self.finishIfDone(key.number, now: now)
     }
 }

@@ -27,14 +27,13 @@ extension TakeoverCore {
     }
 
     /// Nodes whose markers have not come, or must not come yet.
-    func stragglers(of key: ClaimKey, _ departure: Departure) -> Set<NodeID> {
-        self.knownNodes.subtracting(departure.marked).subtracting(departure.late)
-            .filter { $0.name != key.newOwner }.union(departure.unsettled)
+    func stragglers(of key: ClaimKey, _ session: Departure.Session) -> Set<NodeID> {
+        self.knownNodes.subtracting(session.marked).filter { $0.name != key.newOwner }.union(session.unsettled)
     }
 
     /// The new owner has the session.
     mutating func onTaken(_ key: ClaimKey, _ stragglers: [NodeID], now: NIODeadline) -> [Action] {
-        guard let departure = self.departures[key], departure.phase == .sent else {
+        guard let departure = self.departures[key], case .sent(let session, _, let wait) = departure.phase else {
             // The new owner was told already, or the session is here again.
             guard self.leftovers[key] == nil, self.departures[key] == nil else { return [] }
             return self.restsOfNothing(key, stragglers)
@@ -53,7 +52,7 @@ extension TakeoverCore {
                     .send(hint($0.claim.number, newOwner), to: $0.from)
                 }
             } ?? []
-        let nodes = Set(stragglers).subtracting(departure.earlyRests)
+        let nodes = Set(stragglers).subtracting(wait.earlyBacklogs ?? [])
         let isKept =
             !nodes.isEmpty && self.leftovers.count < Self.leftoversMax
             && self.leftoversOfClient[clientID, default: 0] < Self.leftoversOfClientMax
@@ -62,16 +61,16 @@ extension TakeoverCore {
         self.leftovers[key] = Leftover(
             clientID: clientID,
             nodes: nodes,
-            marked: departure.marked,
-            earlier: departure.earlier,
-            unsettled: departure.unsettled
+            marked: session.marked,
+            earlier: session.earlier,
+            unsettled: session.unsettled
         )
         self.leftoversOfClient[clientID, default: 0] += 1
         if departure.awaitsStandIn { self.orphanRoutes(of: key, now: now) }
-        if let earlier = departure.earlier { self.leftoversByMove[earlier] = key }
+        if let earlier = session.earlier { self.leftoversByMove[earlier] = key }
         for node in nodes.sorted() {
-            let isOver = departure.marked.union(departure.late).contains(node) || !self.isKnown(node)
-            let isSettled = !departure.unsettled.contains(node)
+            let isOver = departure.isPastMarker(of: node) || !self.isKnown(node)
+            let isSettled = !session.unsettled.contains(node)
             actions += isOver && isSettled ? self.takeRest(key, node) : self.tellIfReady(key, node)
         }
         return actions + self.end(key, now: now)
@@ -143,7 +142,7 @@ extension TakeoverCore {
 
     /// Everything that a straggler had sent to where the session was before has come here.
     mutating func onSettled(_ number: UInt64, _ node: NodeID) -> [Action] {
-        if let key = self.departuresByMove[number] { self.departures[key]?.unsettled.remove(node) }
+        if let key = self.departuresByMove[number] { self.departures[key]?.onSettled(node) }
         guard let key = self.leftoversByMove[number], self.leftovers[key]?.unsettled.remove(node) != nil else {
             return []
         }

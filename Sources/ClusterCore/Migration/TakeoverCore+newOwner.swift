@@ -3,9 +3,6 @@ package import NIOCore
 
 /// What the new owner of a session does.
 extension TakeoverCore {
-    /// More than the subscriptions of any session take.
-    private static let subscriptionBytesMax = 256 << 20
-
     /// A client has connected here.
     ///
     /// - Parameters:
@@ -98,7 +95,7 @@ extension TakeoverCore {
         self.noteAnswer(number, of: peer)
         self.onLateAnswer(number, from: peer)
         let arrival = self.claims[number]?.arrivals[peer]
-        if arrival?.isWhole == false || verdict == .none && epoch > 0 && arrival?.isPartial != false {
+        if arrival?.isReceived == false || verdict == .none && epoch > 0 && arrival?.isPartial != false {
             return self.onTakenBack(number, peer, now: now)
         }
         // Also then it may have been the last one: for a copy that it has no more.
@@ -166,12 +163,15 @@ extension TakeoverCore {
         // The peer was taken for dead while it was sending the session, and begins again. What others had for the session
         // meanwhile they had for the peer too. Its first answer may have come behind the second question.
         var arrival = self.claims[number]?.arrivals[peer]
-        let isAgain = arrival.map { isFirst || $0.isSubscribed && !$0.isWhole } ?? false
+        let isAgain = arrival.map { isFirst || $0.awaitsState } ?? false
         let dropped = isAgain ? self.drop(number, peer) : []
         if isFirst || isAgain { arrival = Arrival(epoch: epoch, deadline: now) }
-        guard var arrival, arrival.awaitedMarkers == nil,
-            arrival.subscriptions.readableBytes + part.bytes.readableBytes <= Self.subscriptionBytesMax
-        else {
+        let subscriptions: ByteBuffer? = arrival?.onSubscriptions(
+            part.bytes,
+            isLast: part.isLast,
+            unsettled: part.stragglers
+        )
+        guard var arrival, let subscriptions else {
             // The claim had stopped waiting for this node.
             guard part.isLast else { return dropped }
             let compare = self.onLateAnswer(number, from: peer).map { clientID in
@@ -180,14 +180,7 @@ extension TakeoverCore {
             return dropped + [self.end(.cancelled(claim: number), to: peer, now: now)] + (compare.map { [$0] } ?? [])
                 + self.finishIfDone(number, now: now)
         }
-        arrival.subscriptions.writeImmutableBuffer(part.bytes)
-        arrival.unsettled.formUnion(part.stragglers)
         arrival.deadline = now + self.settings.partTimeout
-        let subscriptions = arrival.subscriptions
-        if part.isLast {
-            arrival.subscriptions = ByteBuffer()
-            arrival.isSubscribed = true
-        }
         self.claims[number]?.arrivals[peer] = arrival
         return dropped + (part.isLast ? [.install(number, oldOwner: peer, subscriptions)] : [])
     }
@@ -206,11 +199,13 @@ extension TakeoverCore {
         guard let tableSequence else { return self.fail(number, oldOwner, now: now) }
         let key = ClaimKey(newOwner: self.name, number: number)
         let peers = self.reachable(now).filter { !self.isAmong(arrival.unsettled, $0) }.union([oldOwner])
-        arrival.awaitedMarkers = peers.union([self.name])
-        arrival.asked = Set(peers.compactMap(self.id))
-        arrival.tableSequence = tableSequence
+        arrival.onInstalled(
+            tableSequence: tableSequence,
+            awaitedMarkers: peers.union([self.name]),
+            asked: Set(peers.compactMap(self.id))
+        )
         self.claims[number]?.arrivals[oldOwner] = arrival
-        let cut = Self.cut(number, oldOwner, arrival)
+        let cut: TakeoverMessage = .cut(claim: number, oldOwner: oldOwner, tableSequence: tableSequence)
         return peers.sorted().map { .send(cut, to: $0) } + [.quiesce(key, oldOwner: oldOwner, tableSequence: 0)]
     }
 
@@ -224,18 +219,17 @@ extension TakeoverCore {
         getsEarlyRests: Bool = false,
         now: NIODeadline
     ) -> [Action] {
-        guard let arrival = self.claims[number]?.arrivals[oldOwner] else { return [] }
+        guard var arrival = self.claims[number]?.arrivals[oldOwner] else { return [] }
         guard isReadable else { return self.fail(number, oldOwner, now: now) }
-        self.claims[number]?.arrivals[oldOwner]?.isWhole = true
         // The old owner may have stopped waiting for some markers, which then may not come here either.
-        self.claims[number]?.arrivals[oldOwner]?.deadline = now + self.settings.markerTimeout
+        arrival.deadline = now + self.settings.markerTimeout
         // Nodes and stand-ins that appeared during the move. The old owner has no marker of them and keeps nothing of them, so it
         // has not met them yet and will leave their messages to this node.
-        let unmet = Set(arrival.newcomers.union(self.standIns.values).filter { $0 != oldOwner }.compactMap(self.id))
-            .subtracting(arrival.asked).subtracting(arrival.stragglers).subtracting(arrival.marked)
-        self.claims[number]?.arrivals[oldOwner]?.marked.formUnion(unmet)
-        self.claims[number]?.arrivals[oldOwner]?.restarted.formUnion(unmet)
-        self.claims[number]?.arrivals[oldOwner]?.getsEarlyRests = getsEarlyRests
+        let appeared: Set<NodeID> = Set(
+            arrival.newcomers.union(self.standIns.values).filter { $0 != oldOwner }.compactMap(self.id)
+        )
+        let unmet: Set<NodeID> = arrival.onLastPart(appeared: appeared, getsEarlyBacklogs: getsEarlyRests)
+        self.claims[number]?.arrivals[oldOwner] = arrival
         self.awaitEarlyRests(number, oldOwner, now: now)
         return unmet.sorted().map { .markerForArriving(number, oldOwner: oldOwner, origin: $0.name) }
             + self.finishIfDone(number, now: now)
@@ -273,9 +267,8 @@ extension TakeoverCore {
         var actions = self.onSilence(number, claim, now)
         for oldOwner in claim.arrivals.keys.sorted() {
             guard let arrival = claim.arrivals[oldOwner], !arrival.isDone, arrival.deadline <= now else { continue }
-            if arrival.isWhole {
-                self.claims[number]?.arrivals[oldOwner]?.awaitedMarkers = []
-                self.claims[number]?.arrivals[oldOwner]?.awaitedRests = []
+            if arrival.isReceived {
+                self.claims[number]?.arrivals[oldOwner]?.stopWaiting()
             } else {
                 actions += self.fail(number, oldOwner, now: now)
             }

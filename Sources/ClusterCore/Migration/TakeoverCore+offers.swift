@@ -105,7 +105,7 @@ extension TakeoverCore {
         now: NIODeadline
     ) -> [Action] {
         self.offers = Offers(sessions, to: peers)
-        for departure in self.departures.values where departure.phase != .fencing {
+        for departure in self.departures.values where !departure.isFencing {
             self.offers?.withdraw(departure.claim.clientID, now: now)
         }
         return self.offerMore(now: now)

@@ -81,18 +81,14 @@ extension TakeoverCore {
                 + self.end(key, now: now)
         case .held(let epoch, let subscriptions, let earlier):
             self.offers?.withdraw(departure.claim.clientID, now: now)
-            self.departures[key]?.epoch = epoch
-            self.departures[key]?.earlier = earlier
-            let unsettled = self.unsettled(ofMove: earlier)
+            let unsettled = self.stragglings.unsettled(ofMove: earlier)
             let reachable = self.reachable(now)
             let deferred = self.knownNodes.filter { !reachable.contains($0.name) }.union(unsettled)
-            self.departures[key]?.unsettled = unsettled
-            self.departures[key]?.deferred = deferred
+            let publishers = reachable.filter { !self.isAmong(deferred, $0) }.union([self.name, key.newOwner])
+            let session: Departure.Session = Departure.Session(epoch: epoch, earlier: earlier, unsettled: unsettled)
+            self.departures[key]?.onFound(session, awaitedMarkers: publishers, deferred: deferred)
             if let earlier { self.departuresByMove[earlier] = key }
             guard !departure.isCancelled else { return self.takeBack(key, now: now) }
-            let publishers = reachable.filter { !self.isAmong(deferred, $0) }.union([self.name, key.newOwner])
-            self.departures[key]?.phase = .offered
-            self.departures[key]?.awaitedMarkers = publishers
             self.departures[key]?.deadline = now + self.settings.giveTimeout
             let parts = TakeoverMessage.parts(of: subscriptions)
             return parts.enumerated().map { index, part in
@@ -112,13 +108,12 @@ extension TakeoverCore {
     }
 
     mutating func captureIfMarked(_ key: ClaimKey) -> [Action] {
-        guard let departure = self.departures[key], departure.phase == .offered, departure.awaitedMarkers.isEmpty,
-            departure.markerDeadline != nil
+        guard let departure = self.departures[key], case .offered(let session, let wait) = departure.phase,
+            wait.awaited.isEmpty, wait.deadline != nil
         else { return [] }
-        self.departures[key]?.phase = .capturing
         // A marker that comes from now on comes too late for what was sent before it.
-        let stragglers = self.stragglers(of: key, departure)
-        self.departures[key]?.stragglers = stragglers
+        let stragglers = self.stragglers(of: key, session)
+        self.departures[key]?.beginCapture(stragglers: stragglers)
         return [.capture(key)]
     }
 
@@ -131,15 +126,16 @@ extension TakeoverCore {
         sendsEarlyRests: Bool = false,
         now: NIODeadline
     ) -> [Action] {
-        guard let departure = self.departures[key], departure.phase == .capturing else { return [] }
-        self.departures[key]?.phase = .sent
-        self.departures[key]?.sendsEarlyRests = sendsEarlyRests
+        guard let departure = self.departures[key], case .capturing(_, let snapshot) = departure.phase else {
+            return []
+        }
+        self.departures[key]?.onCaptured(sendsEarlyBacklogs: sendsEarlyRests)
         self.departures[key]?.deadline = now + self.settings.giveTimeout
         self.offers?.open[departure.claim.clientID]?.isSent = true
         let parts = TakeoverMessage.parts(of: image)
         return parts.enumerated().map { index, part in
             let isLast = index == parts.count - 1
-            let stragglers = isLast ? departure.stragglers.sorted() : []
+            let stragglers = isLast ? snapshot.stragglers.sorted() : []
             return .send(.state(claim: key.number, isLast: isLast, stragglers: stragglers, part), to: key.newOwner)
         } + self.takeEarlyRests(key) + self.offerMore(now: now)
     }
@@ -147,8 +143,8 @@ extension TakeoverCore {
     /// The new owner does not want the session, or is gone: it stays here.
     mutating func cancel(_ key: ClaimKey, now: NIODeadline) -> [Action] {
         guard let departure = self.departures[key] else { return [] }
-        guard departure.phase != .fencing else {
-            self.departures[key]?.isCancelled = true
+        guard !departure.isFencing else {
+            self.departures[key]?.cancelAfterFencing()
             return []
         }
         return self.takeBack(key, now: now)
@@ -157,8 +153,8 @@ extension TakeoverCore {
     /// Takes the session back. The new owner may have begun another session for the client by now, or a third node that did not
     /// know of this one. So all are told of it, to unite the two.
     private mutating func takeBack(_ key: ClaimKey, now: NIODeadline) -> [Action] {
-        guard let departure = self.departures[key] else { return [] }
-        let session = HeldSession(clientID: departure.claim.clientID, epoch: departure.epoch)
+        guard let departure = self.departures[key], let epoch = departure.session?.epoch else { return [] }
+        let session = HeldSession(clientID: departure.claim.clientID, epoch: epoch)
         // A node that is gone hears of all sessions when it is back.
         let isThere = self.linked.contains(key.newOwner) || self.downSince[key.newOwner] != nil
         let told = self.linked.union(isThere ? [key.newOwner] : [])
@@ -170,7 +166,7 @@ extension TakeoverCore {
     mutating func end(_ key: ClaimKey, now: NIODeadline) -> [Action] {
         guard let departure = self.departures.removeValue(forKey: key) else { return [] }
         self.departuresByClient[departure.claim.clientID] = nil
-        if let earlier = departure.earlier { self.departuresByMove[earlier] = nil }
+        if let earlier = departure.session?.earlier { self.departuresByMove[earlier] = nil }
         self.offers?.open[departure.claim.clientID] = nil
         return departure.held.flatMap { self.onClaim($0.claim, from: $0.from, now: now) } + self.offerMore(now: now)
     }

@@ -17,24 +17,26 @@ extension TakeoverCore {
             actions.append(.compare(HeldSession(clientID: clientID, epoch: epoch), peer: peer))
         }
         // The peer publishes too, so its marker is needed.
-        for (key, departure) in self.departures where departure.phase == .offered {
-            if !self.isAmong(departure.deferred, peer) { self.departures[key]?.awaitedMarkers.insert(peer) }
+        for (key, departure) in self.departures {
+            guard let wait = departure.markerWait, !self.isAmong(wait.deferred, peer) else { continue }
+            self.departures[key]?.awaitMarker(of: peer)
         }
         for number in self.claims.keys.sorted() {
             for (oldOwner, arrival) in self.claims[number]?.arrivals.sorted(by: { $0.key < $1.key }) ?? [] {
-                guard arrival.awaitedMarkers != nil, !arrival.isWhole, oldOwner != peer,
+                guard let transfer = arrival.transfer, !arrival.isReceived, oldOwner != peer,
                     !self.isAmong(arrival.unsettled, peer)
                 else { continue }
-                self.claims[number]?.arrivals[oldOwner]?.awaitedMarkers?.insert(peer)
-                if let node = self.id(of: peer) { self.claims[number]?.arrivals[oldOwner]?.asked.insert(node) }
-                actions.append(.send(Self.cut(number, oldOwner, arrival), to: peer))
+                let node: NodeID? = self.id(of: peer)
+                self.claims[number]?.arrivals[oldOwner]?.onMarkerRequested(from: peer, node: node)
+                let cut: TakeoverMessage = .cut(
+                    claim: number,
+                    oldOwner: oldOwner,
+                    tableSequence: transfer.tableSequence
+                )
+                actions.append(.send(cut, to: peer))
             }
         }
         return actions + self.onStragglerLink(peer, now: now) + self.askOwner(peer, now: now)
-    }
-
-    static func cut(_ number: UInt64, _ oldOwner: String, _ arrival: Arrival) -> TakeoverMessage {
-        .cut(claim: number, oldOwner: oldOwner, tableSequence: arrival.tableSequence)
     }
 
     /// Nothing is given up: the link sends unacknowledged messages again, unless the peer is declared dead.
@@ -72,21 +74,21 @@ extension TakeoverCore {
         // Drop the peer's held claims first: the end of a departure starts the next one.
         var dropped: [UInt64] = []
         for key in self.departures.keys { dropped += self.departures[key]?.held.removeClaims(of: peer) ?? [] }
-        for key in self.stragglings.keys { dropped += self.stragglings[key]?.held.removeClaims(of: peer) ?? [] }
+        dropped += self.stragglings.removeClaims(of: peer)
         for number in self.claims.keys { dropped += self.claims[number]?.held.removeClaims(of: peer) ?? [] }
         for number in dropped.sorted() { self.noteUnanswered(number, of: peer, now: now) }
         for key in self.departures.keys.sorted(by: ClaimKey.order) {
-            if key.newOwner == peer, hasCopies, self.departures[key]?.phase == .sent,
+            if key.newOwner == peer, hasCopies, self.departures[key]?.isSent == true,
                 self.departures[key]?.claim.isMerge == false
             {
-                self.departures[key]?.awaitsStandIn = true
+                self.departures[key]?.setAwaitsStandIn(true)
                 self.departures[key]?.deadline = now + self.settings.standInTimeout
             } else if key.newOwner == peer {
                 // If it is alive after all, it waits for the rest of the session.
                 self.noteUnanswered(key.number, of: peer, now: now)
                 actions += self.cancel(key, now: now)
             } else {
-                self.departures[key]?.awaitedMarkers.remove(peer)
+                self.departures[key]?.stopAwaitingMarker(of: peer)
                 actions += self.captureIfMarked(key)
             }
         }
@@ -96,24 +98,20 @@ extension TakeoverCore {
                 self.awaitCopy(of: peer, for: number, now: now)
             }
             self.claims[number]?.asked.remove(peer)
-            self.claims[number]?.arrivals[peer]?.isOldOwnerGone = true
-            if let arrival = self.claims[number]?.arrivals[peer], !arrival.isWhole {
+            if let arrival = self.claims[number]?.arrivals[peer], !arrival.isReceived {
                 // If it is alive after all, it must keep the session and tell us of it.
                 self.endings.note(.cancelled(claim: number), to: peer, until: now + self.settings.giveTimeout)
                 if hasCopies { self.awaitStandIn(of: peer, for: number, now: now) }
                 // A session that no client waits for comes later, as a whole, from the copy.
-                if arrival.awaitedMarkers == nil || hasCopies && self.claims[number]?.isForAnyNode == false {
+                if arrival.transfer == nil || hasCopies && self.claims[number]?.isForAnyNode == false {
                     actions += self.drop(number, peer)
-                } else {
-                    // The rest of the session died with its old owner. Unless a copy is opened, nobody else has the
-                    // messages that have come here since, so the session goes on with them.
-                    self.claims[number]?.arrivals[peer]?.isWhole = true
-                    self.claims[number]?.arrivals[peer]?.isPartial = true
-                    self.claims[number]?.arrivals[peer]?.isCopied = hasCopies
                 }
             }
+            // An incomplete session continues with the messages that have arrived here: unless a replica is promoted,
+            // no other node has them.
+            self.claims[number]?.arrivals[peer]?.onOldOwnerGone(hasReplica: hasCopies)
             for oldOwner in self.claims[number].map({ $0.arrivals.keys.sorted() }) ?? [] {
-                self.claims[number]?.arrivals[oldOwner]?.awaitedMarkers?.remove(peer)
+                self.claims[number]?.arrivals[oldOwner]?.stopAwaitingMarker(of: peer)
                 self.awaitEarlyRests(number, oldOwner, now: now)
             }
             actions += self.finishIfDone(number, now: now)
@@ -132,7 +130,7 @@ extension TakeoverCore {
 
 extension [(from: String, claim: TakeoverMessage.Claim)] {
     /// - Returns: the claims' numbers.
-    fileprivate mutating func removeClaims(of peer: String) -> [UInt64] {
+    mutating func removeClaims(of peer: String) -> [UInt64] {
         let removed = self.filter { $0.from == peer }.map(\.claim.number)
         self.removeAll { $0.from == peer }
         return removed

@@ -21,7 +21,7 @@ extension TakeoverCore {
         var actions: [Action] = []
         for number in self.claims.keys.sorted() {
             let arrival = self.claims[number]?.arrivals[name]
-            guard arrival?.isWhole != true else { continue }
+            guard arrival?.isReceived != true else { continue }
             let isAwaited = self.claims[number]?.awaited.contains(name) == true || arrival != nil
             if let owner, isAwaited, self.claims[number]?.isForAnyNode == true {
                 self.claims[number]?.copies[owner] = now + self.settings.ownerTimeout
@@ -37,7 +37,7 @@ extension TakeoverCore {
             return
         }
         for (number, claim) in self.claims where claim.isForAnyNode && claim.copies[owner] == nil {
-            guard claim.awaited.contains(peer) || claim.arrivals[peer]?.isWhole == false else { continue }
+            guard claim.awaited.contains(peer) || claim.arrivals[peer]?.isReceived == false else { continue }
             self.claims[number]?.copies[owner] = now + self.settings.standInTimeout
         }
     }
@@ -181,7 +181,7 @@ extension TakeoverCore {
             guard let departure = self.departures[key], departure.awaitsStandIn, !departure.isNewOwnerLost else {
                 continue
             }
-            self.departures[key]?.awaitsStandIn = false
+            self.departures[key]?.setAwaitsStandIn(false)
             self.departures[key]?.deadline = now + self.settings.giveTimeout
             if departure.hasMetStandIn { actions += self.cancel(key, now: now) }
         }
@@ -200,7 +200,7 @@ extension TakeoverCore {
         }
         guard !leaving.isEmpty else { return [] }
         return sessions.compactMap { leaving[$0.clientID] }.flatMap {
-            self.onTaken($0, self.departures[$0]?.stragglers.sorted() ?? [], now: now)
+            self.onTaken($0, self.departures[$0]?.snapshot?.stragglers.sorted() ?? [], now: now)
         }
     }
 
@@ -231,14 +231,6 @@ extension TakeoverCore {
     }
 }
 
-extension TakeoverCore.Arrival {
-    /// Whether the session goes on as this one has it, with what the other one has behind that.
-    func isNewer(_ oldOwner: String, than other: Self, _ otherOwner: String) -> Bool {
-        guard self.isPartial == other.isPartial else { return other.isPartial }
-        return (self.epoch, oldOwner) > (other.epoch, otherOwner)
-    }
-}
-
 extension TakeoverCore.Claim {
     /// The client may have a session anywhere. If it begins anew, that one must end.
     var isForAnyNode: Bool { self.isNew && !self.isOffered }
@@ -249,7 +241,7 @@ extension TakeoverCore.Claim {
     /// - Returns: the old owners of these parts.
     mutating func removeReplacedArrivals() -> [String] {
         guard self.arrivals.values.contains(where: { !$0.isPartial }) else { return [] }
-        let oldOwners = self.arrivals.filter(\.value.isCopied).keys.sorted()
+        let oldOwners = self.arrivals.filter(\.value.isReplaceableByReplica).keys.sorted()
         for oldOwner in oldOwners { self.arrivals[oldOwner] = nil }
         return oldOwners
     }

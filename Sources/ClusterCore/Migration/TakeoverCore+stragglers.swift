@@ -23,28 +23,6 @@ extension TakeoverCore {
         }
     }
 
-    /// A session that has come here while stragglers may still have messages for it at its old owner.
-    struct Straggling: Sendable {
-        struct Node: Sendable {
-            /// The session refuses its messages for now.
-            var isLeftOut: Bool
-            /// The old owner is linked with it.
-            var isReady = false
-            /// Its marker has come, and its messages wait for the rest.
-            var isMarked = false
-            /// The rest is here.
-            var isGiven = false
-            /// When the session stops waiting and takes its messages.
-            var deadline: NIODeadline?
-        }
-
-        let clientID: String
-        let tableSequence: UInt64
-        var nodes: [NodeID: Node]
-        /// Stragglers' own claims to the session.
-        var held: [(from: String, claim: TakeoverMessage.Claim)] = []
-    }
-
     struct Rest {
         var bytes: ByteBuffer
         var isLast: Bool
@@ -74,10 +52,8 @@ extension TakeoverCore {
         // session has left, a restarted node needs none: before it publishes anything it learns of both owners'
         // subscriptions, and the new owner takes its messages.
         for key in self.departures.keys.sorted(by: ClaimKey.order) {
-            if isNew, self.departures[key]?.hasLeft == true { self.departures[key]?.late.insert(node) }
-            guard let departure = self.departures[key], departure.marked.union(departure.late).contains(node) else {
-                continue
-            }
+            if isNew { self.departures[key]?.onNodeStarted(node) }
+            guard self.departures[key]?.isPastMarker(of: node) == true else { continue }
             actions.append(.markerForDeparting(key, origin: peer))
         }
         for key in self.leftovers.keys.sorted(by: ClaimKey.order)
@@ -85,12 +61,8 @@ extension TakeoverCore {
             actions.append(.markerForDeparting(key, origin: peer))
         }
         for number in self.claims.keys.sorted() {
-            for (oldOwner, arrival) in self.claims[number]?.arrivals.sorted(by: { $0.key < $1.key }) ?? [] {
-                if isNew { self.claims[number]?.arrivals[oldOwner]?.newcomers.insert(peer) }
-                if isNew, arrival.isWhole {
-                    self.claims[number]?.arrivals[oldOwner]?.marked.insert(node)
-                    self.claims[number]?.arrivals[oldOwner]?.restarted.insert(node)
-                }
+            for oldOwner in self.claims[number]?.arrivals.keys.sorted() ?? [] {
+                if isNew { self.claims[number]?.arrivals[oldOwner]?.onNodeStarted(node) }
                 guard self.claims[number]?.arrivals[oldOwner]?.marked.contains(node) == true else { continue }
                 actions.append(.markerForArriving(number, oldOwner: oldOwner, origin: peer))
             }
@@ -101,7 +73,7 @@ extension TakeoverCore {
     /// Sessions refuse stragglers by their names. Those that do so for another process of a node must not refuse this one.
     private mutating func takeFromOthers(than node: NodeID, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
-        for key in self.stragglings.keys.sorted(by: MoveKey.order) {
+        for key in self.stragglings.sortedKeys {
             let leftOut = self.stragglings[key]?.nodes.filter { $0.key.name == node.name && $0.value.isLeftOut } ?? [:]
             for other in leftOut.keys.sorted() where other != node { actions += self.takeFrom(key, other, now: now) }
         }
@@ -120,7 +92,7 @@ extension TakeoverCore {
             // The node that had the session before may still have some of its messages.
             if self.leftovers[key]?.unsettled.contains(node) == false { actions += self.takeRest(key, node) }
         }
-        for key in self.stragglings.keys.sorted(by: MoveKey.order) {
+        for key in self.stragglings.sortedKeys {
             guard key.oldOwner != peer else {
                 actions += self.endStraggling(key, now: now)
                 continue
@@ -139,41 +111,41 @@ extension TakeoverCore {
         _ claim: Claim,
         now: NIODeadline
     ) -> [Action] {
-        guard let arrival = claim.arrivals[oldOwner], !arrival.isPartial else { return [] }
+        guard let arrival = claim.arrivals[oldOwner], !arrival.isPartial, let transfer = arrival.transfer,
+            let receipt = arrival.receipt
+        else { return [] }
         // An old owner that was taken for gone may be back, or come back: it still gets what is for the session.
         let isThere = !arrival.isOldOwnerGone || self.isMember(oldOwner)
         guard isThere || self.known[oldOwner] != nil else { return [] }
-        let missing = self.knownNodes.subtracting(arrival.marked).union(arrival.stragglers)
-            .subtracting(arrival.rests.intersection(arrival.marked)).filter { $0.name != oldOwner }
+        let missing = self.knownNodes.subtracting(arrival.marked).union(transfer.stragglers)
+            .subtracting(receipt.receivedBacklogs.intersection(arrival.marked)).filter { $0.name != oldOwner }
         let isLeftOut = claim.isNew && claim.arrivals.count == 1 && isThere
-        var nodes: [NodeID: Straggling.Node] = [:]
+        var nodes: [NodeID: StragglerTracker.Straggler] = [:]
         for node in missing {
             // A process that has ended sends no further marker. One that this node has not met yet may.
             let hasEnded = !self.isKnown(node) && (self.known[node.name] != nil || arrival.marked.contains(node))
-            let state = Straggling.Node(
+            let state = StragglerTracker.Straggler(
                 isLeftOut: isLeftOut && !hasEnded && node.name != self.name,
-                isGiven: arrival.rests.contains(node)
+                isGiven: receipt.receivedBacklogs.contains(node)
             )
             if state.isLeftOut || !state.isGiven { nodes[node] = state }
         }
         guard !nodes.isEmpty else { return [] }
         let key = MoveKey(number: number, oldOwner: oldOwner)
-        self.stragglings[key] = Straggling(
+        let migration: StragglerTracker.Migration = StragglerTracker.Migration(
             clientID: claim.message.clientID,
-            tableSequence: arrival.tableSequence,
+            tableSequence: transfer.tableSequence,
             nodes: nodes
         )
-        self.stragglingsByClient[claim.message.clientID, default: []].insert(key)
-        for node in nodes.keys { self.stragglingsOfNode[node, default: 0] += 1 }
+        self.stragglings.insert(migration, for: key, rejectsMessages: isLeftOut)
         for node in missing where self.linked.contains(node.name) {
-            self.setDeadline(now + self.settings.stragglerTimeout, of: node, key)
+            self.stragglings.setDeadline(now + self.settings.stragglerTimeout, of: node, key)
         }
         guard isLeftOut else { return [] }
-        self.openMoves[number] = key
         let names = Set(nodes.filter(\.value.isLeftOut).keys.map(\.name))
         // The old owner's link may have broken after a marker had come here. What is behind the marker must wait as well.
         // A restarted node has sent none: if the old owner knew it before the session left, it waits for one.
-        let early = missing.intersection(arrival.marked).subtracting(arrival.restarted).sorted()
+        let early = missing.intersection(arrival.marked).subtracting(receipt.restarted).sorted()
         return [.leaveOut(number, oldOwner: oldOwner, names)]
             + early.flatMap { self.onStragglerMarker(key, $0.name, now: now) }
     }
@@ -181,22 +153,13 @@ extension TakeoverCore {
     /// A straggler claims the session itself. It would then send its marker for this new move too early, so its claim
     /// waits until the session takes its messages.
     mutating func holdsBack(_ claim: TakeoverMessage.Claim, from peer: String) -> Bool {
-        guard let node = self.id(of: peer), let keys = self.stragglingsByClient[claim.clientID],
-            let key = keys.first(where: { self.stragglings[$0]?.nodes[node]?.isLeftOut == true })
-        else { return false }
-        self.stragglings[key]?.held.append((peer, claim))
-        return true
-    }
-
-    /// The stragglers whose earlier messages are still to come for the session of a move.
-    func unsettled(ofMove number: UInt64?) -> Set<NodeID> {
-        let straggling = number.flatMap { self.openMoves[$0] }.flatMap { self.stragglings[$0] }
-        return Set(straggling?.nodes.filter { !$0.value.isGiven }.keys.map(\.self) ?? [])
+        guard let node = self.id(of: peer) else { return false }
+        return self.stragglings.hold(claim, from: node)
     }
 
     mutating func onReady(_ key: MoveKey, _ node: NodeID) -> [Action] {
         guard let straggling = self.stragglings[key], straggling.nodes[node] != nil else { return [] }
-        self.stragglings[key]?.nodes[node]?.isReady = true
+        self.stragglings.onReady(node, key)
         return self.askForMarker(key, node)
     }
 
@@ -225,9 +188,7 @@ extension TakeoverCore {
         guard self.reachable(now).contains(key.oldOwner) || found.isGiven else {
             return self.takeFrom(key, node, now: now)
         }
-        self.stragglings[key]?.nodes[node]?.isMarked = true
-        self.setDeadline(now + self.settings.holdTimeout, of: node, key)
-        self.holds[origin, default: 0] += 1
+        self.stragglings.onMarker(of: node, key, until: now + self.settings.holdTimeout)
         // Also if the rest is here: it may still be on its way to the session's shard.
         return [.hold(origin)] + (found.isGiven ? self.takeFrom(key, node, now: now) : [])
     }
@@ -248,7 +209,7 @@ extension TakeoverCore {
             isLast: rest.isLast
         )
         guard rest.isLast else { return [add] }
-        self.stragglings[key]?.nodes[node]?.isGiven = true
+        self.stragglings.onBacklogEnded(of: node, key)
         let isOver = found.isMarked || !found.isLeftOut || !rest.isMarked
         return [add] + (isOver ? self.takeFrom(key, node, now: now) : [])
     }
@@ -257,45 +218,25 @@ extension TakeoverCore {
     private mutating func takeFrom(_ key: MoveKey, _ node: NodeID, now: NIODeadline) -> [Action] {
         guard let found = self.stragglings[key]?.nodes[node] else { return [] }
         var actions: [Action] = []
-        self.stragglings[key]?.nodes[node]?.isLeftOut = false
-        self.stragglings[key]?.nodes[node]?.deadline = nil
         let held = self.stragglings[key]?.held.filter { $0.from == node.name } ?? []
         if found.isLeftOut {
             actions.append(.takeFrom(key.number, node: node.name))
-            if found.isMarked { actions += self.unhold(node.name) }
-            self.stragglings[key]?.held.removeAll { $0.from == node.name }
+            if self.stragglings.accept(node, key) { actions.append(.release(node.name)) }
         }
         if found.isGiven {
-            self.stragglings[key]?.nodes[node] = nil
-            let count = self.stragglingsOfNode[node, default: 0] - 1
-            self.stragglingsOfNode[node] = count > 0 ? count : nil
+            let wasLast: Bool = self.stragglings.remove(node, from: key)
             actions += self.onSettled(key.number, node)
-            if self.stragglings[key]?.nodes.isEmpty == true { actions.append(self.endMove(key)) }
+            if wasLast { actions.append(.endMove(key.number, oldOwner: key.oldOwner)) }
         }
         for held in held { actions += self.onClaim(held.claim, from: held.from, now: now) }
         return actions
-    }
-
-    private mutating func endMove(_ key: MoveKey) -> Action {
-        if let clientID = self.stragglings.removeValue(forKey: key)?.clientID {
-            self.stragglingsByClient[clientID]?.remove(key)
-            if self.stragglingsByClient[clientID]?.isEmpty == true { self.stragglingsByClient[clientID] = nil }
-        }
-        if self.openMoves[key.number] == key { self.openMoves[key.number] = nil }
-        return .endMove(key.number, oldOwner: key.oldOwner)
-    }
-
-    private mutating func unhold(_ node: String) -> [Action] {
-        let count = (self.holds[node] ?? 0) - 1
-        self.holds[node] = count > 0 ? count : nil
-        return count > 0 ? [] : [.release(node)]
     }
 
     /// The old owner is dead, and with it the rest.
     private mutating func endStraggling(_ key: MoveKey, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
         for node in self.stragglings[key]?.nodes.keys.sorted() ?? [] {
-            self.stragglings[key]?.nodes[node]?.isGiven = true
+            self.stragglings.onBacklogEnded(of: node, key)
             actions += self.takeFrom(key, node, now: now)
         }
         return actions
@@ -310,9 +251,9 @@ extension TakeoverCore {
                 key.newOwner == peer ? self.leftovers[key]?.nodes ?? [] : Set(self.id(of: peer).map { [$0] } ?? [])
             for node in nodes.sorted() { actions += self.tellIfReady(key, node) }
         }
-        for key in self.stragglings.keys.sorted(by: MoveKey.order) {
+        for key in self.stragglings.sortedKeys {
             guard let node = self.id(of: peer), self.stragglings[key]?.nodes[node] != nil else { continue }
-            self.setDeadline(now + self.settings.stragglerTimeout, of: node, key)
+            self.stragglings.setDeadline(now + self.settings.stragglerTimeout, of: node, key)
             actions += self.askForMarker(key, node)
         }
         return actions
@@ -320,15 +261,13 @@ extension TakeoverCore {
 
     mutating func onStragglerLinkDown(_ peer: String) {
         guard let node = self.id(of: peer) else { return }
-        for key in self.stragglings.keys where self.stragglings[key]?.nodes[node]?.isMarked == false {
-            self.stragglings[key]?.nodes[node]?.deadline = nil
-        }
+        self.stragglings.onLinkDown(node)
     }
 
     /// An old owner is declared dead: messages that wait for its rest go on.
     mutating func onOldOwnerGone(_ peer: String, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
-        for key in self.stragglings.keys.sorted(by: MoveKey.order) where key.oldOwner == peer {
+        for key in self.stragglings.sortedKeys where key.oldOwner == peer {
             for (name, node) in self.stragglings[key]?.nodes.sorted(by: { $0.key < $1.key }) ?? [] {
                 actions += node.isMarked ? self.takeFrom(key, name, now: now) : self.askForMarker(key, name)
             }
@@ -336,33 +275,15 @@ extension TakeoverCore {
         return actions
     }
 
-    private mutating func setDeadline(_ deadline: NIODeadline, of node: NodeID, _ key: MoveKey) {
-        guard self.stragglings[key]?.nodes[node]?.isLeftOut == true else { return }
-        self.stragglings[key]?.nodes[node]?.deadline = deadline
-        self.timedStragglings.insert(key)
-    }
-
-    var stragglerDeadline: NIODeadline? {
-        self.timedStragglings.compactMap { key in
-            self.stragglings[key]?.nodes.values.compactMap(\.deadline).min()
-        }.min()
-    }
-
     mutating func onStragglerTime(_ now: NIODeadline) -> [Action] {
-        var due: [(key: MoveKey, node: NodeID)] = []
-        for key in self.timedStragglings {
-            let timed = self.stragglings[key]?.nodes.filter { $0.value.deadline != nil } ?? [:]
-            if timed.isEmpty { self.timedStragglings.remove(key) }
-            for (node, state) in timed where state.deadline.map({ $0 <= now }) == true { due.append((key, node)) }
-        }
-        due.sort { ($0.key.number, $0.key.oldOwner, $0.node) < ($1.key.number, $1.key.oldOwner, $1.node) }
+        let due: [(key: MoveKey, node: NodeID)] = self.stragglings.due(at: now)
         var actions: [Action] = []
         for (key, node) in due {
             let wasHeld = self.stragglings[key]?.nodes[node]?.isMarked == true
             actions += self.takeFrom(key, node, now: now)
             guard wasHeld else { continue }
             // The old owner does not answer. Do not have the node's messages wait as long again for its other sessions.
-            for other in self.timedStragglings.sorted(by: MoveKey.order) where other.oldOwner == key.oldOwner {
+            for other in self.stragglings.sortedTimedKeys where other.oldOwner == key.oldOwner {
                 actions += self.takeFrom(other, node, now: now)
             }
         }

@@ -161,88 +161,6 @@ package struct TakeoverCore: Sendable {
         var held: [(from: String, claim: TakeoverMessage.Claim)] = []
     }
 
-    /// A session on its way here.
-    struct Arrival: Sendable {
-        var epoch: UInt64
-        var subscriptions = ByteBuffer()
-        /// All of them are here.
-        var isSubscribed = false
-        /// Nil until the session's routes are installed.
-        var awaitedMarkers: Set<String>?
-        var marked: Set<NodeID> = []
-        /// Those among them that need no marker, as the old owner did not know of them when the session left.
-        var restarted: Set<NodeID> = []
-        /// Nodes that have started while it was on its way.
-        var newcomers: Set<String> = []
-        /// Nodes that were asked for their markers.
-        var asked: Set<NodeID> = []
-        /// Nodes that must not send their markers yet: the old owner has not got all that it is to take of them.
-        var unsettled: Set<NodeID> = []
-        /// Nodes whose markers the old owner has not got.
-        var stragglers: Set<NodeID> = []
-        /// The old owner sends a straggler's rest as soon as it has it.
-        var getsEarlyRests = false
-        /// Stragglers whose markers have come here and whose rests have not, and those whose rests have.
-        var awaitedRests: Set<NodeID> = []
-        var rests: Set<NodeID> = []
-        var tableSequence: UInt64 = 0
-        var isWhole = false
-        /// The old owner was declared dead meanwhile.
-        var isOldOwnerGone = false
-        /// What waited in it died with the old owner.
-        var isPartial = false
-        /// The old owner has stored the messages that have come here too, for its backup.
-        var isCopied = false
-        var deadline: NIODeadline
-
-        var isDone: Bool { self.isWhole && self.awaitedMarkers?.isEmpty == true && self.awaitedRests.isEmpty }
-    }
-
-    /// A session on its way to another node.
-    struct Departure: Sendable {
-        enum Phase {
-            case fencing
-            case offered
-            case capturing
-            case sent
-        }
-
-        let claim: TakeoverMessage.Claim
-        var phase = Phase.fencing
-        /// The session's epoch; 0 until the session is found.
-        var epoch: UInt64 = 0
-        var isCancelled = false
-        /// The new owner is dead. Its stand-in may have the session.
-        var awaitsStandIn = false
-        /// This node has been linked with that stand-in.
-        var hasMetStandIn = false
-        /// The process that claimed it is dead for certain.
-        var isNewOwnerLost = false
-        /// The session has been sent, or is about to be.
-        var hasLeft: Bool { self.phase == .capturing || self.phase == .sent }
-        /// Other nodes' claims with a higher epoch. They have their turn when this one is over.
-        var held: [(from: String, claim: TakeoverMessage.Claim)] = []
-        var awaitedMarkers: Set<String> = []
-        var marked: Set<NodeID> = []
-        /// Nodes that became members after the session left. They know its new place, so nothing is to come from them.
-        var late: Set<NodeID> = []
-        /// The move that brought the session here, if it is not over, and the stragglers whose earlier messages have
-        /// not come yet.
-        var earlier: UInt64?
-        var unsettled: Set<NodeID> = []
-        /// Nodes that must send their markers only after the session has left: `unsettled`, and those that are out of
-        /// reach at first.
-        var deferred: Set<NodeID> = []
-        /// Nodes whose messages from before their markers may be missing in the session as it is sent.
-        var stragglers: Set<NodeID> = []
-        /// Whether the new owner takes rests before it has stored the session, and whose it is sent.
-        var sendsEarlyRests = false
-        var earlyRests: Set<NodeID> = []
-        /// Nil until the new owner has asked for the markers.
-        var markerDeadline: NIODeadline?
-        var deadline: NIODeadline
-    }
-
     let name: String
     let settings: Settings
     /// Peers that this node has a link to.
@@ -277,23 +195,13 @@ package struct TakeoverCore: Sendable {
     /// The boot epochs of members whose messages may still come, by name. Members that are taken for dead are among
     /// them.
     var known: [String: UInt64] = [:]
-    var stragglings: [MoveKey: Straggling] = [:]
-    /// Those of `stragglings` that may have a deadline.
-    var timedStragglings: Set<MoveKey> = []
-    var stragglingsByClient: [String: Set<MoveKey>] = [:]
-    /// In how many of `stragglings` each node is.
-    var stragglingsOfNode: [NodeID: Int] = [:]
-    /// Moves whose sessions refuse stragglers' messages for now, by number. The broker keeps track of where these
-    /// sessions are.
-    var openMoves: [UInt64: MoveKey] = [:]
+    var stragglings: StragglerTracker = StragglerTracker()
     var leftovers: [ClaimKey: Leftover] = [:]
     /// Sessions that have left or are about to, by the earlier moves that brought them here.
     var leftoversByMove: [UInt64: ClaimKey] = [:]
     var departuresByMove: [UInt64: ClaimKey] = [:]
     var leftoversOfClient: [String: Int] = [:]
     var orphans: OrphanedRoutes = OrphanedRoutes()
-    /// Nodes whose messages wait, and for how many sessions.
-    var holds: [String: Int] = [:]
     /// Stand-ins of dead nodes, by whom they stand in for.
     var standIns: [NodeID: String] = [:]
     /// When members that have copies were declared dead, as long as they may be alive and have had no stand-in.
@@ -359,13 +267,14 @@ package struct TakeoverCore: Sendable {
             return [.observe(epoch: epoch)] + self.onSubscriptions(number, epoch: epoch, part, from: peer, now: now)
         case .cut(let number, let oldOwner, let tableSequence):
             let key = ClaimKey(newOwner: peer, number: number)
-            if oldOwner == self.name { self.departures[key]?.markerDeadline = now + self.settings.markerTimeout }
+            let deadline: NIODeadline = now + self.settings.markerTimeout
+            if oldOwner == self.name { self.departures[key]?.onMarkersRequested(until: deadline) }
             return [.quiesce(key, oldOwner: oldOwner, tableSequence: tableSequence)]
         case .marker(let key, let oldOwner):
             return self.onMarker(key, oldOwner: oldOwner, origin: peer, now: now)
         case .state(let number, let isLast, let stragglers, let part):
-            guard self.claims[number]?.arrivals[peer]?.awaitedMarkers != nil else { return [] }
-            self.claims[number]?.arrivals[peer]?.stragglers.formUnion(stragglers)
+            guard self.claims[number]?.arrivals[peer]?.transfer != nil else { return [] }
+            self.claims[number]?.arrivals[peer]?.addStragglers(stragglers)
             self.claims[number]?.arrivals[peer]?.deadline = now + self.settings.partTimeout
             return [.absorb(number, oldOwner: peer, part, isLast: isLast)]
         case .taken(let number, let stragglers):
@@ -420,10 +329,10 @@ package struct TakeoverCore: Sendable {
         now: NIODeadline
     ) -> [Action] {
         var actions: [Action] = []
-        if oldOwner == self.name, let departure = self.departures[key], departure.phase != .fencing {
+        let node: NodeID? = self.id(of: origin)
+        if oldOwner == self.name, self.departures[key]?.isFencing == false {
             actions.append(.markerForDeparting(key, origin: origin))
-            if let node = self.id(of: origin) { self.departures[key]?.marked.insert(node) }
-            self.departures[key]?.awaitedMarkers.remove(origin)
+            self.departures[key]?.onMarker(from: origin, node: node)
             actions += self.captureIfMarked(key) + self.takeEarlyRests(key)
         } else if oldOwner == self.name, self.leftovers[key] != nil {
             actions += self.onLeftoverMarker(key, origin)
@@ -432,8 +341,7 @@ package struct TakeoverCore: Sendable {
         if let orphan = self.orphans.migrations[key.number] { return self.onLeftoverMarker(orphan, origin) }
         if self.claims[key.number]?.arrivals[oldOwner] != nil {
             actions.append(.markerForArriving(key.number, oldOwner: oldOwner, origin: origin))
-            if let node = self.id(of: origin) { self.claims[key.number]?.arrivals[oldOwner]?.marked.insert(node) }
-            self.claims[key.number]?.arrivals[oldOwner]?.awaitedMarkers?.remove(origin)
+            self.claims[key.number]?.arrivals[oldOwner]?.onMarker(from: origin, node: node)
             self.awaitEarlyRests(key.number, oldOwner, now: now)
             actions += self.finishIfDone(key.number, now: now)
         } else {
@@ -456,9 +364,9 @@ package struct TakeoverCore: Sendable {
         for claim in self.claims.values { claim.nextDeadline.map(note) }
         for departure in self.departures.values {
             note(departure.deadline)
-            if departure.phase == .offered, let deadline = departure.markerDeadline { note(deadline) }
+            if let deadline = departure.markerWait?.deadline { note(deadline) }
         }
-        self.stragglerDeadline.map(note)
+        self.stragglings.nextDeadline.map(note)
         self.orphans.nextCheck.map(note)
         self.offers?.nextDeadline.map(note)
         return first
@@ -468,13 +376,13 @@ package struct TakeoverCore: Sendable {
         var actions: [Action] = []
         for key in self.departures.keys.sorted(by: ClaimKey.order) {
             guard let departure = self.departures[key] else { continue }
-            if departure.phase == .offered, let deadline = departure.markerDeadline, deadline <= now {
-                self.departures[key]?.awaitedMarkers = []
+            if let deadline = departure.markerWait?.deadline, deadline <= now {
+                self.departures[key]?.stopAwaitingMarkers()
                 actions += self.captureIfMarked(key)
             } else if departure.deadline <= now {
                 self.departures[key]?.deadline = now + self.settings.giveTimeout
                 // A node that was restarted meanwhile is linked, but will never answer for its last process.
-                let mayTakeBack = self.settings.takesBack || departure.phase != .sent || departure.awaitsStandIn
+                let mayTakeBack = self.settings.takesBack || !departure.isSent || departure.awaitsStandIn
                 if mayTakeBack || !self.linked.contains(key.newOwner) { actions += self.cancel(key, now: now) }
             }
         }

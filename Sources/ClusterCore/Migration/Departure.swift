@@ -1,0 +1,215 @@
+import NIOCore
+
+/// The state of one session migration at the old owner.
+///
+/// A migration passes through four phases:
+///
+/// 1. `fencing`: the broker looks for the session and closes its connection.
+/// 2. `offered`: the subscriptions have been sent to the new owner, and this node waits for the markers.
+/// 3. `capturing`: the broker encodes the session, with the messages that precede the markers.
+/// 4. `sent`: this node keeps the session until the new owner confirms that it is stored.
+///
+/// A confirmed or cancelled migration is removed. An event that does not apply to the current phase has no effect.
+package struct Departure: Sendable {
+    enum Phase: Sendable {
+        /// A cancellation or a marker request takes effect only when the broker has responded.
+        case fencing(isCancelled: Bool, markerDeadline: NIODeadline?)
+        case offered(Session, MarkerWait)
+        case capturing(Session, Snapshot)
+        case sent(Session, Snapshot, ConfirmationWait)
+    }
+
+    /// The data that exists once the broker has found the session.
+    struct Session: Sendable {
+        let epoch: UInt64
+        /// The migration that brought the session here, if it still has stragglers.
+        let earlier: UInt64?
+        /// The stragglers of that migration whose backlogs have not arrived.
+        var unsettled: Set<NodeID>
+        /// Nodes whose markers have arrived.
+        var marked: Set<NodeID> = []
+    }
+
+    struct MarkerWait: Sendable {
+        var awaited: Set<String>
+        /// Unsettled and unreachable nodes, which must send their markers only after the session has left.
+        let deferred: Set<NodeID>
+        /// Nil until the new owner has requested the markers.
+        var deadline: NIODeadline?
+    }
+
+    /// The nodes that the encoded session does not cover.
+    struct Snapshot: Sendable {
+        /// Nodes whose messages from before their markers may be missing.
+        let stragglers: Set<NodeID>
+        /// Nodes that became members afterwards. They know the new owner, so they have no backlog here.
+        var late: Set<NodeID> = []
+    }
+
+    struct ConfirmationWait: Sendable {
+        /// Stragglers whose backlogs are sent before the confirmation; nil if the new owner does not support that.
+        var earlyBacklogs: Set<NodeID>?
+        /// The new owner was declared dead, and its promoted replica may have the session.
+        var awaitsStandIn: Bool = false
+    }
+
+    package let claim: TakeoverMessage.Claim
+    var deadline: NIODeadline
+    /// Other nodes' claims with a higher epoch, which are processed when this migration ends.
+    var held: [(from: String, claim: TakeoverMessage.Claim)] = []
+    /// This node has been linked to a promoted replica of the new owner.
+    var hasMetStandIn: Bool = false
+    /// The process that claimed the session is certainly dead.
+    var isNewOwnerLost: Bool = false
+    private(set) var phase: Phase = .fencing(isCancelled: false, markerDeadline: nil)
+
+    init(claim: TakeoverMessage.Claim, deadline: NIODeadline) {
+        self.claim = claim
+        self.deadline = deadline
+    }
+
+    // MARK: Queries
+
+    var session: Session? {
+        switch self.phase {
+        case .fencing: nil
+        case .offered(let session, _), .capturing(let session, _), .sent(let session, _, _): session
+        }
+    }
+
+    var markerWait: MarkerWait? {
+        guard case .offered(_, let wait) = self.phase else { return nil }
+        return wait
+    }
+
+    var snapshot: Snapshot? {
+        switch self.phase {
+        case .fencing, .offered: nil
+        case .capturing(_, let snapshot), .sent(_, let snapshot, _): snapshot
+        }
+    }
+
+    var isFencing: Bool { self.session == nil }
+
+    var isCancelled: Bool {
+        guard case .fencing(let isCancelled, _) = self.phase else { return false }
+        return isCancelled
+    }
+
+    package var isSent: Bool {
+        guard case .sent = self.phase else { return false }
+        return true
+    }
+
+    var awaitsStandIn: Bool {
+        guard case .sent(_, _, let wait) = self.phase else { return false }
+        return wait.awaitsStandIn
+    }
+
+    /// Whether the node's marker has arrived or is not needed.
+    func isPastMarker(of node: NodeID) -> Bool {
+        self.session?.marked.contains(node) == true || self.snapshot?.late.contains(node) == true
+    }
+
+    // MARK: Phase transitions
+
+    mutating func onFound(_ session: Session, awaitedMarkers: Set<String>, deferred: Set<NodeID>) {
+        guard case .fencing(_, let deadline) = self.phase else { return }
+        self.phase = .offered(session, MarkerWait(awaited: awaitedMarkers, deferred: deferred, deadline: deadline))
+    }
+
+    mutating func beginCapture(stragglers: Set<NodeID>) {
+        guard case .offered(let session, _) = self.phase else { return }
+        self.phase = .capturing(session, Snapshot(stragglers: stragglers))
+    }
+
+    mutating func onCaptured(sendsEarlyBacklogs: Bool) {
+        guard case .capturing(let session, let snapshot) = self.phase else { return }
+        self.phase = .sent(session, snapshot, ConfirmationWait(earlyBacklogs: sendsEarlyBacklogs ? Set<NodeID>() : nil))
+    }
+
+    // MARK: Events within a phase
+
+    mutating func cancelAfterFencing() {
+        guard case .fencing(_, let deadline) = self.phase else { return }
+        self.phase = .fencing(isCancelled: true, markerDeadline: deadline)
+    }
+
+    mutating func onMarkersRequested(until deadline: NIODeadline) {
+        if case .fencing(let isCancelled, _) = self.phase {
+            self.phase = .fencing(isCancelled: isCancelled, markerDeadline: deadline)
+        } else {
+            self.updateMarkerWait { $0.deadline = deadline }
+        }
+    }
+
+    mutating func awaitMarker(of peer: String) {
+        self.updateMarkerWait { _ = $0.awaited.insert(peer) }
+    }
+
+    mutating func onMarker(from peer: String, node: NodeID?) {
+        if let node { self.updateSession { _ = $0.marked.insert(node) } }
+        self.stopAwaitingMarker(of: peer)
+    }
+
+    mutating func stopAwaitingMarker(of peer: String) {
+        self.updateMarkerWait { _ = $0.awaited.remove(peer) }
+    }
+
+    mutating func stopAwaitingMarkers() {
+        self.updateMarkerWait { $0.awaited = [] }
+    }
+
+    /// The node's backlog from the earlier migration has arrived.
+    mutating func onSettled(_ node: NodeID) {
+        self.updateSession { _ = $0.unsettled.remove(node) }
+    }
+
+    mutating func onNodeStarted(_ node: NodeID) {
+        switch self.phase {
+        case .fencing, .offered:
+            break
+        case .capturing(let session, var snapshot):
+            snapshot.late.insert(node)
+            self.phase = .capturing(session, snapshot)
+        case .sent(let session, var snapshot, let wait):
+            snapshot.late.insert(node)
+            self.phase = .sent(session, snapshot, wait)
+        }
+    }
+
+    mutating func setAwaitsStandIn(_ awaitsStandIn: Bool) {
+        guard case .sent(let session, let snapshot, var wait) = self.phase else { return }
+        wait.awaitsStandIn = awaitsStandIn
+        self.phase = .sent(session, snapshot, wait)
+    }
+
+    /// Returns the stragglers whose backlogs can be sent before the confirmation. Each is returned only once.
+    mutating func takeDueBacklogs() -> [NodeID] {
+        guard case .sent(let session, let snapshot, var wait) = self.phase, let taken = wait.earlyBacklogs else {
+            return []
+        }
+        let due: Set<NodeID> = snapshot.stragglers.intersection(session.marked)
+            .subtracting(session.unsettled).subtracting(taken)
+        wait.earlyBacklogs = taken.union(due)
+        self.phase = .sent(session, snapshot, wait)
+        return due.sorted()
+    }
+
+    private mutating func updateSession(_ change: (inout Session) -> Void) {
+        guard var session = self.session else { return }
+        change(&session)
+        switch self.phase {
+        case .fencing: break
+        case .offered(_, let wait): self.phase = .offered(session, wait)
+        case .capturing(_, let snapshot): self.phase = .capturing(session, snapshot)
+        case .sent(_, let snapshot, let wait): self.phase = .sent(session, snapshot, wait)
+        }
+    }
+
+    private mutating func updateMarkerWait(_ change: (inout MarkerWait) -> Void) {
+        guard case .offered(let session, var wait) = self.phase else { return }
+        change(&wait)
+        self.phase = .offered(session, wait)
+    }
+}

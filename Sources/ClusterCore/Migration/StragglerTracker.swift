@@ -1,0 +1,163 @@
+import NIOCore
+
+/// Tracks the sessions that have migrated to this node and may still have a straggler's backlog at their old owners.
+///
+/// A straggler is a node that was unreachable during a migration. `TakeoverCore+stragglers.swift` describes the protocol
+/// and chooses the actions; this type holds the state and keeps its indexes consistent.
+struct StragglerTracker: Sendable {
+    typealias Key = TakeoverCore.MoveKey
+    typealias HeldClaim = (from: String, claim: TakeoverMessage.Claim)
+
+    struct Straggler: Sendable {
+        /// The session rejects messages that come directly from this node.
+        var isLeftOut: Bool
+        /// The old owner is linked to this node.
+        var isReady: Bool = false
+        /// The node's marker has arrived, and its later messages wait for the backlog.
+        var isMarked: Bool = false
+        /// The backlog has arrived or is lost.
+        var isGiven: Bool = false
+        /// When the session stops waiting and accepts the node's messages.
+        var deadline: NIODeadline?
+    }
+
+    struct Migration: Sendable {
+        let clientID: String
+        let tableSequence: UInt64
+        var nodes: [NodeID: Straggler]
+        /// The stragglers' own claims to the session.
+        var held: [HeldClaim] = []
+    }
+
+    private var migrations: [Key: Migration] = [:]
+    /// Migrations that may have a deadline. `due(at:)` removes the others.
+    private var timed: Set<Key> = []
+    private var keysByClient: [String: Set<Key>] = [:]
+    private var migrationCounts: [NodeID: Int] = [:]
+    /// Migrations whose sessions began by rejecting their stragglers' messages, by claim number.
+    private var rejecting: [UInt64: Key] = [:]
+    /// By node name: the number of sessions for which the node's messages are paused.
+    private var pauseCounts: [String: Int] = [:]
+
+    // MARK: Queries
+
+    var count: Int { self.migrations.count }
+    var sortedKeys: [Key] { self.migrations.keys.sorted(by: Key.order) }
+
+    subscript(key: Key) -> Migration? { self.migrations[key] }
+
+    func isStraggler(_ node: NodeID) -> Bool { self.migrationCounts[node] != nil }
+
+    /// The stragglers of a migration whose backlogs have not arrived.
+    func unsettled(ofMove number: UInt64?) -> Set<NodeID> {
+        guard let number, let key = self.rejecting[number], let migration = self.migrations[key] else { return [] }
+        return Set(migration.nodes.filter { !$0.value.isGiven }.keys)
+    }
+
+    // MARK: Migrations and their stragglers
+
+    mutating func insert(_ migration: Migration, for key: Key, rejectsMessages: Bool) {
+        self.migrations[key] = migration
+        self.keysByClient[migration.clientID, default: []].insert(key)
+        for node in migration.nodes.keys { self.migrationCounts[node, default: 0] += 1 }
+        if rejectsMessages { self.rejecting[key.number] = key }
+    }
+
+    /// Removes a straggler, and the migration with its last straggler.
+    ///
+    /// - Returns: whether the migration was removed.
+    mutating func remove(_ node: NodeID, from key: Key) -> Bool {
+        guard self.migrations[key]?.nodes.removeValue(forKey: node) != nil else { return false }
+        let count: Int = self.migrationCounts[node, default: 0] - 1
+        self.migrationCounts[node] = count > 0 ? count : nil
+        guard let migration = self.migrations[key], migration.nodes.isEmpty else { return false }
+        self.migrations[key] = nil
+        self.keysByClient[migration.clientID]?.remove(key)
+        if self.keysByClient[migration.clientID]?.isEmpty == true { self.keysByClient[migration.clientID] = nil }
+        if self.rejecting[key.number] == key { self.rejecting[key.number] = nil }
+        return true
+    }
+
+    mutating func onReady(_ node: NodeID, _ key: Key) {
+        self.migrations[key]?.nodes[node]?.isReady = true
+    }
+
+    mutating func onBacklogEnded(of node: NodeID, _ key: Key) {
+        self.migrations[key]?.nodes[node]?.isGiven = true
+    }
+
+    /// The node's marker has arrived, and its messages are paused until `accept`.
+    mutating func onMarker(of node: NodeID, _ key: Key, until deadline: NIODeadline) {
+        self.migrations[key]?.nodes[node]?.isMarked = true
+        self.setDeadline(deadline, of: node, key)
+        self.pauseCounts[node.name, default: 0] += 1
+    }
+
+    /// The session accepts the node's messages from now on. The node's held claims are removed.
+    ///
+    /// - Returns: whether this was the last session for which the node's messages were paused.
+    mutating func accept(_ node: NodeID, _ key: Key) -> Bool {
+        guard let straggler = self.migrations[key]?.nodes[node], straggler.isLeftOut else { return false }
+        self.migrations[key]?.nodes[node]?.isLeftOut = false
+        self.migrations[key]?.nodes[node]?.deadline = nil
+        self.migrations[key]?.held.removeAll { $0.from == node.name }
+        guard straggler.isMarked else { return false }
+        let count: Int = self.pauseCounts[node.name, default: 0] - 1
+        self.pauseCounts[node.name] = count > 0 ? count : nil
+        return count <= 0
+    }
+
+    // MARK: Held claims
+
+    /// Holds a claim if the claimed session still rejects the node's messages.
+    ///
+    /// - Returns: whether the claim is held.
+    mutating func hold(_ claim: TakeoverMessage.Claim, from node: NodeID) -> Bool {
+        guard let keys = self.keysByClient[claim.clientID],
+            let key = keys.first(where: { self.migrations[$0]?.nodes[node]?.isLeftOut == true })
+        else { return false }
+        self.migrations[key]?.held.append((node.name, claim))
+        return true
+    }
+
+    /// - Returns: the numbers of the removed claims, in no particular order.
+    mutating func removeClaims(of peer: String) -> [UInt64] {
+        var numbers: [UInt64] = []
+        for key in self.migrations.keys { numbers += self.migrations[key]?.held.removeClaims(of: peer) ?? [] }
+        return numbers
+    }
+
+    // MARK: Deadlines
+
+    var nextDeadline: NIODeadline? {
+        self.timed.compactMap { key in self.migrations[key]?.nodes.values.compactMap(\.deadline).min() }.min()
+    }
+
+    var sortedTimedKeys: [Key] { self.timed.sorted(by: Key.order) }
+
+    /// Has no effect if the session already accepts the node's messages.
+    mutating func setDeadline(_ deadline: NIODeadline, of node: NodeID, _ key: Key) {
+        guard self.migrations[key]?.nodes[node]?.isLeftOut == true else { return }
+        self.migrations[key]?.nodes[node]?.deadline = deadline
+        self.timed.insert(key)
+    }
+
+    /// A node cannot send its marker without a link, so the wait for the marker does not time out.
+    mutating func onLinkDown(_ node: NodeID) {
+        for key in self.migrations.keys where self.migrations[key]?.nodes[node]?.isMarked == false {
+            self.migrations[key]?.nodes[node]?.deadline = nil
+        }
+    }
+
+    /// The stragglers whose deadlines have passed, in a fixed order.
+    mutating func due(at now: NIODeadline) -> [(key: Key, node: NodeID)] {
+        var due: [(key: Key, node: NodeID)] = []
+        for key in self.timed {
+            let deadlines: [NodeID: NIODeadline] = self.migrations[key]?.nodes.compactMapValues { $0.deadline } ?? [:]
+            if deadlines.isEmpty { self.timed.remove(key) }
+            for (node, deadline) in deadlines where deadline <= now { due.append((key, node)) }
+        }
+        due.sort { ($0.key.number, $0.key.oldOwner, $0.node) < ($1.key.number, $1.key.oldOwner, $1.node) }
+        return due
+    }
+}
