@@ -91,7 +91,9 @@ let package = Package(
         ),
         .target(
             name: "DunlinAuth",
-            dependencies: ["DunlinFiles", "Protocol", "Support", nioSSL, x509, swiftASN1, crypto, cryptoExtras, jwtKit, logging],
+            dependencies: [
+                "DunlinFiles", "Protocol", "Support", nioSSL, x509, swiftASN1, crypto, cryptoExtras, jwtKit, logging,
+            ],
             path: "Sources/Auth",
             swiftSettings: settings
         ),
@@ -107,7 +109,7 @@ let package = Package(
             name: "DunlinClient",
             dependencies: [
                 "DunlinFiles", "Protocol", "Support", nioCore, nioPosix, nioTLS, nioSSL, nioHTTP1, nioWebSocket, crypto,
-                logging, serviceLifecycle,
+                dequeModule, logging, serviceLifecycle,
             ],
             path: "Sources/Client",
             swiftSettings: settings
@@ -148,8 +150,8 @@ let package = Package(
             ],
             swiftSettings: settings
         ),
-        // What browsers show of a node.
-        .target(name: "CDunlinPage", exclude: ["page"]),
+        // Embeds the web console's assets and the OpenAPI document.
+        .target(name: "CDunlinPage", exclude: ["page", "openapi.json"]),
         // Answers by HTTP how a node is.
         .target(
             name: "DunlinConsole",
@@ -243,7 +245,8 @@ let package = Package(
             name: "NodeTests",
             dependencies: [
                 "TestSupport", "node", "Dunlin", "DunlinConsole", "DunlinControl", "Protocol", "LocalBroker", "Cluster",
-                "Gossip", "Support", nioCore, nioPosix, nioEmbedded, argumentParser,
+                "DunlinClient", "DunlinClientCommands", "Gossip", "Support", nioCore, nioPosix, nioEmbedded,
+                argumentParser,
             ],
             swiftSettings: testSettings
         ),

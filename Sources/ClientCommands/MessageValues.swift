@@ -1,4 +1,4 @@
-package import ArgumentParser
+import ArgumentParser
 import DunlinClient
 package import Protocol
 import Support

@@ -10,6 +10,8 @@ package struct IntermediatePaths: Sendable {
     private var paths: [[[UInt8]]: [[PeerCertificate]]] = [:]
     private var count: Int = 0
 
+    package init() {}
+
     /// Records a path that starts below the root. At the limit, the path is checked in handshakes only.
     package mutating func insert(_ path: [PeerCertificate]) {
         guard let name: [[UInt8]] = path.last?.subjectName.key, self.count < Self.countMax else { return }

@@ -1,3 +1,4 @@
+import DunlinClusterCore
 import LocalBroker
 import NIOCore
 

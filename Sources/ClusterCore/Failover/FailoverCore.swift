@@ -1,4 +1,4 @@
-import NIOCore
+package import NIOCore
 
 /// What one node knows about the failovers in its cluster, and the decisions that follow from it.
 ///

@@ -23,7 +23,7 @@ package struct StandInNotice: Hashable, Sendable {
     }
 
     /// What the owner is told when it is back.
-    var successor: LinkHello.Successor {
+    package var successor: LinkHello.Successor {
         LinkHello.Successor(epoch: self.owner.epoch, batch: self.batch, isOld: self.isOld)
     }
 }

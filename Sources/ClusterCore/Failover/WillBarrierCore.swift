@@ -1,4 +1,4 @@
-import NIOCore
+package import NIOCore
 
 /// Decides when the wills that a stand-in has published are in the sessions of their subscribers.
 ///

@@ -86,7 +86,7 @@ package struct CheckReport: Hashable, Sendable {
     }
 
     /// The report cut into parts of one frame each.
-    var parts: [CheckReport] {
+    package var parts: [CheckReport] {
         let starts = stride(from: 0, to: max(1, self.peers.count), by: Self.peersInPart)
         return starts.map { start in
             var part = self

@@ -45,5 +45,5 @@ package struct LinkError: Error, Hashable, Sendable, CustomStringConvertible {
 
 extension LinkHelloAnswer.Verdict {
     /// The failure that a refusal stands for.
-    var failure: LinkError.Code { self == .noCommonVersion ? .version : .refused }
+    package var failure: LinkError.Code { self == .noCommonVersion ? .version : .refused }
 }

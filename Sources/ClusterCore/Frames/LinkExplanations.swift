@@ -1,9 +1,7 @@
-import DunlinClusterCore
-
 // The link protocol's codes as text, for logs and status output.
 
 extension LinkError.Code {
-    var explanation: String {
+    package var explanation: String {
         switch self {
         case .malformed: "malformed data"
         case .tooLarge: "size limit exceeded"
@@ -23,7 +21,7 @@ extension LinkError.Code {
 }
 
 extension LinkHelloAnswer.Verdict {
-    var explanation: String {
+    package var explanation: String {
         switch self {
         case .accepted: "accepted"
         case .noCommonVersion: "the nodes have no link protocol version in common"
@@ -37,7 +35,7 @@ extension LinkHelloAnswer.Verdict {
 }
 
 extension RelayVerdict {
-    var explanation: String {
+    package var explanation: String {
         switch self {
         case .accepted: "accepted"
         case .unknownMember: "the relay node does not know the initiator as a member"
@@ -49,7 +47,7 @@ extension RelayVerdict {
 }
 
 extension LinkGoodbye {
-    var explanation: String {
+    package var explanation: String {
         switch self {
         case .stopping: "the node is stopping"
         case .superseded: "the connection was superseded"

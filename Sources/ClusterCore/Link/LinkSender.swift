@@ -186,14 +186,14 @@ package struct LinkSender: Sendable {
     }
 
     /// The batches of QoS 1 and 2 records that the peer has not acknowledged, in order.
-    var heldRecords: [ByteBuffer] {
+    package var heldRecords: [ByteBuffer] {
         let batches: [Batch] = Array(self.unacknowledged) + Array(self.unsent)
         return batches.filter { $0.content.messages > 0 }.map(\.content.records)
     }
 
     // MARK: Bounds
 
-    func hasRoom(for messages: Int, bytes: Int) -> Bool {
+    package func hasRoom(for messages: Int, bytes: Int) -> Bool {
         self.messages + messages <= self.limits.messagesMax && self.bytes + bytes <= self.limits.bytesMax
     }
 

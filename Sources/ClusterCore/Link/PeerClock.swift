@@ -12,7 +12,7 @@ package struct LinkClocks: Hashable, Sendable {
     }
 
     /// Add it to a time of the steady clock to get the wall clock's, which nodes of link version 1 use.
-    var wallShift: Int64 { PeerClock.counted(Int64(clamping: self.wall) - Int64(clamping: self.steady)) }
+    package var wallShift: Int64 { PeerClock.counted(Int64(clamping: self.wall) - Int64(clamping: self.steady)) }
 }
 
 /// Estimates how far a peer's clocks differ from this node's, from the times that the peer sends.

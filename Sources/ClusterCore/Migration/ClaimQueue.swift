@@ -1,5 +1,5 @@
 import DequeModule
-import NIOCore
+package import NIOCore
 
 /// Limits how many sessions this node fetches from one other node at a time.
 ///
@@ -38,7 +38,7 @@ package struct ClaimQueue<Claim> {
     /// The client must have no other claim here.
     ///
     /// - Returns: false if the claim need not wait.
-    mutating func holds(_ claim: Claim, of clientID: String, owner name: String) -> Bool {
+    package mutating func holds(_ claim: Claim, of clientID: String, owner name: String) -> Bool {
         guard self.owners[name].map({ $0.running >= self.runningMax || !$0.clients.isEmpty }) == true else {
             return false
         }
@@ -47,7 +47,7 @@ package struct ClaimQueue<Claim> {
         return true
     }
 
-    mutating func onStarted(_ number: UInt64, owner name: String, now: NIODeadline) {
+    package mutating func onStarted(_ number: UInt64, owner name: String, now: NIODeadline) {
         self.running[number] = name
         self.owners[name, default: Owner(progressAt: now)].running += 1
     }

@@ -3,10 +3,10 @@
 /// When nodes are silent, a client should wait only for those that may have its session. Every node knows which these
 /// are without asking: it hears of each connection, as that node claims the session, and of all sessions of a peer when
 /// a link is made. It is a hint: a session may have ended since, and clients that connected long ago are forgotten.
-struct OwnerDirectory: Sendable {
+package struct OwnerDirectory: Sendable {
     struct Owners: Hashable, Sendable {
         /// Where the client connected last.
-        var last: String
+        package var last: String
         /// The epoch of that connection.
         var epoch: UInt64
         /// Where the client was before that. If the session did not move, it is still there.
@@ -17,7 +17,7 @@ struct OwnerDirectory: Sendable {
     private struct Entry: Sendable {
         var epoch: UInt64
         /// Indices into `names`; 0 for none.
-        var last: UInt16
+        package var last: UInt16
         var previous: UInt16 = 0
     }
 

@@ -46,7 +46,7 @@ extension TakeoverCore {
     }
 
     /// The broker has redirected a peer's backlog.
-    mutating func onRestRedirected(_ key: ClaimKey, node: NodeID) -> [Action] {
+    package mutating func onRestRedirected(_ key: ClaimKey, node: NodeID) -> [Action] {
         self.leftovers[key]?.nodes.remove(node)
         return self.leftovers[key]?.nodes.isEmpty == true ? [self.endLeftover(key)] : []
     }

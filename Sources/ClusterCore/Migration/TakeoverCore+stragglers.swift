@@ -14,7 +14,7 @@ package import NIOCore
 /// The session may move on meanwhile. The rest then follows it from node to node: each one's rest ends only when it has
 /// that of the node before.
 extension TakeoverCore {
-    struct MoveKey: Hashable, Sendable {
+    package struct MoveKey: Hashable, Sendable {
         var number: UInt64
         var oldOwner: String
 

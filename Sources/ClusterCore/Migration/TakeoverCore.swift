@@ -137,7 +137,7 @@ package struct TakeoverCore: Sendable {
     struct Claim: Sendable {
         var message: TakeoverMessage.Claim
         /// The client has no session here yet.
-        var isNew: Bool
+        package var isNew: Bool
         /// Nodes that have not answered.
         var awaited: Set<String>
         /// Until then the claim waits for all of them, afterwards only for `owners`.
@@ -171,15 +171,15 @@ package struct TakeoverCore: Sendable {
     var silentSince: [String: NIODeadline] = [:]
     /// The silent peers that the log has named.
     var notedSilent: Set<String> = []
-    var directory = OwnerDirectory()
-    var claims: [UInt64: Claim] = [:]
+    package var directory = OwnerDirectory()
+    package var claims: [UInt64: Claim] = [:]
     /// Claims that wait for answers, by client.
     var claimsByClient: [String: UInt64] = [:]
     /// The same for adoptions and merges.
-    var transfersByClient: [String: UInt64] = [:]
+    package var transfersByClient: [String: UInt64] = [:]
     /// Finished claims whose sessions are not stored yet, and the old owners to tell when they are.
     var storing: [UInt64: [String]] = [:]
-    var departures: [ClaimKey: Departure] = [:]
+    package var departures: [ClaimKey: Departure] = [:]
     var departuresByClient: [String: ClaimKey] = [:]
     /// Since when the link to a peer has been missing.
     var downSince: [String: NIODeadline] = [:]
@@ -191,7 +191,7 @@ package struct TakeoverCore: Sendable {
     var untried: [String: [String: UInt64]] = [:]
     private var lastNumber: UInt64
     /// Nodes that did not answer a claim in time. If one has a session after all, it is united with the one here.
-    var late: [UInt64: LateClaim] = [:]
+    package var late: [UInt64: LateClaim] = [:]
     /// The boot epochs of members whose messages may still come, by name. Members that are taken for dead are among
     /// them.
     var known: [String: UInt64] = [:]
@@ -225,7 +225,7 @@ package struct TakeoverCore: Sendable {
         var settled: UInt64 = 0
     }
 
-    struct LateClaim: Sendable {
+    package struct LateClaim: Sendable {
         let clientID: String
         var awaited: Set<String>
     }
@@ -242,7 +242,7 @@ package struct TakeoverCore: Sendable {
     package var movingCount: Int { self.claims.count + self.departures.count }
 
     /// Whether so many sessions are on their way that they should share writes and timers.
-    var isBusy: Bool { self.movingCount >= 16 }
+    package var isBusy: Bool { self.movingCount >= 16 }
 
     /// Sessions that have moved while stragglers may still have messages for them.
     package var stragglingCount: Int { self.stragglings.count + self.leftovers.count }

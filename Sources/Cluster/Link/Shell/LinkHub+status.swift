@@ -1,3 +1,4 @@
+import DunlinClusterCore
 package import NIOCore
 
 /// The state of the node's links.

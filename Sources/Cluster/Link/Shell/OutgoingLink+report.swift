@@ -1,3 +1,4 @@
+import DunlinClusterCore
 import Logging
 import NIOCore
 import Support
