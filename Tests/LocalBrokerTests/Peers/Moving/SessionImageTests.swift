@@ -8,7 +8,7 @@ import Testing
 @Suite("A session as bytes")
 struct SessionImageTests {
     /// Messages at each stage, some waiting, with gaps, and everything else that a session has.
-    private func state() -> SessionState {
+    func state() -> SessionState {
         var state = SessionState()
         state.expirySeconds = 300
         let share = state.shares.assign(Array("$share/g/s".utf8)) ?? 0
@@ -42,7 +42,7 @@ struct SessionImageTests {
         return state
     }
 
-    private struct Seen: Equatable {
+    struct Seen: Equatable {
         var payload: String
         var stage: OutboundLog.State
         var packetID: UInt16
@@ -52,7 +52,7 @@ struct SessionImageTests {
         var filter: [UInt8]?
     }
 
-    private func messages(_ state: SessionState) -> [Seen] {
+    func messages(_ state: SessionState) -> [Seen] {
         var seen: [Seen] = []
         state.log.forEachUnfinished { entry, record in
             seen.append(

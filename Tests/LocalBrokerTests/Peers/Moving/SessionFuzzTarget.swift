@@ -1,0 +1,89 @@
+import NIOCore
+import Protocol
+import TestSupport
+import Testing
+
+@testable import LocalBroker
+
+/// An input is read as each part of a session image: subscriptions, state and messages.
+@Suite("Fuzz target for session images")
+struct SessionFuzzTarget: FuzzTarget {
+    static let regressions: [String] = [
+        // A subscription and a message whose subscription identifiers exceed the range of MQTT.
+        "AAAAAQEQAAAAAAFh", "AAAAAQABAAAAABAAAAAAAAAEAQABdA==",
+    ]
+
+    @Test("the seeds and regression inputs pass")
+    func corpus() throws { try Self.checkCorpus() }
+
+    static func seeds() throws -> [[UInt8]] {
+        let plain = SessionImageTests().state()
+        var full = plain
+        let will = Will(topic: "w", payload: [1], qos: .atLeastOnce, retain: true, properties: Properties())
+        full.absence = Absence(endsAt: 12_000, will: try StoredWill(will), willDueAt: 11_000)
+        full.former = FormerNode(node: 1, batch: 2, messages: [.init(packetID: 3, batch: 4)])
+        let home = SessionHome(node: 1, number: 2, batch: 3)
+        var ledger = SessionLedger(restoring: full.log)
+        ledger.addHome(home)
+        ledger.addUnsubscribed(FilterKey(Array("b".utf8)))
+        ledger.delivered.insert(4, in: 1)
+        full.ledger = ledger
+        full.provisional = ProvisionalSession(original: home)
+        var log = OutboundLog()
+        withMessage(qos: .atLeastOnce, expiry: 9_000, stamp: 7) {
+            log.append($0, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0)
+        }
+        var images = [SessionImage.encode(plain.subscriptions), SessionImage.encode(messages: log)]
+        for state in [SessionState(), plain, full] {
+            for version: UInt8 in 1...3 {
+                images.append(SessionImage.encode(state, nowMilliseconds: 5, version: version))
+            }
+        }
+        return images.map { Array($0.readableBytesView) }
+    }
+
+    static func run(_ input: [UInt8]) throws -> Bool {
+        let image = ByteBuffer(bytes: input)
+        var isAccepted = false
+        if let subscriptions = SessionImage.decodeSubscriptions(image) {
+            for (_, held) in subscriptions { try Self.check(identifier: held.identifier) }
+            isAccepted = true
+        }
+        if let log = SessionImage.decodeMessages(image, shift: -1_000) {
+            try Self.deliver(log)
+            isAccepted = true
+        }
+        guard let state = SessionImage.decode(image, subscribed: SessionState(), nowMilliseconds: 5, shift: 1_000)
+        else { return isAccepted }
+        try Self.checkRoundTrip(state)
+        try Self.deliver(state.log)
+        return true
+    }
+
+    /// The bytes of two images of one session can differ, because sets are written in no particular order.
+    private static func checkRoundTrip(_ state: SessionState) throws {
+        let image = SessionImage.encode(state, nowMilliseconds: 5)
+        guard let again = SessionImage.decode(image, subscribed: SessionState(), nowMilliseconds: 5) else {
+            throw FuzzFailure("the image of a decoded session was rejected")
+        }
+        let tests = SessionImageTests()
+        try Self.require(tests.messages(again) == tests.messages(state), "a round trip changes the messages")
+        let size = SessionImage.encode(again, nowMilliseconds: 5).readableBytes
+        try Self.require(size == image.readableBytes, "a round trip changes the size of the image")
+    }
+
+    /// Sends the messages as if the client had reconnected.
+    private static func deliver(_ log: OutboundLog) throws {
+        var log = log
+        var identifier: UInt32 = 0
+        log.forEachUnfinished { entry, _ in identifier = max(identifier, entry.subscriptionIdentifier) }
+        try Self.check(identifier: identifier)
+        log.onReconnect()
+        while log.canSendAgain(window: 100) { log.sendNextAgain { _, _ in true } }
+        while log.canSend(window: 100) { log.sendNext { _, _ in true } }
+    }
+
+    private static func check(identifier: UInt32) throws {
+        try Self.require(Int(identifier) <= VariableByteInteger.max, "a subscription identifier does not fit a PUBLISH")
+    }
+}
