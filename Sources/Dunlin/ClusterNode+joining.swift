@@ -1,4 +1,5 @@
 import Cluster
+import DunlinClusterCore
 import DunlinControl
 import Gossip
 import LocalBroker

@@ -1,4 +1,5 @@
 import Cluster
+import DunlinClusterCore
 package import Gossip
 import LocalBroker
 import NIOCore

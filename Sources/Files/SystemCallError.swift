@@ -12,7 +12,7 @@ package struct SystemCallError: Error, Equatable, CustomStringConvertible {
     package let code: CInt
 
     /// The error of the call that has just failed on this thread.
-    static var last: SystemCallError { SystemCallError(code: errno) }
+    package static var last: SystemCallError { SystemCallError(code: errno) }
 
     package var description: String { String(cString: strerror(self.code)) }
 }

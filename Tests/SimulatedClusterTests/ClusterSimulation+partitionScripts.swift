@@ -1,6 +1,7 @@
 import Protocol
 
 @testable import Cluster
+@testable import DunlinClusterCore
 @testable import LocalBroker
 
 /// Scripts in which a running node is isolated, its replica node adopts its sessions provisionally, and the two copies

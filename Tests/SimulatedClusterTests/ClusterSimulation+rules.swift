@@ -2,6 +2,7 @@ import NIOCore
 import Protocol
 
 @testable import Cluster
+@testable import DunlinClusterCore
 @testable import DunlinStorage
 @testable import LocalBroker
 

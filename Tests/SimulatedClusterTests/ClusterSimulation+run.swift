@@ -2,6 +2,7 @@ import NIOCore
 import Protocol
 
 @testable import Cluster
+@testable import DunlinClusterCore
 @testable import LocalBroker
 
 /// The course of a run: a start, a time with faults, and an end at which everything must be in order.

@@ -1,6 +1,7 @@
 import Protocol
 
 @testable import Cluster
+@testable import DunlinClusterCore
 @testable import LocalBroker
 
 /// Courses of events that chance brings about too rarely. Three nodes have one backup each; the seed decides whether they have

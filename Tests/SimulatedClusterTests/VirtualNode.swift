@@ -3,6 +3,7 @@ import NIOCore
 import TestSupport
 
 @testable import Cluster
+@testable import DunlinClusterCore
 @testable import DunlinStorage
 @testable import LocalBroker
 

@@ -1,4 +1,4 @@
-import DunlinClusterCore
+package import DunlinClusterCore
 package import NIOCore
 
 /// The state of the links between this node and a peer.

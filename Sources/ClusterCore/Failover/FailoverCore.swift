@@ -39,6 +39,8 @@ package struct FailoverCore: Sendable {
     private var absentSince: [String: NIODeadline] = [:]
     private var disturbedUntil: NIODeadline = .distantPast
 
+    package init() {}
+
     // MARK: Promoted replicas
 
     package mutating func admit(_ notice: StandInNotice, at host: String, hasSeveralReplicas: Bool) -> Admission {

@@ -37,4 +37,16 @@ package struct KnownStandIn {
     package var isOver = false
     /// Another one of the same owner, which counts if this one ends before it is done.
     package var rival: (notice: StandInNotice, host: String)?
+
+    package init(
+        notice: StandInNotice,
+        host: String,
+        isOver: Bool = false,
+        rival: (notice: StandInNotice, host: String)? = nil
+    ) {
+        self.notice = notice
+        self.host = host
+        self.isOver = isOver
+        self.rival = rival
+    }
 }

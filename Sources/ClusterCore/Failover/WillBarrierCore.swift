@@ -33,6 +33,8 @@ package struct WillBarrierCore: Sendable {
     /// Clients that were given their sessions, so their wills have arrived.
     private var served: Set<String> = []
 
+    package init() {}
+
     /// Whether the answer to a claim waits for the wills. Not if the client moves on with a session that it got here: the round
     /// waits for that move, so both would wait until it times out.
     package func delays(_ claim: TakeoverMessage.Claim, _ fenced: TakeoverCore.Fenced) -> Bool {

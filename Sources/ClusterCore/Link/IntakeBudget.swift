@@ -12,6 +12,8 @@ package struct IntakeBudget {
     private var tableEntries = 0
     private var controlBytes = 0
 
+    package init() {}
+
     package var isSpent: Bool {
         self.bytes >= Self.bytesMax || self.tableEntries >= Self.tableEntriesMax
             || self.controlBytes >= Self.controlBytesMax

@@ -43,6 +43,8 @@ package struct LinkSender: Sendable {
         package var lost: UInt64 = 0
         /// Records that were longer than the peer accepts.
         package var oversized: UInt64 = 0
+
+        package init() {}
     }
 
     struct Batch: Sendable {
@@ -56,7 +58,7 @@ package struct LinkSender: Sendable {
         var nobodys = 0
 
         var bytes: Int { self.content.records.readableBytes }
-        var last: UInt64 { self.first + UInt64(self.content.sequenced) - 1 }
+        package var last: UInt64 { self.first + UInt64(self.content.sequenced) - 1 }
     }
 
     package var limits: Limits

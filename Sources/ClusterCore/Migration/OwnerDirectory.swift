@@ -4,7 +4,7 @@
 /// are without asking: it hears of each connection, as that node claims the session, and of all sessions of a peer when
 /// a link is made. It is a hint: a session may have ended since, and clients that connected long ago are forgotten.
 package struct OwnerDirectory: Sendable {
-    struct Owners: Hashable, Sendable {
+    package struct Owners: Hashable, Sendable {
         /// Where the client connected last.
         package var last: String
         /// The epoch of that connection.
@@ -64,7 +64,7 @@ package struct OwnerDirectory: Sendable {
         self.put(Entry(epoch: entry.epoch, last: entry.last), key)
     }
 
-    func owners(of clientID: String) -> Owners? {
+    package func owners(of clientID: String) -> Owners? {
         let key = Self.key(clientID)
         guard let entry = self.recent[key] ?? self.older[key] else { return nil }
         return Owners(

@@ -15,8 +15,13 @@ package import NIOCore
 /// that of the node before.
 extension TakeoverCore {
     package struct MoveKey: Hashable, Sendable {
-        var number: UInt64
-        var oldOwner: String
+        package var number: UInt64
+        package var oldOwner: String
+
+        package init(number: UInt64, oldOwner: String) {
+            self.number = number
+            self.oldOwner = oldOwner
+        }
 
         static func order(_ left: MoveKey, _ right: MoveKey) -> Bool {
             (left.number, left.oldOwner) < (right.number, right.oldOwner)

@@ -134,12 +134,12 @@ package struct TakeoverCore: Sendable {
         case finish(UInt64, oldOwners: [String], Refusal?)
     }
 
-    struct Claim: Sendable {
+    package struct Claim: Sendable {
         var message: TakeoverMessage.Claim
         /// The client has no session here yet.
         package var isNew: Bool
         /// Nodes that have not answered.
-        var awaited: Set<String>
+        package var awaited: Set<String>
         /// Until then the claim waits for all of them, afterwards only for `owners`.
         var deadline: NIODeadline
         var isOverdue = false
@@ -171,15 +171,15 @@ package struct TakeoverCore: Sendable {
     var silentSince: [String: NIODeadline] = [:]
     /// The silent peers that the log has named.
     var notedSilent: Set<String> = []
-    package var directory = OwnerDirectory()
-    package var claims: [UInt64: Claim] = [:]
+    package internal(set) var directory = OwnerDirectory()
+    package internal(set) var claims: [UInt64: Claim] = [:]
     /// Claims that wait for answers, by client.
     var claimsByClient: [String: UInt64] = [:]
     /// The same for adoptions and merges.
-    package var transfersByClient: [String: UInt64] = [:]
+    package internal(set) var transfersByClient: [String: UInt64] = [:]
     /// Finished claims whose sessions are not stored yet, and the old owners to tell when they are.
     var storing: [UInt64: [String]] = [:]
-    package var departures: [ClaimKey: Departure] = [:]
+    package internal(set) var departures: [ClaimKey: Departure] = [:]
     var departuresByClient: [String: ClaimKey] = [:]
     /// Since when the link to a peer has been missing.
     var downSince: [String: NIODeadline] = [:]
@@ -191,7 +191,7 @@ package struct TakeoverCore: Sendable {
     var untried: [String: [String: UInt64]] = [:]
     private var lastNumber: UInt64
     /// Nodes that did not answer a claim in time. If one has a session after all, it is united with the one here.
-    package var late: [UInt64: LateClaim] = [:]
+    package internal(set) var late: [UInt64: LateClaim] = [:]
     /// The boot epochs of members whose messages may still come, by name. Members that are taken for dead are among
     /// them.
     var known: [String: UInt64] = [:]
@@ -227,7 +227,7 @@ package struct TakeoverCore: Sendable {
 
     package struct LateClaim: Sendable {
         let clientID: String
-        var awaited: Set<String>
+        package var awaited: Set<String>
     }
 
     /// - Parameter epoch: this node's boot epoch. Claim numbers begin with it, so that they differ from those before a

@@ -109,7 +109,7 @@ package struct BatchCopy: Hashable, Sendable {
 
     private enum Flag {
         static let page: UInt8 = 1
-        static let last: UInt8 = 2
+        package static let last: UInt8 = 2
         static let more: UInt8 = 4
         static let comparison: UInt8 = 8
     }

@@ -57,6 +57,6 @@ package struct MessageView {
     package func remainingExpiry(nowMilliseconds: UInt64) -> UInt32? {
         guard self.expiry != 0 else { return nil }
         guard self.expiry > nowMilliseconds else { return 0 }
-        return UInt32(clamping: (self.expiry - nowMilliseconds + 999) / 1000)
+        return UInt32(clamping: (self.expiry - nowMilliseconds - 1) / 1000 + 1)
     }
 }

@@ -300,7 +300,7 @@ enum SessionImage {
                 qos != .atMostOnce, let packetID = bytes.readInteger(as: UInt16.self),
                 let share = bytes.readInteger(as: UInt16.self), let identifier = bytes.readInteger(as: UInt32.self),
                 let length = bytes.readInteger(as: UInt32.self), var record = bytes.readSlice(length: Int(length)),
-                let own = share == 0 ? 0 : shares[share]
+                let own = share == 0 ? 0 : shares[share], Int(identifier) <= VariableByteInteger.max
             else { return false }
             if shift != 0 { record.shiftExpiry(ofRecordAt: record.readerIndex, by: shift) }
             let entry = OutboundLog.Entry(
@@ -361,7 +361,7 @@ extension ByteBuffer {
 
     fileprivate mutating func readOptions() -> (SubscriptionOptions, UInt32)? {
         guard let options = self.readInteger(as: UInt8.self), options & 0b1111_0000 == 0, options & 3 < 3,
-            let identifier = self.readInteger(as: UInt32.self)
+            let identifier = self.readInteger(as: UInt32.self), Int(identifier) <= VariableByteInteger.max
         else { return nil }
         return (SubscriptionOptions(rawValue: options), identifier)
     }

@@ -3,6 +3,7 @@ import NIOCore
 import Testing
 
 @testable import Cluster
+@testable import DunlinClusterCore
 
 /// What moving sessions need of the links: to have a peer's messages wait, and to hear of members from which nothing
 /// more will come.

@@ -5,6 +5,7 @@ import LocalBroker
 import NIOCore
 import Testing
 
+@testable import DunlinClusterCore
 @testable import DunlinControl
 
 @Suite("node status")
