@@ -122,7 +122,7 @@ let package = Package(
         .systemLibrary(name: "CZstd", pkgConfig: "libzstd", providers: [.apt(["libzstd-dev"]), .brew(["zstd"])]),
         .target(
             name: "DunlinClusterCore",
-            dependencies: ["LocalBroker", nioCore, dequeModule],
+            dependencies: ["LocalBroker", "Protocol", nioCore, dequeModule],
             path: "Sources/ClusterCore",
             swiftSettings: settings
         ),

@@ -1,5 +1,6 @@
 import LocalBroker
 import NIOCore
+import Protocol
 
 /// Reads the changes that `CopiedChanges` has written. Wrong bytes are an error, and memory is taken only for what is
 /// there.
@@ -54,9 +55,10 @@ struct ChangeReader {
                 session: try self.session(),
                 filter: try self.bytes(),
                 options: try self.body.integer(),
-                identifier: try self.number(),
+                identifier: try self.subscriptionIdentifier(),
                 share: try self.number()
             )
+            guard value.options & 3 < 3 else { throw LinkError(.malformed, "a subscription has QoS 3") }
             if hasOptional { value.retainedFrom = try self.bytes() }
             return .subscription(value)
         case .putMessage: return .message(Stored.Message(number: try self.message(), record: try self.bytes()))
@@ -87,7 +89,7 @@ struct ChangeReader {
             isReceived: flags & ChangeFlag.isReceived != 0,
             retain: flags & ChangeFlag.retain != 0,
             share: try self.number(),
-            identifier: try self.number(),
+            identifier: try self.subscriptionIdentifier(),
             size: try self.number()
         )
     }
@@ -99,6 +101,14 @@ struct ChangeReader {
             throw LinkError(.malformed, "integer in a change is too large")
         }
         return number
+    }
+
+    private mutating func subscriptionIdentifier() throws(LinkError) -> UInt32 {
+        let identifier: UInt32 = try self.number()
+        guard Int(identifier) <= VariableByteInteger.max else {
+            throw LinkError(.malformed, "a subscription identifier is too large")
+        }
+        return identifier
     }
 
     private mutating func bytes() throws(LinkError) -> [UInt8] {

@@ -72,6 +72,12 @@ struct CopiedChangesTests {
         #expect(throws: LinkError.self) { try CopiedChanges.decode(ByteBuffer(hexadecimal: bytes)) }
     }
 
+    @Test("values that MQTT cannot encode are rejected", arguments: [(3, 0), (1, 1 << 28)] as [(UInt8, UInt32)])
+    func unencodable(options: UInt8, identifier: UInt32) {
+        let row = Stored.Subscription(session: 1, filter: [0x61], options: options, identifier: identifier, share: 0)
+        #expect(throws: LinkError.self) { try CopiedChanges.decode(CopiedChanges.encode([.put(.subscription(row))])) }
+    }
+
     @Test("a telemetry message costs at most 50 bytes more than its record, from its arrival to its end")
     func size() throws {
         var telemetry = Telemetry(publishers: 1)

@@ -51,7 +51,7 @@ struct RandomChanges {
                 Stored.Subscription(
                     session: session,
                     filter: self.bytes(2),
-                    options: self.number(0...15),
+                    options: self.number(0...UInt8(3)) << 2 | self.number(0...UInt8(2)),
                     identifier: self.number(0...268_435_455),
                     share: self.number(0...UInt16.max),
                     retainedFrom: self.optional([1, 2])
