@@ -9,6 +9,8 @@ struct ClusterLedger {
         var connection: Int
         var node: Int
         var epoch: UInt64
+        /// The index of that connection in the publisher's visits.
+        var visit: Int
         var topic: String
         var payload: String
         var qos: QoS
@@ -18,6 +20,7 @@ struct ClusterLedger {
         var acknowledgedAt: UInt64?
         /// Its publisher has sent it again.
         var isResent = false
+        var isWill = false
     }
 
     struct Subscription {
@@ -70,8 +73,12 @@ struct ClusterLedger {
         var node: Int
         var epoch: UInt64
         var time: UInt64
-        /// The node has answered.
-        var isConnected = false
+        /// When CONNACK arrived.
+        var connectedAt: UInt64?
+        /// The boot epochs of the node and of those that it could hear from at that time.
+        var reachable: [UInt64] = []
+
+        var isConnected: Bool { self.connectedAt != nil }
     }
 
     /// How a connection with a will ended.
@@ -104,20 +111,11 @@ struct ClusterLedger {
         var generation: Int
         var qos: QoS
         var time: UInt64
-    }
-
-    /// Something wrong with a delivery.
-    struct Finding {
-        enum Kind: String {
-            case invalid
-            case duplicate
-            /// A QoS 2 message, sent once, arrived twice on a non-shared subscription of a client that never disconnected.
-            case duplicateWhileConnected = "duplicate while connected"
-            case reordering
-        }
-
-        var kind: Kind
-        var text: String
+        /// The index of the connection in the client's visits.
+        var visit: Int
+        var packetID: UInt16
+        /// When PUBREL arrived.
+        var releasedAt: UInt64?
     }
 
     var messages: [Message] = []
@@ -144,7 +142,7 @@ struct ClusterLedger {
     var isScripted = false
     /// No node is declared dead in this run.
     var areNodesSound = true
-    /// No fault excuses a duplicate or reordering.
+    /// No fault excuses reordering. In a script, no cause excuses any other finding either.
     var reportsAllAnomalies = false
     /// Clients that are owed messages from every node, even one that was never linked with their own.
     var owedByAllNodes: Set<Int> = []
@@ -164,91 +162,52 @@ struct ClusterLedger {
 
     // MARK: While it runs
 
-    /// - Returns: what is wrong.
-    mutating func onReceived(_ client: Int, _ publish: Publish, at time: UInt64) -> Finding? {
+    /// Records a receipt.
+    ///
+    /// - Returns: why the client should not have received the message at all; nil if it was recorded.
+    mutating func onReceived(_ client: Int, _ publish: Publish, at time: UInt64) -> String? {
         let payload = String(buffer: publish.payload)
-        // An empty payload deletes a retained message, and has no number to check.
-        guard !payload.isEmpty else { return nil }
         guard let number = Int(payload), self.messages.indices.contains(number),
             self.messages[number].topic == publish.topic
-        else { return Finding(kind: .invalid, text: "is given what nobody has published: \(publish.topic) \(payload)") }
+        else { return "is given what nobody has published: \(publish.topic) \(payload)" }
         guard self.subscriptions.contains(where: { $0.client == client && $0.matches(publish.topic) }) else {
-            return Finding(kind: .invalid, text: "is given \(publish.topic) and has not subscribed to it")
+            return "is given \(publish.topic) and has not subscribed to it"
         }
-        let generation = self.clients[client].generation
-        let earlier = self.clients[client].received.last {
-            $0.message == number && $0.generation == generation && !$0.isRetained
-        }
-        self.clients[client].received.append(
-            Receipt(
-                isRetained: publish.retain,
-                message: number,
-                generation: generation,
-                qos: publish.qos,
-                time: time
-            )
+        let receipt = Receipt(
+            isRetained: publish.retain,
+            message: number,
+            generation: self.clients[client].generation,
+            qos: publish.qos,
+            time: time,
+            visit: self.clients[client].visits.count - 1,
+            packetID: publish.packetID
         )
-        // Retained messages come again with each subscription. If a node dies before it has acknowledged a message, the
-        // publisher sends it again.
-        let hasLost =
-            self.messages[number].isResent && self.deaths[self.messages[number].epoch] != nil
-            && !self.isKnownAgain(number, by: client)
-        let isUnclear =
-            hasLost || self.isUnsure || self.hasSecondDeath || self.isExcusedBySplit(client)
-            || self.clients[self.messages[number].publisher].isSplit || self.mayHaveTwoSessions(client)
-            || self.isOfTwoSessions(number)
-        guard !publish.retain, !isUnclear || self.reportsAllAnomalies else { return nil }
-        if earlier != nil, publish.qos == .exactlyOnce || self.messages[number].qos == .atMostOnce {
-            return self.duplicate(client, number, qos: publish.qos)
-        }
-        guard earlier == nil else { return nil }
-        return self.disorder(client, number).map { Finding(kind: .reordering, text: $0) }
+        self.clients[client].received.append(receipt)
+        return nil
+    }
+
+    mutating func onReleased(_ client: Int, packetID: UInt16, at time: UInt64) {
+        guard let index = self.clients[client].received.lastIndex(where: { $0.packetID == packetID }) else { return }
+        self.clients[client].received[index].releasedAt = time
+    }
+
+    /// The last live delivery of a message before the client's latest receipt.
+    func previousReceipt(of number: Int, by client: Int) -> Receipt? {
+        self.clients[client].received.dropLast().last { $0.message == number && !$0.isRetained }
+    }
+
+    /// The connection on which a message was first sent, or to which a will belongs.
+    func origin(of number: Int) -> Visit {
+        let message = self.messages[number]
+        return self.clients[message.publisher].visits[message.visit]
+    }
+
+    func isShared(_ topic: String, by client: Int) -> Bool {
+        self.subscriptions.contains { $0.client == client && $0.group != nil && $0.matches(topic) }
     }
 
     func hasStayedConnected(_ client: Int) -> Bool {
         self.clients[client].visits.count == 1 && self.clients[client].departures.isEmpty
-    }
-
-    private func duplicate(_ client: Int, _ number: Int, qos: QoS) -> Finding {
-        let message = self.messages[number]
-        let isShared = self.subscriptions.contains {
-            $0.client == client && $0.group != nil && $0.matches(message.topic)
-        }
-        let isGuaranteed = qos == .exactlyOnce && !message.isResent && !isShared && self.hasStayedConnected(client)
-        let isWill = self.wills.contains { $0.message == number }
-        let note = isWill ? " (a will)" : message.isResent ? " (resent by its publisher)" : ""
-        return Finding(
-            kind: isGuaranteed ? .duplicateWhileConnected : .duplicate,
-            text: "is given \(self.words(number)) twice, at \(qos)\(note)"
-        )
-    }
-
-    /// Whether the nodes notice that a message was sent again, as its publisher's node has died and there is a copy of what that
-    /// had stored. A share group's message may go to another member each time.
-    private func isKnownAgain(_ number: Int, by client: Int) -> Bool {
-        let message = self.messages[number]
-        return message.qos == .exactlyOnce && self.hasCopies && self.areDeathsCertain && !self.wasShortOfCopies
-            && !self.subscriptions.contains { $0.client == client && $0.group != nil && $0.matches(message.topic) }
-            && self.opened.contains(message.epoch) && !self.hasMoved(client, since: message)
-            && self.isSentAgainOnce(message)
-    }
-
-    /// Whether the publisher has had the same session since, and has been to one other node only.
-    private func isSentAgainOnce(_ message: Message) -> Bool {
-        let publisher = self.clients[message.publisher]
-        let later = publisher.visits.lazy.filter { $0.time > message.sentAt }.map(\.epoch)
-        // The session of a publisher that stays away moves too, when the node that has taken it over dies.
-        let deaths = self.deaths.values.count { $0 >= message.sentAt }
-        return publisher.generationAt <= message.sentAt && Set(later).count <= 1 && deaths <= 1
-    }
-
-    /// Whether a client has changed nodes since a message was sent, except once because its own node died with that of the
-    /// message's publisher. What a session had is known at its node only.
-    private func hasMoved(_ client: Int, since message: Message) -> Bool {
-        let visits = self.clients[client].visits
-        let home = visits.last { $0.time <= message.sentAt && $0.isConnected }?.epoch
-        let later = Set(visits.lazy.filter { $0.time > message.sentAt }.map(\.epoch))
-        return home == message.epoch ? later.count > 1 : !later.isSubset(of: home.map { [$0] } ?? [])
     }
 
     /// A node that lives seemed dead, so a copy of the client's session may have been open besides the session itself. Who has
@@ -257,44 +216,11 @@ struct ClusterLedger {
         self.hasCopies && !self.areDeathsCertain && Set(self.clients[client].visits.map(\.node)).count > 1
     }
 
-    /// The same of the message's publisher: each of its sessions may take a message that it sends again, or publish its will.
-    private func isOfTwoSessions(_ number: Int) -> Bool {
-        let message = self.messages[number]
-        return (message.isResent || self.wills.contains { $0.message == number })
-            && self.mayHaveTwoSessions(message.publisher)
-    }
-
-    /// Checks the order of messages from one publisher's connection on one topic. Repeated messages do not count.
-    private func disorder(_ client: Int, _ number: Int) -> String? {
-        let message = self.messages[number]
-        let generation = self.clients[client].generation
-        // A subscriber that came later may get only the repetition.
-        let wasThere = self.subscriptions.contains {
-            $0.client == client && $0.generation == generation && $0.matches(message.topic)
-                && $0.acknowledgedAt.map { $0 < message.sentAt } == true
-        }
-        // At QoS 0 the first copy may have been lost. If nodes may be declared dead, it may have been lost at any QoS.
-        let isSure = self.areNodesSound && self.clients[client].received.last?.qos != .atMostOnce
-        let isFirst = isSure || !message.isResent
-        // A message that a member has not acknowledged goes to another member later.
-        let members = self.subscriptions.filter { $0.group != nil && $0.matches(message.topic) }.map(\.client)
-        let isShared = members.contains(client)
-        let hasLeft = members.contains { !self.clients[$0].departures.isEmpty || self.clients[$0].visits.count > 1 }
-        guard wasThere, isFirst, !isShared || (!hasLeft && self.areNodesSound) else { return nil }
-        let later = self.clients[client].received.first { receipt in
-            let other = self.messages[receipt.message]
-            return !receipt.isRetained && receipt.message > number && receipt.generation == generation
-                && other.topic == message.topic
-                && other.publisher == message.publisher && other.connection == message.connection
-                && other.qos == message.qos
-        }
-        return later.map { "is given \(self.words(number)) after \(self.words($0.message))" }
-    }
-
     func words(_ number: Int) -> String {
         let message = self.messages[number]
-        return "message \(number) (\(message.topic) by c\(message.publisher) at n\(message.node), \(message.qos), "
-            + "sent at \(message.sentAt / 1_000_000))"
+        let kind: String = message.isWill ? "will" : message.isResent ? "resent message" : "message"
+        return "\(kind) \(number) (\(message.topic) by c\(message.publisher) at n\(message.node), "
+            + "process \(message.epoch), connection \(message.visit), \(message.qos), sent at \(message.sentAt / 1_000_000))"
     }
 
     // MARK: Wills

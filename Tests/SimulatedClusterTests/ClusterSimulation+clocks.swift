@@ -9,6 +9,7 @@ extension ClusterSimulation {
     private static let toleranceSeconds: Int64 = 30
 
     func planClocks(milliseconds: Double) {
+        guard !self.hasAccurateClocks else { return }
         for _ in 0..<Int.random(in: 0...2, using: &self.generator) {
             self.plan(in: 0...milliseconds) { [unowned self] in
                 let node = self.pick(self.nodes)

@@ -56,8 +56,15 @@ extension ClusterSimulation {
     }
 
     private func pause() {
-        guard let node = self.living.randomElement(using: &self.generator), let process = node.process else { return }
-        let time = self.random(self.chance(50) ? 10...1_000 : 1_000...6_500)
+        guard let node = self.living.randomElement(using: &self.generator) else { return }
+        self.stall(node, nanoseconds: self.random(self.chance(50) ? 10...1_000 : 1_000...6_500))
+    }
+
+    func stall(_ node: VirtualNode, nanoseconds time: UInt64) {
+        guard let process = node.process else { return }
+        self.faults.pauses.append(
+            FaultHistory.Pause(epoch: process.epoch, start: self.time.now, end: self.time.now + time)
+        )
         self.tell("\(node.name) stops for \(time / 1_000_000) ms")
         process.loop.pausedUntil = max(process.loop.pausedUntil, self.time.now + time)
         // A link that is silent for too long is given up by one side.

@@ -169,7 +169,7 @@ extension ClusterSimulation {
         }
     }
 
-    private func stopGracefully(_ node: VirtualNode) {
+    func stopGracefully(_ node: VirtualNode) {
         guard self.broken == nil, let loop = node.process?.loop else { return }
         node.beginGracefulStop()
         self.wait("\(node.name) has stopped", milliseconds: 45_000) { loop.isDead }
@@ -181,7 +181,7 @@ extension ClusterSimulation {
         node.isRetired = true
     }
 
-    private func joinNewNode() {
+    func joinNewNode() {
         let node = self.addNode()
         if let host = self.isolatedHost {
             self.network.cut(host.site, node.site)
@@ -190,7 +190,7 @@ extension ClusterSimulation {
         self.startAndWait(node)
     }
 
-    private func startAndWait(_ node: VirtualNode) {
+    func startAndWait(_ node: VirtualNode) {
         guard self.broken == nil else { return }
         self.start(node)
         self.wait("\(node.name) accepts clients", milliseconds: 20_000) { node.isServing }

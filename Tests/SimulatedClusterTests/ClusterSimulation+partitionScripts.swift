@@ -129,7 +129,7 @@ extension ClusterSimulation {
         }
     }
 
-    private func waitForProvisionalSessions(of clients: [VirtualClient]) {
+    func waitForProvisionalSessions(of clients: [VirtualClient]) {
         self.wait("the sessions are adopted provisionally") {
             clients.allSatisfy { client in
                 self.living.contains { $0.process?.shard.sessions[client.clientID]?.state.provisional != nil }
@@ -137,17 +137,17 @@ extension ClusterSimulation {
         }
     }
 
-    private func healPartition() {
+    func healPartition() {
         self.tell("the partition heals")
         self.network.healAll()
         self.membership.lookAtAll()
     }
 
-    private func waitForRecovery() {
+    func waitForRecovery() {
         self.wait("all nodes are linked and all messages are acknowledged", stepMilliseconds: 50) {
             self.isWhole && self.clients.allSatisfy { !$0.hasUnacknowledged }
         }
-        self.waitForReplicas()
+        if self.hasReplicas { self.waitForReplicas() }
         // Sessions are merged only after the links are up.
         self.runWhileSound(milliseconds: 2_000)
     }

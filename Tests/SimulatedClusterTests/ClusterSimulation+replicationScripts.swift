@@ -78,7 +78,7 @@ extension ClusterSimulation {
         self.membership.lookAtAll()
     }
 
-    private func queueMessages(for subscriber: VirtualClient, by publisher: VirtualClient) {
+    func queueMessages(for subscriber: VirtualClient, by publisher: VirtualClient) {
         subscriber.drop()
         self.run(milliseconds: 200)
         self.send(3, by: publisher)

@@ -15,6 +15,7 @@ extension ClusterSimulation {
         self.judgeShares()
         self.judgeWills()
         self.judgeRetained()
+        self.checkRetainedBirths()
         self.finalCheck?()
     }
 
@@ -130,7 +131,7 @@ extension ClusterSimulation {
         }
     }
 
-    private func retained(_ topic: String, in store: RetainedStore) -> String {
+    func retained(_ topic: String, in store: RetainedStore) -> String {
         let entry = Array(topic.utf8).withUnsafeBytes { store.message(topic: $0, nowMilliseconds: 0) }
         return entry?.withRecord { record in
             MessageRecord.read(record).map { String(decoding: $0.payload, as: UTF8.self) } ?? ""

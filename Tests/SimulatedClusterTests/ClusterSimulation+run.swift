@@ -75,6 +75,7 @@ extension ClusterSimulation {
             self.wholeSince = nil
         }
         self.watchSessions()
+        self.sampleSeparations()
         self.time.plan(inMilliseconds: 100) { [unowned self] in self.watch() }
     }
 
@@ -215,6 +216,7 @@ extension ClusterSimulation {
     private func leave() {
         guard self.broken == nil else { return }
         self.endClients()
+        let connected = self.clients.filter(\.isOnline)
         for client in self.clients { client.drop() }
         // Routes are kept for a host that may return, until the operator runs `node forget`.
         for process in self.living.compactMap(\.process) {
@@ -223,6 +225,7 @@ extension ClusterSimulation {
             }
         }
         self.run(milliseconds: 2_000)
+        self.checkRetainedWills(of: connected)
         for client in self.clients.filter(\.isKept) { self.forget(client) }
         self.runWhileSound(milliseconds: 15_000)
         // A node that takes a better backup just now tells the others so.

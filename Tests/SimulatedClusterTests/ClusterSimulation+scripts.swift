@@ -69,6 +69,54 @@ extension ClusterSimulation {
         case cleanStartBehindPartition
         /// A node dies before it has received the provisional copy that it is merging into its own session.
         case deathDuringMerge
+        /// A client acknowledges messages before its node notices that it is isolated.
+        case acknowledgedBeforeDetection
+        /// A client drains its queue at the replica node while its own node is stalled.
+        case drainDuringStall
+        /// A client drains its queue at the replica node, which fails before the isolated node returns.
+        case failureAfterDrain
+        /// A client drains its queue and moves to a node that joins during a five-minute outage.
+        case joinDuringLongOutage
+        /// All nodes stop gracefully. The last one restarts twice, and meets an outdated replica of its sessions.
+        case orderlyRestarts
+        /// As `orderlyRestarts`, with five minutes before and after the client drains its queue.
+        case slowOrderlyRestarts
+        /// Two new nodes run without any fault, and so keep no ledger or delivery history.
+        case healthyPair
+        /// A stalled node resumes after its clients have failed over.
+        case willsAfterStall
+        /// An isolated node publishes the wills of clients that have failed over.
+        case willsBehindPartition
+        /// A node restarts with the stored wills of clients that have failed over.
+        case willsAfterRestart
+        /// As `willsAfterRestart`, without replication.
+        case willsAfterUnreplicatedRestart
+        /// The link that carries a will to a third node is delayed during a takeover.
+        case willOnDelayedLink
+
+        /// Whether it simulates minutes, which needs the optimized build.
+        var isLong: Bool {
+            switch self {
+            case .groupsInLongSilence, .joinDuringLongOutage, .slowOrderlyRestarts: true
+            default: false
+            }
+        }
+
+        var needsDisks: Bool {
+            switch self {
+            case .oldCopy, .deathAfterJoin, .joinDuringLongOutage, .orderlyRestarts, .slowOrderlyRestarts: true
+            case .healthyPair, .willsAfterRestart, .willsAfterUnreplicatedRestart: true
+            default: false
+            }
+        }
+
+        var needsAccurateClocks: Bool {
+            switch self {
+            case .willsAfterStall, .willsBehindPartition, .willOnDelayedLink: true
+            case .willsAfterRestart, .willsAfterUnreplicatedRestart: true
+            default: false
+            }
+        }
 
         /// By whose rules it is judged.
         var weather: Weather {
@@ -81,6 +129,11 @@ extension ClusterSimulation {
             case .unsubscribeBehindPartition, .cleanStartBehindPartition, .deathDuringMerge: .partitions
             case .changeOfSides, .moveBeforeCut, .groupsInCut, .earlyMarker, .lostAnswer: .partitions
             case .oldCopy, .formerBackup, .groupsInLongSilence: .all
+            case .acknowledgedBeforeDetection, .willsBehindPartition, .willOnDelayedLink: .partitions
+            case .drainDuringStall, .willsAfterStall: .pauses
+            case .failureAfterDrain, .joinDuringLongOutage, .orderlyRestarts, .slowOrderlyRestarts: .all
+            case .willsAfterRestart, .willsAfterUnreplicatedRestart: .all
+            case .healthyPair: .links
             }
         }
     }
@@ -95,13 +148,17 @@ extension ClusterSimulation {
         self.isBusy = false
         let owner = self.nodes[0]
         guard script != .deathAfterJoin else { return self.die(owner, afterJoinOf: self.nodes[1]) }
-        self.wait("each node has a backup") { self.nodes.allSatisfy { self.backup(of: $0) != nil } }
-        guard let backup = self.backup(of: owner),
+        guard script != .healthyPair else { return self.stayHealthy(owner, self.nodes[1]) }
+        self.wait("each node has a backup") {
+            !self.hasReplicas || self.nodes.allSatisfy { self.backup(of: $0) != nil }
+        }
+        let partner: VirtualNode? = self.hasReplicas ? self.backup(of: owner) : self.nodes[1]
+        guard let backup = partner,
             let third = self.nodes.first(where: { $0 !== owner && $0 !== backup })
         else { return }
         let roles = Roles(owner: owner, backup: backup, third: third)
         switch script {
-        case .deathAfterJoin: break
+        case .deathAfterJoin, .healthyPair: break
         case .lostBatch: self.loseBatch(roles)
         case .deathBeforeCopy: self.dieWhilePublishing(roles, cutFrom: backup)
         case .deathBeforeAnswer: self.dieWhilePublishing(roles, cutFrom: third)
@@ -127,6 +184,15 @@ extension ClusterSimulation {
         case .unsubscribeBehindPartition: self.unsubscribeBehindPartition(roles)
         case .deathDuringMerge: self.dieDuringMerge(roles)
         case .cleanStartBehindPartition: self.cleanStartBehindPartition(roles)
+        case .acknowledgedBeforeDetection: self.acknowledgeBeforeDetection(roles)
+        case .drainDuringStall: self.drainDuringStall(roles)
+        case .failureAfterDrain: self.failAfterDrain(roles)
+        case .joinDuringLongOutage: self.joinDuringLongOutage(roles)
+        case .orderlyRestarts, .slowOrderlyRestarts: self.restartInOrder(roles, isSlow: script.isLong)
+        case .willsAfterStall: self.resumeWithWills(roles)
+        case .willsBehindPartition: self.publishWillsBehindPartition(roles)
+        case .willsAfterRestart, .willsAfterUnreplicatedRestart: self.restartWithWills(roles)
+        case .willOnDelayedLink: self.delayWillDuringTakeover(roles)
         }
         self.runWhileSound(milliseconds: 3_000)
         for client in self.clients {
@@ -378,10 +444,12 @@ extension ClusterSimulation {
         _ node: VirtualNode,
         isKept: Bool = true,
         hasWill: Bool = false,
+        reportsPresence: Bool = false,
         subscribing filters: [String] = []
     ) -> VirtualClient {
         let client = self.addClient(isKept: isKept)
         if hasWill { client.willDelaySeconds = 0 }
+        client.reportsPresence = reportsPresence
         self.wishes[client.index] = filters.map { ($0, .exactlyOnce) }
         client.awayUntil = self.time.now + 3_600_000_000_000
         self.move(client, to: node)

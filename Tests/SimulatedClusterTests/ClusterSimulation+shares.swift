@@ -42,12 +42,7 @@ extension ClusterSimulation {
     ) -> String? {
         let isQuiet = self.isQuiet(number, members)
         let isCalm = self.weather == .links
-        let receivers = receipts.map { "c\($0.client)" }
-        if receipts.count > 1, isQuiet, isCalm {
-            self.report(.duplicate, "shared \(self.ledger.words(number)) came to \(receivers)")
-        } else if Set(receivers).count > 1, self.isForOne(number, members) {
-            self.report(.duplicate, "shared \(self.ledger.words(number)) came to several at QoS 2, \(receivers)")
-        }
+        self.checkGroupDuplicate(number, members, receipts, isUndisturbed: isQuiet && isCalm)
         guard receipts.isEmpty, members.allSatisfy({ $0.qos != .atMostOnce }) else { return nil }
         if self.ledger.isScripted { return "came to nobody" }
         if self.weather == .outages {
@@ -62,24 +57,6 @@ extension ClusterSimulation {
             self.ledger.isOwed(number, to: $0) && !self.isExcused(number, $0) && (isCalm || self.isReached(number, $0))
         }
         return stays && !self.ledger.lostShares.contains(number) ? "came to nobody" : nil
-    }
-
-    /// Whether only one member may get the message, whichever nodes die. That holds at QoS 2, unless the publisher had to start
-    /// anew or has sent it again as its node was dead or taken for dead, or one of the clients had two sessions.
-    private func isForOne(_ number: Int, _ members: [ClusterLedger.Subscription]) -> Bool {
-        guard !self.ledger.isScripted else { return true }
-        let message = self.ledger.messages[number]
-        guard !self.ledger.hasSecondDeath, message.qos == .exactlyOnce, members.allSatisfy({ $0.qos == .exactlyOnce })
-        else { return false }
-        if self.ledger.reportsAllAnomalies { return true }
-        return !Set(members.map(\.client) + [message.publisher]).contains { self.ledger.clients[$0].isSplit }
-            && !(message.isResent && self.isForsaken(message))
-    }
-
-    /// Whether the node of the message's publisher has died since, or others have taken it for dead.
-    private func isForsaken(_ message: ClusterLedger.Message) -> Bool {
-        self.ledger.deaths[message.epoch] != nil
-            || self.membership.farewells.contains { $0.time > message.sentAt && $0.target == message.node }
     }
 
     /// Whether the publisher and all members have stayed. A publisher that comes back repeats what was not

@@ -10,18 +10,20 @@ extension ClusterSimulation {
     /// - Returns: the number of the message.
     func makeWill(of client: VirtualClient, delaySeconds: UInt32) -> Int {
         let number = self.ledger.messages.count
+        let visit = self.ledger.clients[client.index].visits.count - 1
         self.ledger.messages.append(
             .init(
                 publisher: client.index,
                 connection: client.connection,
                 node: client.node?.index ?? 0,
                 epoch: client.node?.process?.epoch ?? 0,
+                visit: visit,
                 topic: "\(Self.willTopic)\(client.index)",
                 payload: "\(number)",
                 qos: .exactlyOnce,
                 sentAt: self.time.now,
                 wholeAt: 0,
-                isResent: true
+                isWill: true
             )
         )
         self.ledger.wills.append(
@@ -37,20 +39,18 @@ extension ClusterSimulation {
         self.publish(client, topic: "\(Self.willTopic)\(client.index)", qos: .exactlyOnce, retain: false)
     }
 
-    /// Nobody gets the will of a dead node's client behind what the client has published since.
-    private func judgeOrder(of will: ClusterLedger.Will, _ words: String) {
-        let messages = self.ledger.messages
-        let later = messages.indices.filter { number in
-            number > will.message && messages[number].publisher == will.client
-                && messages[number].epoch != messages[will.message].epoch
-                && !self.ledger.wills.contains { $0.message == number }
-        }
-        for client in self.clients.indices {
-            let received = self.ledger.clients[client].received.map(\.message)
-            guard let place = received.firstIndex(of: will.message),
-                let earlier = received[..<place].first(where: later.contains)
-            else { continue }
-            return self.report(.reordering, "\(words), comes to c\(client) behind \(self.ledger.words(earlier))")
+    /// Whether the client's next connection may have superseded its will before that reached the subscriber: the
+    /// subscriber's session was migrating or merged, or a link was down for longer than a takeover waits.
+    private func mayBeSuperseded(_ will: ClusterLedger.Will, for subscriber: Int) -> Bool {
+        guard let nextAt = will.nextAt, let backAt = will.backAt else { return false }
+        let record = self.ledger.clients[subscriber]
+        if record.isSplit || !self.faults.separated(from: nextAt, to: backAt).isEmpty { return true }
+        return record.visits.indices.dropFirst().contains { (index: Int) -> Bool in
+            let visit = record.visits[index]
+            let previous = record.visits[index - 1]
+            guard visit.epoch != previous.epoch || !previous.isConnected, visit.time <= backAt else { return false }
+            let arrivedAt: UInt64 = record.visits[index...].first(where: \.isConnected)?.connectedAt ?? .max
+            return arrivedAt >= nextAt
         }
     }
 
@@ -69,18 +69,18 @@ extension ClusterSimulation {
             }
             let hasDied = self.ledger.deaths[self.ledger.messages[will.message].epoch] != nil
             guard self.weather == .links || self.movesAtDeath && hasDied else { continue }
-            if hasDied { self.judgeOrder(of: will, words) }
             switch self.fate(of: will, endedAt) {
             case .either: break
             case .never:
                 if !receivers.isEmpty { return self.breaks("\(words), comes to c\(receivers), and it was back") }
             case .published:
-                let owed = self.ledger.subscriptions.first { subscription in
+                let missed = self.ledger.subscriptions.filter { subscription in
                     subscription.filter.hasPrefix(Self.willTopic) && subscription.qos != .atMostOnce
                         && subscription.acknowledgedAt.map { $0 < endedAt } == true
                         && subscription.generation == self.ledger.clients[subscription.client].generation
                         && !receivers.contains(subscription.client)
                 }
+                let owed = missed.first { !self.mayBeSuperseded(will, for: $0.client) }
                 if let owed { return self.breaks("\(words), never comes to c\(owed.client)") }
             }
         }

@@ -25,7 +25,7 @@ final class ClusterSimulation: @unchecked Sendable {
 
     let seed: UInt64
     let weather: Weather
-    let isTelling: Bool
+    var isTelling: Bool
     let isCompressed: Bool
     /// At how many others each node has a copy of its sessions.
     let replicas: Int
@@ -45,6 +45,7 @@ final class ClusterSimulation: @unchecked Sendable {
     private(set) var clients: [VirtualClient] = []
     private(set) lazy var membership = VirtualMembership(simulation: self)
     var ledger = ClusterLedger()
+    var faults = FaultHistory()
     private(set) var broken: String?
     private(set) var story: [String] = []
     /// Clients do new things, and nodes have faults.
@@ -67,12 +68,14 @@ final class ClusterSimulation: @unchecked Sendable {
     var isolatedHost: VirtualNode?
     /// The index of the node that has used each boot epoch. The ledger identifies processes by their epoch alone.
     var epochOwners: [UInt64: Int] = [:]
-    /// Duplicates and reordering never end the run, so that loss is still checked.
+    /// Findings never end the run, so that loss is still checked.
     var isSurvey = false
-    /// Duplicates and reordering that did not fail the run.
-    private(set) var anomalies: [String] = []
+    var findings: [Finding] = []
     /// A script's own assertions, run together with the general ones.
     var finalCheck: (() -> Void)?
+
+    /// Wrong clocks can explain a stale will, so some runs do without them.
+    var hasAccurateClocks: Bool { self.script?.needsAccurateClocks ?? [2, 5].contains(Int(self.seed % 7)) }
 
     private static let subscriberMax = 6
     static let sharedTopic = "r/all"
@@ -95,11 +98,12 @@ final class ClusterSimulation: @unchecked Sendable {
         self.network = VirtualNetwork(time: self.time, seed: self.generator.next())
         self.isCompressed = Int.random(in: 0..<8, using: &self.generator) == 0
         guard script == nil else {
-            self.replicas = 1
+            self.replicas = script == .willsAfterUnreplicatedRestart ? 0 : 1
             self.ledger.isScripted = true
             self.ledger.areNodesSound = false
-            let hasDisk = script == .oldCopy || script == .deathAfterJoin || seed % 2 == 0
-            self.nodes = (0..<3).map { VirtualNode(index: $0, hasDisk: hasDisk, simulation: self) }
+            let hasDisk = script?.needsDisks == true || seed % 2 == 0
+            let count: Int = script == .healthyPair ? 2 : 3
+            self.nodes = (0..<count).map { VirtualNode(index: $0, hasDisk: hasDisk, simulation: self) }
             return
         }
         guard weather != .outages else {
@@ -156,6 +160,9 @@ final class ClusterSimulation: @unchecked Sendable {
         }
         for client in self.clients where self.chance(50) { client.willDelaySeconds = self.pick([0, 0, 1, 2]) }
         for client in self.clients where self.movesAtDeath { client.willDelaySeconds = 0 }
+        for client in self.clients where client.willDelaySeconds != nil && !self.movesAtDeath {
+            client.reportsPresence = self.hasAccurateClocks || client.index.isMultiple(of: 2)
+        }
         self.ledger.clients = self.clients.map { _ in ClusterLedger.Client() }
         self.ledger.areNodesSound = self.weather == .links
     }
@@ -189,19 +196,6 @@ final class ClusterSimulation: @unchecked Sendable {
         self.tell("BROKEN: \(rule)")
     }
 
-    /// Fails the run, unless the profile or a survey only collects findings of this kind.
-    func report(_ kind: ClusterLedger.Finding.Kind, _ text: String) {
-        let isTolerated =
-            switch kind {
-            case .invalid: false
-            case .duplicateWhileConnected: self.isSurvey
-            case .duplicate, .reordering: self.isSurvey || self.weather == .outages
-            }
-        guard isTolerated else { return self.breaks(text) }
-        self.anomalies.append("\(kind.rawValue): \(text)")
-        self.tell("\(kind.rawValue): \(text)")
-    }
-
     // MARK: Nodes
 
     var living: [VirtualNode] { self.nodes.filter(\.isAlive) }
@@ -230,6 +224,7 @@ final class ClusterSimulation: @unchecked Sendable {
     func onStarted(_ node: VirtualNode) {
         self.tell("\(node.name) starts\(node.disk == nil ? "" : " with what it has stored")")
         if node.disk != nil { self.ledger.storing.insert(node.epoch) }
+        self.faults.starts[node.epoch] = (node: node.index, time: self.time.now)
         self.membership.onStarted(node)
     }
 
@@ -246,6 +241,7 @@ final class ClusterSimulation: @unchecked Sendable {
             self.ledger.wasShortOfCopies = true
         }
         self.ledger.deaths[process.epoch] = self.time.now
+        self.noteExit(of: node, process)
         self.noteLostShares(of: process)
         node.end()
         if !isTold { self.network.silent.insert(node.site) }
@@ -273,6 +269,7 @@ final class ClusterSimulation: @unchecked Sendable {
     func onConnecting(_ client: VirtualClient, to node: VirtualNode) {
         self.tell("\(client.name) connects to \(node.name)")
         let epoch = node.process?.epoch ?? 0
+        self.sampleSeparations()
         self.ledger.onConnecting(client.index, at: self.time.now)
         self.ledger.clients[client.index].visits.append(.init(node: node.index, epoch: epoch, time: self.time.now))
     }
@@ -302,20 +299,24 @@ final class ClusterSimulation: @unchecked Sendable {
     }
 
     /// How long nodes may take to learn of each other's sessions after they have found each other.
-    private static let acquaintance: UInt64 = 2_500_000_000
+    static let acquaintance: UInt64 = 2_500_000_000
     private static let answerTimeout = UInt64(TakeoverCore.Settings().answerTimeout.nanoseconds)
 
     func onConnected(_ client: VirtualClient, isPresent: Bool, forgotten: [Int]) {
+        self.sampleSeparations()
         self.ledger.onConnected(client.index, at: self.time.now)
         let since = self.ledger.clients[client.index].visits.last?.time ?? 0
         if let last = self.ledger.clients[client.index].visits.indices.last {
-            self.ledger.clients[client.index].visits[last].isConnected = true
+            let reachable: [UInt64] = client.node.map { self.processes(reachableFrom: $0) } ?? []
+            self.ledger.clients[client.index].visits[last].connectedAt = self.time.now
+            self.ledger.clients[client.index].visits[last].reachable = reachable
         }
         if self.time.now - since >= Self.answerTimeout { self.ledger.clients[client.index].hasWaited = true }
         let ledgerClient = self.ledger.clients[client.index]
         let from = client.node?.name ?? "?"
         self.tell("\(client.name) is connected to \(from), session present: \(isPresent)")
         if self.movesAtDeath { self.plan(in: 0...0) { [unowned self] in self.revokeWill(of: client) } }
+        if client.reportsPresence { self.planBirth(of: client) }
         if isPresent, client.expectsNewSession { self.breaks("\(client.name) finds an ended session at \(from)") }
         if !isPresent {
             // A kept session may be lost only with its node.
@@ -456,12 +457,14 @@ final class ClusterSimulation: @unchecked Sendable {
         guard let node = client.node, let process = node.process, client.isOnline else { return }
         let number = self.ledger.messages.count
         let payload = isEmpty ? "" : "\(number)"
+        let visit = self.ledger.clients[client.index].visits.count - 1
         self.ledger.messages.append(
             .init(
                 publisher: client.index,
                 connection: client.connection,
                 node: node.index,
                 epoch: process.epoch,
+                visit: visit,
                 topic: topic,
                 payload: payload,
                 qos: qos,
@@ -484,13 +487,26 @@ final class ClusterSimulation: @unchecked Sendable {
     func onReceived(_ client: VirtualClient, _ publish: Publish) {
         self.tell("\(client.name) receives \(String(buffer: publish.payload)) on \(publish.topic), \(publish.qos)")
         self.judgeExpiry(of: publish, for: client)
-        if let finding = self.ledger.onReceived(client.index, publish, at: self.time.now) {
-            self.report(finding.kind, "\(client.name) \(finding.text)")
-        }
+        // An empty payload deletes a retained message, and has no number to check.
+        if publish.payload.readableBytes > 0 { self.checkReceipt(of: publish, by: client) }
         // The message is stored, and the sender may not know that yet. Let a node die now.
         guard let node = client.node else { return }
         let mayBeDoubled = publish.qos == .exactlyOnce && client.isKept && node.disk != nil
         self.crashSometimes(node, percent: mayBeDoubled ? 8 : 1)
+    }
+
+    private func checkReceipt(of publish: Publish, by client: VirtualClient) {
+        if let problem = self.ledger.onReceived(client.index, publish, at: self.time.now) {
+            return self.breaks("\(client.name) \(problem)")
+        }
+        // Retained messages are sent again for each subscription.
+        guard !publish.retain, let receipt = self.ledger.clients[client.index].received.last else { return }
+        let isDuplicate = self.checkDuplicate(receipt, of: client.index)
+        if self.ledger.messages[receipt.message].isWill {
+            self.checkWillOrder(receipt, of: client.index)
+        } else if !isDuplicate {
+            self.checkOrder(receipt, of: client.index)
+        }
     }
 
     private func crashSometimes(_ node: VirtualNode, percent: Int) {

@@ -5,7 +5,7 @@ import Testing
 @testable import LocalBroker
 
 /// `DUNLIN_SIMULATION_RUNS` sets how many seeds each kind of weather runs with, `DUNLIN_SIMULATION_FIRST` the first one.
-/// `DUNLIN_SIMULATION_SEED` runs one alone, `DUNLIN_SIMULATION_WEATHER` leaves out the other weathers.
+/// `DUNLIN_SIMULATION_SEED` runs one alone and prints its trace, `DUNLIN_SIMULATION_WEATHER` leaves out the other weathers.
 /// `DUNLIN_SIMULATION_SURVEY=1` lists the findings of all seeds, without reruns or traces.
 @Suite("A simulated cluster")
 struct ClusterSimulationTests {
@@ -23,24 +23,28 @@ struct ClusterSimulationTests {
         return ClusterSimulation.Weather(rawValue: name).map { [$0] } ?? []
     }
 
-    /// `groupsInLongSilence` simulates half an hour, which needs the optimized build.
     private static var scripts: [ClusterSimulation.Script] {
-        ClusterSimulation.Script.allCases.filter { TestEnvironment.isFull || $0 != .groupsInLongSilence }
+        ClusterSimulation.Script.allCases.filter { TestEnvironment.isFull || !$0.isLong }
     }
 
     private static var isSurvey: Bool { TestEnvironment.text("DUNLIN_SIMULATION_SURVEY") == "1" }
+    private static var isTracing: Bool { TestEnvironment.number("DUNLIN_SIMULATION_SEED") != nil }
 
-    /// Runs a simulation and prints its duplicates and reordering.
+    /// Runs a simulation and prints its findings. Those with a cause are printed only in a survey or with a trace.
     ///
     /// - Returns: a failure to rerun with a trace. A survey records failures here instead, and returns nil.
     private static func run(_ simulation: ClusterSimulation, profile: String) -> String? {
         simulation.isSurvey = Self.isSurvey
+        simulation.isTelling = Self.isTracing
         let failure = simulation.run()
-        let prefix = "FINDING profile=\(profile) seed=\(simulation.seed)"
-        for anomaly in simulation.anomalies { TestEnvironment.say("\(prefix) \(anomaly)") }
+        let name = "profile=\(profile) seed=\(simulation.seed)"
+        if Self.isTracing { TestEnvironment.say("TRACE \(name)\n" + simulation.story.joined(separator: "\n")) }
+        for finding in simulation.findings where finding.cause == nil || Self.isSurvey || Self.isTracing {
+            TestEnvironment.say("FINDING \(name) \(finding.line)")
+        }
         guard Self.isSurvey else { return failure }
-        if let failure {
-            TestEnvironment.say("\(prefix) failure: \(failure)")
+        if let failure { TestEnvironment.say("FINDING \(name) failure: \(failure)") }
+        if failure != nil || simulation.findings.contains(where: \.isViolation) {
             Issue.record("DUNLIN_SIMULATION_SEED=\(simulation.seed) (\(profile)) failed")
         }
         return nil
@@ -54,6 +58,7 @@ struct ClusterSimulationTests {
         movesAtDeath: Bool = false,
         script: ClusterSimulation.Script? = nil
     ) throws -> String {
+        guard !Self.isTracing else { return "" }
         let simulation = try ClusterSimulation(
             seed: seed,
             weather: weather,
@@ -84,12 +89,17 @@ struct ClusterSimulationTests {
     func promises(weather: ClusterSimulation.Weather) throws {
         var received = 0
         var failures: [String] = []
+        var counts: [String: Int] = [:]
         for seed in Self.seeds where failures.count < 10 {
             let simulation = try ClusterSimulation(seed: seed, weather: weather)
             if let wrong = Self.run(simulation, profile: weather.rawValue) {
                 failures.append("DUNLIN_SIMULATION_SEED=\(seed) (\(weather)): \(wrong)\(try Self.story(seed, weather))")
             }
             received += simulation.ledger.clients.reduce(0) { $0 + $1.received.count }
+            for finding in simulation.findings { counts[finding.label, default: 0] += 1 }
+        }
+        for label in counts.keys.sorted() where Self.isSurvey {
+            TestEnvironment.say("TOTAL profile=\(weather.rawValue) \(label) count=\(counts[label, default: 0])")
         }
         for failure in failures { Issue.record("\(failure)") }
         #expect(received > 0)
@@ -101,11 +111,11 @@ struct ClusterSimulationTests {
         for seed in Self.seeds.prefix(max(1, Self.seeds.count / 100)) {
             for packets in stride(from: 1, to: .max, by: TestEnvironment.scaled(97, full: 1)) {
                 let simulation = try ClusterSimulation(seed: seed, weather: .crashes, secondDeathAfter: packets)
-                if let wrong = simulation.run() {
+                if let wrong = Self.run(simulation, profile: "secondDeath/\(packets)") {
                     let story = try Self.story(seed, .crashes, secondDeathAfter: packets)
                     Issue.record("DUNLIN_SIMULATION_SEED=\(seed) (after \(packets) packets): \(wrong)\(story)")
-                    break
                 }
+                guard simulation.broken == nil else { break }
                 guard simulation.wasSuccessionOver else { continue }
                 #expect(packets > 10)
                 break
@@ -127,10 +137,10 @@ struct ClusterSimulationTests {
 
     @Test("nothing is lost where faults come at the worst moment", arguments: Self.scripts)
     func scripted(script: ClusterSimulation.Script) throws {
-        let share = [.groupsInLongSilence: 100, .deathAfterJoin: 5][script] ?? 20
+        let share = script.isLong ? 100 : script == .deathAfterJoin ? 5 : 20
         // Nodes have storage with even seeds, so two seeds cover both configurations.
-        let minimum = script == .groupsInLongSilence ? 1 : 2
-        let runsAll = Self.isSurvey && script != .groupsInLongSilence
+        let minimum = script.isLong ? 1 : 2
+        let runsAll = Self.isSurvey && !script.isLong
         let count = runsAll ? Self.seeds.count : max(minimum, Self.seeds.count / share)
         for seed in Self.seeds.prefix(count) {
             let simulation = try ClusterSimulation(seed: seed, weather: script.weather, script: script)
@@ -215,6 +225,7 @@ struct ClusterSimulationTests {
         let simulation = try ClusterSimulation(seed: seed, weather: weather)
         simulation.isSurvey = true
         #expect(simulation.run() == nil)
-        #expect(simulation.anomalies.allSatisfy { $0.hasPrefix("reordering") })
+        let violations: [String] = simulation.findings.filter(\.isViolation).map(\.line)
+        #expect(violations.isEmpty)
     }
 }

@@ -33,6 +33,8 @@ final class VirtualClient {
     var awayUntil: UInt64 = 0
     /// How long its wills wait; nil if it has none.
     var willDelaySeconds: UInt32?
+    /// Its will is retained, and each connection begins with a retained birth message on the same topic.
+    var reportsPresence = false
     private unowned let simulation: ClusterSimulation
     private let loop: VirtualLoop
     private var channel: VirtualChannel?
@@ -138,7 +140,7 @@ final class VirtualClient {
                 topic: self.simulation.ledger.messages[number].topic,
                 payload: Array("\(number)".utf8),
                 qos: .exactlyOnce,
-                retain: false
+                retain: self.reportsPresence
             )
             will.properties.willDelayInterval = delay
             connect.will = will
@@ -276,7 +278,9 @@ final class VirtualClient {
     private func onAck(_ ack: Ack) {
         switch ack.kind {
         case .pubRel:
-            self.unreleased[ack.packetID] = nil
+            if self.unreleased.removeValue(forKey: ack.packetID) != nil {
+                self.simulation.ledger.onReleased(self.index, packetID: ack.packetID, at: self.simulation.time.now)
+            }
             self.send(.ack(Ack(.pubComp, packetID: ack.packetID)))
         case .pubAck, .pubRec:
             guard let index = self.outgoing.firstIndex(where: { $0.publish.packetID == ack.packetID }) else { return }

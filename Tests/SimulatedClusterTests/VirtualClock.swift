@@ -10,7 +10,7 @@ final class VirtualClock: @unchecked Sendable {
     private let time: VirtualTime
     private let name: String
     /// How many milliseconds it gains in a thousand seconds.
-    private let drift: Int64
+    private var drift: Int64
     private var skewMilliseconds: Int64
     private var boots = 1
 
@@ -42,6 +42,11 @@ final class VirtualClock: @unchecked Sendable {
     /// Somebody sets it, right or wrong.
     func set(using generator: inout some RandomNumberGenerator) {
         self.skewMilliseconds = Self.skew(using: &generator)
+    }
+
+    func synchronize() {
+        self.drift = 0
+        self.skewMilliseconds = 0
     }
 
     func skipMillisecond() {

@@ -1,6 +1,8 @@
 import NIOCore
 
 @testable import Cluster
+@testable import DunlinClusterCore
+@testable import LocalBroker
 
 /// Tells nodes of each other as gossip would: late, and not always correctly.
 final class VirtualMembership {
@@ -142,7 +144,10 @@ final class VirtualMembership {
             self.views[observer.index]?[target.index] = epoch
             self.reunions.append(Farewell(observer: observer.index, target: target.index, time: self.time.now))
             process.links.backups?.note(tags: target.tags, of: target.name)
+            if target.tags[ReplicaConfiguration.countTag] != nil { process.broker.enableReconciliation() }
             process.hub.memberAlive(name: target.name, epoch: epoch, address: address)
+            process.links.backups?.updateMembers()
+            observer.noteMember(target, hasLeft: false)
         } else {
             self.takeForGone(observer, target)
         }
@@ -155,6 +160,9 @@ final class VirtualMembership {
         self.farewells.append(Farewell(observer: observer.index, target: target.index, time: self.time.now))
         let hasLeft = self.leaveWitnesses[known]?.contains(observer.index) == true
         observer.process?.hub.memberGone(name: target.name, epoch: known, hasLeft: hasLeft)
+        observer.process?.links.backups?.updateMembers()
+        observer.noteMember(target, hasLeft: hasLeft)
+        self.simulation.sampleSeparations()
     }
 
     /// Whether gossip can get from one node to another, also through other nodes.

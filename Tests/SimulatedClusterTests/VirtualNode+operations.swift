@@ -23,6 +23,7 @@ extension VirtualNode {
             await service.stop()
             guard !loop.isDead else { return }
             self.simulation.membership.announceLeave(of: self)
+            self.storeMembers()
             self.hasLeft = true
             await service.broker.stop()
         }

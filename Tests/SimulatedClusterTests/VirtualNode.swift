@@ -46,6 +46,9 @@ final class VirtualNode: @unchecked Sendable {
         let shard: Shard
         let links: ClusterService.Links
         let service: ClusterService
+        /// The other members that this process or an earlier one has met.
+        var members: [KnownMember]
+        var hasUnstoredMembers = false
 
         init(
             epoch: UInt64,
@@ -62,6 +65,7 @@ final class VirtualNode: @unchecked Sendable {
             self.shard = broker.linkShard
             self.links = service.state.value
             self.service = service
+            self.members = broker.keptMembers
         }
 
         var hub: LinkHub { self.links.hub }
@@ -75,6 +79,7 @@ final class VirtualNode: @unchecked Sendable {
         self.diskDelayMaxMilliseconds = [0.2, 5, 40][Int.random(in: 0..<3, using: &simulation.generator)]
         self.simulation = simulation
         self.clock = VirtualClock(time: simulation.time, name: self.name, using: &simulation.generator)
+        if simulation.hasAccurateClocks { self.clock.synchronize() }
     }
 
     var site: VirtualSite { .node(self.index) }
@@ -126,6 +131,7 @@ final class VirtualNode: @unchecked Sendable {
     func replaceDisk(with disk: MemoryStorage) {
         self.disk = disk
         self.storedReplicas = []
+        self.simulation.faults.diskReplacements[self.index] = self.simulation.time.now
     }
 
     /// As `Broker.make`, on the virtual loop.

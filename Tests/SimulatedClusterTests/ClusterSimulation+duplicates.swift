@@ -1,0 +1,140 @@
+import Protocol
+
+/// The duplicate rule: a client receives a message twice only for a named cause.
+extension ClusterSimulation {
+    /// Checks the client's latest receipt.
+    ///
+    /// - Returns: whether the same session had received the message before.
+    func checkDuplicate(_ receipt: ClusterLedger.Receipt, of client: Int) -> Bool {
+        guard let first = self.ledger.previousReceipt(of: receipt.message, by: client) else { return false }
+        self.report(
+            .duplicate,
+            cause: self.causeOfDuplicate(client, first, receipt),
+            "\(self.ledger.words(receipt.message)); first \(self.describe(first, of: client)); "
+                + "again \(self.describe(receipt, of: client)); \(self.describeFaults(since: first.time))"
+        )
+        return first.generation == receipt.generation
+    }
+
+    private func causeOfDuplicate(
+        _ client: Int,
+        _ first: ClusterLedger.Receipt,
+        _ second: ClusterLedger.Receipt
+    ) -> Finding.Cause? {
+        let message = self.ledger.messages[first.message]
+        if first.generation != second.generation { return .newSession }
+        if self.ledger.mayBePublishedTwice(first.message, for: client) { return .resent }
+        if self.isUnsettled(first, of: client) { return .unsettled }
+        guard self.weather != .links, self.faults.hasFault(since: message.sentAt) else { return nil }
+        if first.qos == .atMostOnce, message.qos != .atMostOnce { return .downgraded }
+        if message.isWill, !self.hasReplicas || !self.clients[client].isKept { return .willUnrecorded }
+        // These scripts fail a node whose replica is in sync.
+        if self.ledger.isScripted, self.ledger.areDeathsCertain, !self.ledger.wasShortOfCopies { return nil }
+        if self.ledger.isShared(message.topic, by: client) { return .reassigned }
+        guard self.hasReplicas else { return self.ledger.clients[client].isSplit ? .historyLost : nil }
+        return self.historyGap(of: client, first, second)
+    }
+
+    /// Whether the connection of a QoS 1 receipt has ended, without its node having run for a second after the receipt.
+    func isUnsettled(_ receipt: ClusterLedger.Receipt, of client: Int) -> Bool {
+        let record = self.ledger.clients[client]
+        guard receipt.qos == .atLeastOnce, receipt.visit + 1 < record.visits.count else { return false }
+        let epoch: UInt64 = record.visits[receipt.visit].epoch
+        let settledAt: UInt64 = receipt.time + FaultHistory.second
+        if record.visits[receipt.visit + 1].time < settledAt { return true }
+        if self.ledger.deaths[epoch, default: .max] < settledAt { return true }
+        if record.departures.contains(where: { $0 >= receipt.time && $0 < settledAt }) { return true }
+        return self.faults.pauses.contains { $0.epoch == epoch && $0.start < settledAt && $0.end > receipt.time }
+    }
+
+    // MARK: Share groups
+
+    /// Checks that only one member of a group has received a message.
+    ///
+    /// - Parameter isUndisturbed: no node has failed, and neither the publisher nor a member has disconnected.
+    func checkGroupDuplicate(
+        _ number: Int,
+        _ members: [ClusterLedger.Subscription],
+        _ receipts: [GroupReceipt],
+        isUndisturbed: Bool
+    ) {
+        guard receipts.contains(where: { $0.client != receipts[0].client }) else { return }
+        let details: String = receipts.map { self.describe($0.receipt, of: $0.client) }.joined(separator: "; ")
+        let faults: String = self.describeFaults(since: self.ledger.messages[number].sentAt)
+        self.report(
+            .duplicate,
+            cause: isUndisturbed || self.ledger.isScripted ? nil : self.causeOfGroupDuplicate(number, members),
+            "shared \(self.ledger.words(number)); \(details); \(faults)"
+        )
+    }
+
+    private func causeOfGroupDuplicate(_ number: Int, _ members: [ClusterLedger.Subscription]) -> Finding.Cause? {
+        let message = self.ledger.messages[number]
+        if members.contains(where: { self.ledger.mayBePublishedTwice(number, for: $0.client) }) { return .resent }
+        let wasDeclaredDead = self.membership.farewells.contains {
+            $0.time > message.sentAt && $0.target == message.node
+        }
+        if message.isResent, wasDeclaredDead { return .resent }
+        if message.qos != .exactlyOnce || members.contains(where: { $0.qos != .exactlyOnce }) { return .reassigned }
+        if self.ledger.hasSecondDeath { return .historyLost }
+        if members.contains(where: { self.ledger.clients[$0.client].isSplit }) { return .otherSide }
+        // Nothing records what a member without a persistent session had received when its node failed.
+        for member in members where !self.clients[member.client].isKept {
+            let record = self.ledger.clients[member.client]
+            guard let receipt = record.received.first(where: { $0.message == number }) else { continue }
+            if self.ledger.deaths[record.visits[receipt.visit].epoch] != nil { return .reassigned }
+        }
+        return nil
+    }
+}
+
+extension ClusterLedger {
+    /// Whether a publisher's retransmission may have become a second message, with an identity of its own.
+    fileprivate func mayBePublishedTwice(_ number: Int, for client: Int) -> Bool {
+        let message = self.messages[number]
+        guard message.isResent else { return false }
+        if message.qos == .atLeastOnce || self.isLostWithNode(number, for: client) { return true }
+        let publisher = self.clients[message.publisher]
+        if publisher.isSplit || self.mayHaveTwoSessions(message.publisher) { return true }
+        // The node that received the retransmission may have failed in turn.
+        let acknowledgedAt: UInt64 = message.acknowledgedAt ?? .max
+        return publisher.visits.contains { (visit: Visit) -> Bool in
+            guard visit.time > message.sentAt, let death = self.deaths[visit.epoch] else { return false }
+            return death < acknowledgedAt
+        }
+    }
+
+    /// Whether a message was resent because its node failed, and the other nodes need not recognize it.
+    func isLostWithNode(_ number: Int, for client: Int) -> Bool {
+        let message = self.messages[number]
+        return message.isResent && self.deaths[message.epoch] != nil && !self.isKnownAgain(number, by: client)
+    }
+
+    /// Whether the nodes notice that a message was sent again, as its publisher's node has died and there is a copy of what that
+    /// had stored. A share group's message may go to another member each time.
+    private func isKnownAgain(_ number: Int, by client: Int) -> Bool {
+        let message = self.messages[number]
+        return message.qos == .exactlyOnce && self.hasCopies && self.areDeathsCertain && !self.wasShortOfCopies
+            && !self.isShared(message.topic, by: client)
+            && self.opened.contains(message.epoch) && !self.hasMoved(client, since: message)
+            && self.isSentAgainOnce(message)
+    }
+
+    /// Whether the publisher has had the same session since, and has been to one other node only.
+    private func isSentAgainOnce(_ message: Message) -> Bool {
+        let publisher = self.clients[message.publisher]
+        let later = publisher.visits.lazy.filter { $0.time > message.sentAt }.map(\.epoch)
+        // The session of a publisher that stays away moves too, when the node that has taken it over dies.
+        let deaths = self.deaths.values.count { $0 >= message.sentAt }
+        return publisher.generationAt <= message.sentAt && Set(later).count <= 1 && deaths <= 1
+    }
+
+    /// Whether a client has changed nodes since a message was sent, except once because its own node died with that of the
+    /// message's publisher. What a session had is known at its node only.
+    private func hasMoved(_ client: Int, since message: Message) -> Bool {
+        let visits = self.clients[client].visits
+        let home = visits.last { $0.time <= message.sentAt && $0.isConnected }?.epoch
+        let later = Set(visits.lazy.filter { $0.time > message.sentAt }.map(\.epoch))
+        return home == message.epoch ? later.count > 1 : !later.isSubset(of: home.map { [$0] } ?? [])
+    }
+}

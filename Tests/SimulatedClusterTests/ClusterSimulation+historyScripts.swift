@@ -1,0 +1,129 @@
+import Protocol
+
+@testable import DunlinStorage
+@testable import LocalBroker
+
+/// Scripts in which an older copy of a session returns with messages that the client has acknowledged. Nothing excuses
+/// a duplicate.
+extension ClusterSimulation {
+    /// Longer than a healthy cluster keeps a delivery history.
+    private static let longWaitMilliseconds: Double = 300_000
+
+    func acknowledgeBeforeDetection(_ roles: Roles) {
+        self.ledger.reportsAllAnomalies = true
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        // The backlog for this second subscriber also reaches the provisional copy of the first.
+        self.join(roles.backup, subscribing: ["t/0"])
+        let publisher = self.join(roles.owner, isKept: false)
+        self.isolate(roles.owner)
+        // Unlike QoS 2, QoS 1 is delivered without waiting for the replica.
+        for _ in 0..<3 { self.publish(publisher, topic: "t/0", qos: .atLeastOnce, retain: false) }
+        self.send(3, by: publisher)
+        self.waitForProvisionalSessions(of: [subscriber])
+        self.healPartition()
+        self.waitForRecovery()
+    }
+
+    func drainDuringStall(_ roles: Roles) {
+        let subscriber = self.addOfflineSubscriber(at: roles.owner, publishingAt: roles.third)
+        self.stall(roles.owner, nanoseconds: 10 * FaultHistory.second)
+        self.waitForProvisionalSessions(of: [subscriber])
+        self.drainQueue(of: subscriber, at: roles.backup)
+        self.waitForRecovery()
+    }
+
+    func failAfterDrain(_ roles: Roles) {
+        let subscriber = self.drainBehindPartition(roles)
+        self.end(roles.backup, isTold: true)
+        self.move(subscriber, to: roles.third)
+        self.startAndWait(roles.backup)
+        self.endIsolation()
+    }
+
+    func joinDuringLongOutage(_ roles: Roles) {
+        let subscriber = self.drainBehindPartition(roles)
+        self.joinNewNode()
+        self.runWhileSound(milliseconds: 3_000)
+        self.move(subscriber, to: self.nodes[self.nodes.count - 1])
+        self.runWhileSound(milliseconds: Self.longWaitMilliseconds)
+        self.endIsolation()
+    }
+
+    /// The replica node stops first and starts first, so it promotes a replica from before the queue was drained.
+    func restartInOrder(_ roles: Roles, isSlow: Bool) {
+        let delay: Double = isSlow ? Self.longWaitMilliseconds : 500
+        self.stopGracefully(roles.third)
+        self.waitForReplicas()
+        let subscriber = self.addOfflineSubscriber(at: roles.owner, publishingAt: roles.owner)
+        self.stopGracefully(roles.backup)
+        self.runWhileSound(milliseconds: delay)
+        self.drainQueue(of: subscriber, at: roles.owner)
+        subscriber.drop()
+        self.runWhileSound(milliseconds: delay)
+        self.stopGracefully(roles.owner)
+        self.startAndWait(roles.owner)
+        self.stopGracefully(roles.owner)
+        self.startAndWait(roles.backup)
+        self.runWhileSound(milliseconds: 7_000)
+        self.startAndWait(roles.owner)
+        self.startAndWait(roles.third)
+        self.waitForRecovery()
+    }
+
+    func stayHealthy(_ node: VirtualNode, _ partner: VirtualNode) {
+        self.waitForReplicas()
+        let subscriber = self.addOfflineSubscriber(at: node, publishingAt: partner)
+        self.drainQueue(of: subscriber, at: node)
+        guard let process = node.process, let disk = node.disk else { return self.breaks("the node has no storage") }
+        if process.shard.sessions[subscriber.clientID]?.state.ledger != nil {
+            self.breaks("a session has a ledger although nothing has failed")
+        }
+        Task(executorPreference: process.executor) {
+            do {
+                let values = try await disk.read(.settings, after: nil, limit: 1_000)
+                for value in values {
+                    guard case .setting(let name) = value.key, name.hasPrefix("ledger/") else { continue }
+                    self.breaks("\(name) is stored although nothing has failed")
+                }
+            } catch {
+                self.breaks("cannot read the settings: \(error)")
+            }
+        }
+        self.run(milliseconds: 1)
+    }
+
+    private func addOfflineSubscriber(at node: VirtualNode, publishingAt source: VirtualNode) -> VirtualClient {
+        self.ledger.reportsAllAnomalies = true
+        let subscriber = self.join(node, subscribing: ["t/0"])
+        self.queueMessages(for: subscriber, by: self.join(source, isKept: false))
+        return subscriber
+    }
+
+    private func drainQueue(of subscriber: VirtualClient, at node: VirtualNode) {
+        self.move(subscriber, to: node)
+        self.wait("the queue is drained") {
+            self.ledger.received(by: subscriber.index).count == self.ledger.messages.count
+                && subscriber.unreleased.isEmpty
+        }
+        self.runWhileSound(milliseconds: 1_000)
+    }
+
+    /// The client receives messages that are also in its isolated original session, or in a backlog for it.
+    private func drainBehindPartition(_ roles: Roles) -> VirtualClient {
+        let subscriber = self.addOfflineSubscriber(at: roles.owner, publishingAt: roles.third)
+        let publisher = self.join(roles.third, isKept: false)
+        self.isolatedHost = roles.owner
+        self.isolate(roles.owner)
+        self.waitForProvisionalSessions(of: [subscriber])
+        self.send(3, by: publisher)
+        self.drainQueue(of: subscriber, at: roles.backup)
+        self.waitForReplicas()
+        return subscriber
+    }
+
+    private func endIsolation() {
+        self.isolatedHost = nil
+        self.healPartition()
+        self.waitForRecovery()
+    }
+}

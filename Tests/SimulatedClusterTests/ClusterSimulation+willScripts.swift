@@ -1,0 +1,107 @@
+/// Scripts in which a node has the will of a client that has reconnected elsewhere. Clocks are accurate, and nothing
+/// excuses a stale, duplicated or missing will.
+extension ClusterSimulation {
+    private struct Fleet {
+        var watchers: [VirtualClient]
+        /// The devices that fail over.
+        var returning: [VirtualClient]
+        /// The devices that stay offline.
+        var gone: [VirtualClient]
+
+        var devices: [VirtualClient] { self.returning + self.gone }
+    }
+
+    func resumeWithWills(_ roles: Roles) {
+        let fleet = self.addFleet(at: roles.owner, watchedFrom: self.nodes)
+        self.stall(roles.owner, nanoseconds: 10 * FaultHistory.second)
+        self.reconnectDevices(of: fleet, roles)
+        self.expectPresence(of: fleet)
+    }
+
+    func publishWillsBehindPartition(_ roles: Roles) {
+        let fleet = self.addFleet(at: roles.owner, watchedFrom: self.nodes)
+        self.isolate(roles.owner)
+        // The isolated node notices the closed connections only after the new birth messages.
+        for device in fleet.devices { self.network.cut(.client(device.index), roles.owner.site) }
+        self.reconnectDevices(of: fleet, roles)
+        for device in fleet.devices { self.network.heal(.client(device.index), roles.owner.site) }
+        self.runWhileSound(milliseconds: 1_000)
+        self.healPartition()
+        self.expectPresence(of: fleet)
+    }
+
+    func restartWithWills(_ roles: Roles) {
+        let fleet = self.addFleet(at: roles.owner, watchedFrom: [roles.backup, roles.third])
+        self.hasSilentLinks = true
+        self.end(roles.owner, isTold: self.seed % 2 == 0)
+        self.reconnectDevices(of: fleet, roles)
+        self.network.silent.remove(roles.owner.site)
+        self.startAndWait(roles.owner)
+        self.expectPresence(of: fleet)
+    }
+
+    /// A takeover waits for a will that is briefly delayed. After a long delay, the will may be dropped instead.
+    func delayWillDuringTakeover(_ roles: Roles) {
+        self.ledger.reportsAllAnomalies = true
+        self.membership.ignoresPartitions = true
+        let watcher = self.join(roles.third, isKept: false, subscribing: ["\(Self.willTopic)#"])
+        for isBrief in [true, false] {
+            let device = self.addDevice(at: roles.owner, isKept: false)
+            let will = self.latestWill(of: device)
+            self.network.cut(roles.owner.site, roles.third.site)
+            self.connect(device, to: roles.backup, closingFirst: self.seed % 2 == 0)
+            self.run(milliseconds: isBrief ? 150 : 1_500)
+            self.network.healAll()
+            self.wait("the device is connected") { device.isOnline }
+            self.waitForRecovery()
+            if isBrief { self.waitForWill(will, at: [watcher]) }
+        }
+    }
+
+    private func addDevice(at node: VirtualNode, isKept: Bool) -> VirtualClient {
+        let device = self.join(node, isKept: isKept, hasWill: true, reportsPresence: true)
+        self.wait("the birth message is acknowledged") { !device.hasUnacknowledged }
+        return device
+    }
+
+    private func addFleet(at node: VirtualNode, watchedFrom nodes: [VirtualNode]) -> Fleet {
+        self.ledger.reportsAllAnomalies = true
+        // Without replication, a persistent session cannot fail over.
+        let persistence: [Bool] = [self.hasReplicas, false]
+        return Fleet(
+            watchers: nodes.map { self.join($0, subscribing: ["\(Self.willTopic)#"]) },
+            returning: persistence.map { self.addDevice(at: node, isKept: $0) },
+            gone: persistence.map { self.addDevice(at: node, isKept: $0) }
+        )
+    }
+
+    private func reconnectDevices(of fleet: Fleet, _ roles: Roles) {
+        for device in fleet.devices { device.drop() }
+        self.runWhileSound(milliseconds: 5_000)
+        for device in fleet.returning { self.move(device, to: self.pick([roles.backup, roles.third])) }
+        self.runWhileSound(milliseconds: 500)
+    }
+
+    private func expectPresence(of fleet: Fleet) {
+        self.waitForRecovery()
+        for device in fleet.gone {
+            let will = self.latestWill(of: device)
+            self.wait("all nodes retain the will of \(device.name)", stepMilliseconds: 50) {
+                self.nodes.allSatisfy { self.presence(of: device, at: $0) == will }
+            }
+            // Without replication, the restarted node may publish the will before it has found every peer.
+            if self.hasReplicas { self.waitForWill(will, at: fleet.watchers) }
+        }
+        for device in fleet.returning where !device.isOnline { self.breaks("\(device.name) was disconnected") }
+        self.checkRetainedBirths()
+    }
+
+    private func waitForWill(_ will: Int?, at watchers: [VirtualClient]) {
+        guard let will else { return self.breaks("the device has no will") }
+        for watcher in watchers {
+            self.wait("\(watcher.name) receives \(self.ledger.words(will))", stepMilliseconds: 50) {
+                self.ledger.received(by: watcher.index).contains(will)
+            }
+        }
+    }
+}

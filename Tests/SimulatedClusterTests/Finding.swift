@@ -1,0 +1,50 @@
+/// A departure from exactly-once, in-order delivery.
+struct Finding {
+    enum Kind: String {
+        case duplicate
+        case reordering
+        /// A will was delivered after, or retained instead of, a message of its client's later connection.
+        case staleWill = "stale-will"
+        /// The will of a client that is gone was not retained.
+        case missingWill = "missing-will"
+    }
+
+    /// A documented limit of the delivery guarantees.
+    enum Cause: String {
+        /// The publisher sent the message again, and the node could not recognize it.
+        case resent
+        /// The connection or node failed before a PUBACK was certain to be processed and replicated.
+        case unsettled
+        /// The message was delivered at QoS 0, so there was no acknowledgement to record.
+        case downgraded
+        /// A share group's message was assigned again.
+        case reassigned
+        /// The receipts belong to different sessions of the subscriber.
+        case newSession
+        /// The subscriber connected to a node that was separated from the node with its history.
+        case otherSide
+        /// The history was not replicated, or its replica failed too.
+        case historyLost
+        /// The subscriber resumed an older copy of its session before the newer one had failed over.
+        case failoverPending
+        /// Two processes published a will, and the subscriber's session keeps no history.
+        case willUnrecorded
+        /// A node may have accepted an abandoned CONNECT after the client's next one.
+        case acceptedLate
+        /// Only wall clocks could order two events, and they were wrong.
+        case clockSkew
+        /// The node could not hear from any process that knew of the later connection.
+        case uninformed
+        /// A node may have read the old connection's retained message after the new connection's.
+        case lateWrite
+    }
+
+    var kind: Kind
+    var cause: Cause?
+    var text: String
+
+    var label: String { "\(self.kind.rawValue) cause=\(self.cause?.rawValue ?? "unexplained")" }
+    var line: String { "\(self.label) \(self.text)" }
+    /// Whether it fails a survey.
+    var isViolation: Bool { self.cause == nil && self.kind != .reordering }
+}
