@@ -6,6 +6,7 @@ import Synchronization
 extension BrokerStorage {
     /// How many waiting messages a start reads. The others are read when their clients come.
     static let loadedCountMax = 20_000
+    private static let loadedBytesMax: Int = 4 << 20
     private static let mergeSecondsMax: UInt32 = 60
 
     /// A session while it is read. It is large, and as a value of a dictionary it would be copied again and again.
@@ -50,7 +51,7 @@ extension BrokerStorage {
         )
         let goneCount = areGone ? sessions.count : 0
         if areGone {
-            for number in sessions.keys { self.submit(.deleteSession(number)) }
+            for number in sessions.keys { self.submit(.delete(.session(number))) }
             sessions = [:]
         }
         try await self.forEach(.subscriptions) { value in
@@ -63,7 +64,7 @@ extension BrokerStorage {
                 self.submit(.delete(value.key))
             }
         }
-        let last = try await self.readMessages(into: sessions)
+        let (last, lastOrphan) = try await self.readMessages(into: sessions)
         try await self.forEach(.receipts) { value in
             guard case .receipt(let receipt) = value else { return }
             if sessions[receipt.session] == nil { self.submit(.delete(value.key)) }
@@ -79,7 +80,7 @@ extension BrokerStorage {
             for will in wills { self.submit(.delete(.will(session: will.session))) }
             wills = []
         }
-        shared.lastSessionNumber.store(max(sessions.keys.max() ?? 0, lastWill), ordering: .relaxed)
+        shared.lastSessionNumber.store(max(sessions.keys.max() ?? 0, lastWill, lastOrphan), ordering: .relaxed)
         var parts = [[(LoadedSession, SessionDirectory.Owner)]](repeating: [], count: shards.count)
         for shard in parts.indices { parts[shard].reserveCapacity(sessions.count / shards.count + 1) }
         shared.directory.reserveCapacity(sessions.count)
@@ -178,11 +179,16 @@ extension BrokerStorage {
 
     /// Puts messages into their sessions' queues, and counts those that stay in the storage only.
     ///
-    /// - Returns: the highest number of a message.
-    private func readMessages(into sessions: [UInt64: Loading]) async throws -> UInt64 {
+    /// The writer deletes deliveries without a session in the background. It needs them to find their messages, so
+    /// sessions that end during loading must not be removed with `deleteSession`.
+    ///
+    /// - Returns: the highest message number, and the highest session number of such a delivery.
+    private func readMessages(into sessions: [UInt64: Loading]) async throws -> (last: UInt64, lastOrphan: UInt64) {
         var last: UInt64 = 0
-        var messages: [UInt64] = []
+        var counts: MessageCounts = MessageCounts()
+        var orphans: Set<UInt64> = []
         var loadedCount = 0
+        var loadedBytes: Int = 0
         // Deliveries come session by session.
         var current: (number: UInt64, loading: Loading?)?
         func owner(of delivery: Stored.Delivery) -> Loading? {
@@ -190,23 +196,26 @@ extension BrokerStorage {
             return current?.loading
         }
         try await self.forEachDelivery { delivery in
-            messages.append(delivery.message)
+            counts.add(delivery.message)
             last = max(last, delivery.message)
-            let memory = loadedCount < Self.loadedCountMax ? self.queueMemoryBytes : 0
+            let hasRoom: Bool = loadedCount < Self.loadedCountMax && loadedBytes < Self.loadedBytesMax
+            let memory = hasRoom ? self.queueMemoryBytes : 0
             guard owner(of: delivery)?.session.takes(delivery, memory: memory) == true else { return false }
             loadedCount += 1
+            loadedBytes += Int(delivery.size)
             return true
         } _: { delivery, record in
-            if let record {
-                if owner(of: delivery)?.session.add(delivery, record: record) == true { return }
-            } else if owner(of: delivery)?.session.addToTail(delivery) != nil {
+            guard let loading = owner(of: delivery) else {
+                orphans.insert(delivery.session)
                 return
             }
+            guard let record else { return loading.session.addToTail(delivery) }
+            if loading.session.add(delivery, record: record) { return }
             self.submit(.delete(.delivery(session: delivery.session, message: delivery.message)))
         } isInTail: { session in
-            sessions[session].map { $0.session.state.log.tail.count > 0 } ?? false
+            sessions[session].map { $0.session.state.log.tail.count > 0 } ?? true
         } onTail: { session, tail in
-            messages += tail.messages
+            for message in tail.messages { counts.add(message) }
             last = max(last, tail.messages.last ?? 0)
             sessions[session]?.session.addToTail(tail)
         }
@@ -220,8 +229,8 @@ extension BrokerStorage {
                 }
             }
         }
-        self.writer.onLoaded(deliveriesOf: messages)
-        return last
+        self.writer.onLoaded(counts, orphans: orphans)
+        return (last, orphans.max() ?? 0)
     }
 
     /// Sessions that have not ended, by their numbers. If a client was connected until the end, its disconnect is
@@ -268,8 +277,9 @@ extension BrokerStorage {
             }
             if session.state.provisional != nil { session.state.epoch = ProvisionalSession.epoch }
             guard session.endsAt.map({ $0 > nowMilliseconds }) ?? true else {
+                self.submit(.delete(value.key))
                 // The will of a session that is not kept stays stored until it is published.
-                self.submit(stored.expirySeconds == 0 ? .delete(value.key) : .deleteSession(stored.number))
+                if stored.expirySeconds != 0 { self.submit(.delete(.will(session: stored.number))) }
                 return
             }
             sessions[stored.number] = Loading(session)

@@ -153,6 +153,8 @@ struct BrokerStorage: Sendable {
         if case .directory = configuration.storage, let database = storage as? SQLiteStorage {
             space = SpaceGuard(storage: database, logger: configuration.logger)
         }
+        // A promoted replica shares its volume with the node that adopts its sessions.
+        if configuration.standsIn != nil, let database = storage as? SQLiteStorage { database.startShrinking() }
         self.writer = StorageWriter(
             storage: storage,
             sync: configuration.storageSync,
@@ -250,7 +252,7 @@ struct BrokerStorage: Sendable {
     /// Reads all deliveries in order, some at a time. `wants` decides which messages to read.
     ///
     /// - Parameters:
-    ///   - isInTail: whether the session's further deliveries stay in the storage. They may go to `onTail` then, all at once.
+    ///   - isInTail: whether the session's further deliveries stay in the storage. They may go to `onTail` then, in pages.
     /// - Throws: `BrokerError` if they cannot be read.
     func forEachDelivery(
         wants: (Stored.Delivery) -> Bool,
@@ -276,11 +278,16 @@ struct BrokerStorage: Sendable {
                 guard let database = self.storage as? SQLiteStorage, let last = deliveries.last?.delivery,
                     isInTail(last.session)
                 else { continue }
-                let tail = try await database.tail(of: last.session, after: last.message)
-                onTail(last.session, tail)
-                key = .delivery(session: last.session, message: tail.messages.last ?? last.message)
-                // The next queue is likely to be long too.
-                if tail.messages.count > Self.pageCount { limit = Self.pageCount }
+                var after: UInt64 = last.message
+                var tail: TailSummary
+                repeat {
+                    tail = try await database.tail(of: last.session, after: after, limit: Self.lookupCount)
+                    onTail(last.session, tail)
+                    after = tail.messages.last ?? after
+                    // The next queue is likely to be long too.
+                    if tail.messages.count > Self.pageCount { limit = Self.pageCount }
+                } while tail.messages.count == Self.lookupCount
+                key = .delivery(session: last.session, message: after)
             } while key != nil
         }
     }

@@ -31,10 +31,10 @@ struct PendingChanges: Sendable {
     private(set) var tails: [UInt64: UInt64] = [:]
     /// Retained values to delete: by topic, up to this stamp.
     private var deletedRetained: [[UInt8]: UInt64] = [:]
-    /// How many deliveries each message has, written or not. A loaded message is listed only if it has several.
-    private var deliveries: [UInt64: UInt32] = [:]
-    /// The highest message number of all that were loaded.
-    private var loadedThrough: UInt64 = 0
+    /// How many deliveries each message has, written or not.
+    private var deliveries: MessageCounts = MessageCounts()
+    /// The sessions in `tails` that were found at startup. Their wills stay stored until they are published.
+    private var orphans: Set<UInt64> = []
     /// The changes being written, in case that fails.
     private var underWay: Attempt?
 
@@ -42,14 +42,13 @@ struct PendingChanges: Sendable {
         self.changes.isEmpty && self.journal.isEmpty && self.deletedSessions.isEmpty && self.deletedRetained.isEmpty
     }
 
-    /// Counts the deliveries that the storage has. Messages with a single one are not listed, as there may be millions.
-    ///
-    /// - Parameter messages: the message of each, in rising order.
-    mutating func onLoaded(deliveriesOf messages: [UInt64]) {
-        self.loadedThrough = messages.last ?? 0
-        for index in messages.indices.dropFirst() where messages[index] == messages[index - 1] {
-            self.deliveries[messages[index], default: 1] += 1
-        }
+    /// - Parameters:
+    ///   - deliveries: all that the storage has.
+    ///   - orphans: the numbers of sessions that have deliveries but do not exist.
+    mutating func onLoaded(_ deliveries: MessageCounts, orphans: Set<UInt64>) {
+        self.deliveries = deliveries
+        self.orphans = orphans
+        for session in orphans { self.tails[session] = 0 }
     }
 
     mutating func add(_ entry: JournalEntry) {
@@ -57,15 +56,13 @@ struct PendingChanges: Sendable {
         case .put(.retained(let value)): self.putRetained(value)
         case .put(let value): self.put(value, isNew: false)
         case .enqueue(let delivery, let record):
-            if let count = self.deliveries.updateValue(1, forKey: delivery.message) {
-                self.deliveries[delivery.message] = count + 1
-            } else {
+            if self.deliveries.add(delivery.message) {
                 self.putNew(.message(Stored.Message(number: delivery.message, record: record)), of: delivery.message)
             }
             self.putNew(.delivery(delivery), of: delivery.message)
         case .delete(let key):
             self.delete(key)
-            if case .delivery(_, let message) = key { self.release(message) }
+            if case .delivery(_, let message) = key, self.deliveries.remove(message) { self.delete(.message(message)) }
         case .deleteSession(let number): self.deletedSessions.insert(number)
         case .endSession(let number, let message):
             // Delete this first: if the process ends before the rest is found, nobody owns that.
@@ -81,10 +78,10 @@ struct PendingChanges: Sendable {
     }
 
     /// Deletes the next deliveries of a session that has ended. None means that there are no more.
-    mutating func deleteTail(of session: UInt64, _ deliveries: [Stored.Delivery]) {
-        for delivery in deliveries { self.add(.delete(.delivery(session: session, message: delivery.message))) }
-        self.tails[session] = deliveries.last?.message
-        if deliveries.isEmpty { self.add(.deleteSession(session)) }
+    mutating func deleteTail(of session: UInt64, _ messages: [UInt64]) {
+        for message in messages { self.add(.delete(.delivery(session: session, message: message))) }
+        self.tails[session] = messages.last
+        if messages.isEmpty, self.orphans.remove(session) == nil { self.add(.deleteSession(session)) }
     }
 
     private mutating func putNew(_ value: StoredValue, of message: UInt64) {
@@ -133,18 +130,6 @@ struct PendingChanges: Sendable {
         } else {
             self.changes[key] = Change(value: nil, isNew: false)
         }
-    }
-
-    private mutating func release(_ message: UInt64) {
-        guard let count = self.deliveries[message] ?? (message <= self.loadedThrough ? 1 : nil) else {
-            preconditionFailure("a delivery of message \(message) was deleted that is not stored")
-        }
-        guard count == 1 else {
-            self.deliveries[message] = count - 1
-            return
-        }
-        self.deliveries[message] = nil
-        self.delete(.message(message))
     }
 
     /// Takes all changes that can be written now. `onWritten` or `onFailed` must follow.

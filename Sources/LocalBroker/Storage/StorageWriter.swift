@@ -31,6 +31,7 @@ final class StorageWriter: Sendable {
         /// Nil without copies.
         var feed: CopyFeed?
         var copied: StoredBatch?
+        var needsSync: Bool
     }
 
     private struct State {
@@ -45,11 +46,13 @@ final class StorageWriter: Sendable {
         var isHeld = false
         var isClosing = false
         var isFailing = false
+        var needsSync: Bool = false
         var statistics = StorageStatistics()
     }
 
-    /// How many deliveries of an ended session are deleted at a time.
+    /// How many deliveries of ended sessions are deleted at a time, and how many reads may be used to find them.
     private static let tailCount = 1000
+    private static let tailReadsMax: Int = 64
 
     private let storage: any Storage
     /// Nil unless the storage is a data directory.
@@ -124,10 +127,16 @@ final class StorageWriter: Sendable {
 
     /// Counts the stored deliveries. Must be called before anything is written.
     ///
-    /// - Parameter messages: the message of each.
-    func onLoaded(deliveriesOf messages: consuming [UInt64]) {
-        messages.sort()
-        self.pending.withLock { [messages] in $0.onLoaded(deliveriesOf: messages) }
+    /// - Parameter orphans: sessions that do not exist. Their deliveries are deleted in the background, so their numbers
+    ///   must not be reused.
+    func onLoaded(_ deliveries: MessageCounts, orphans: Set<UInt64>) {
+        self.pending.withLock { $0.onLoaded(deliveries, orphans: orphans) }
+    }
+
+    /// Makes everything written so far durable before any ticket submitted after this call is reported as stored.
+    func requestSync() {
+        self.state.withLock { $0.needsSync = true }
+        self.wake()
     }
 
     /// Takes changes, in order. Their tickets wait for these and all earlier changes.
@@ -186,8 +195,9 @@ final class StorageWriter: Sendable {
             ) {
                 // A batch that only reads gives the disk nothing to do.
                 let isWrite = isDirty || !batch.changes.isEmpty
-                let isDurable = isWrite && self.isDue(lastDurable)
+                let isDurable = isWrite && (batch.needsSync || self.isDue(lastDurable))
                 let isStored = await self.write(batch.changes, isDurable: isDurable)
+                if batch.needsSync, !isStored { self.requestSync() }
                 if isDurable { lastDurable = .now }
                 if isStored { isDirty = isWrite && !isDurable }
                 await self.answer(batch, isStored: isStored, onDone)
@@ -226,13 +236,15 @@ final class StorageWriter: Sendable {
     }
 
     private func takeBatch(orEmpty: Bool) -> Batch? {
-        let (submitted, feed, mustWrite) = self.state.withLock { state in
+        let (submitted, feed, needsSync, mustWrite) = self.state.withLock { state in
             defer { state.arrived = [] }
             if !state.arrived.isEmpty { state.hasBegun = true }
             // A process that ends before it has loaded the sessions has nothing to do with their copies.
             let feed = state.isHeld ? nil : state.feed
             let isFirst = feed?.hasPosition == false
-            return (state.arrived, feed, (anything: orEmpty || isFirst, now: state.isClosing || state.isFailing))
+            let isRequested: Bool = exchange(&state.needsSync, with: false)
+            let isForced: Bool = orEmpty || isFirst || isRequested
+            return (state.arrived, feed, isRequested, (anything: isForced, now: state.isClosing || state.isFailing))
         }
         let arrived: [StorageSubmission] = self.space?.admit(submitted) ?? submitted
         return self.pending.withLock { pending in
@@ -248,7 +260,14 @@ final class StorageWriter: Sendable {
             var changes = pending.take()
             let copied = feed?.makeBatch(&changes, isAwaited: !tickets.isEmpty)
             if let copied { self.cutBatch.store(copied.number, ordering: .relaxed) }
-            return Batch(changes: changes, tickets: tickets, reads: reads, feed: feed, copied: copied)
+            return Batch(
+                changes: changes,
+                tickets: tickets,
+                reads: reads,
+                feed: feed,
+                copied: copied,
+                needsSync: needsSync
+            )
         }
     }
 
@@ -441,11 +460,23 @@ final class StorageWriter: Sendable {
         }
     }
 
-    /// Finds deliveries of a session that has ended, and deletes them.
+    /// Finds deliveries of sessions that have ended, and deletes them. Short queues share a write.
     private func deleteTail() async throws {
-        guard let (session, after) = self.pending.withLock({ $0.tails.first }) else { return }
-        let deliveries = try await self.storage.deliveries(of: session, after: after, limit: Self.tailCount)
-        self.pending.withLock { $0.deleteTail(of: session, deliveries) }
+        var remaining: Int = Self.tailCount
+        for _ in 0..<Self.tailReadsMax {
+            guard remaining > 0, let (session, after) = self.pending.withLock({ $0.tails.first }) else { return }
+            let messages: [UInt64] = try await self.messageNumbers(of: session, after: after, limit: remaining)
+            self.pending.withLock { $0.deleteTail(of: session, messages) }
+            remaining -= messages.count
+        }
+    }
+
+    private func messageNumbers(of session: UInt64, after: UInt64, limit: Int) async throws -> [UInt64] {
+        // Unlike a general read, a summary stops at the end of the session.
+        if let database = self.storage as? SQLiteStorage {
+            return try await database.tail(of: session, after: after, limit: limit).messages
+        }
+        return try await self.storage.deliveries(of: session, after: after, limit: limit).map(\.message)
     }
 }
 

@@ -9,11 +9,14 @@ struct DatabaseAccess: Sendable {
     /// Opens a database for reading and writing, or creates one.
     ///
     /// - Parameter isDraft: the database is written once and then renamed, so SQLite itself does the checkpoints.
+    /// - Parameter isShrinkable: a new database supports `IncrementalVacuum`.
     /// - Throws: `DatabaseError`, or `StorageError` if this release cannot use the database.
-    static func open(_ path: String, isDraft: Bool = false) throws -> DatabaseAccess {
+    static func open(_ path: String, isDraft: Bool = false, isShrinkable: Bool = false) throws -> DatabaseAccess {
         let isWithoutLog = DatabaseLog.isMissing(of: path)
         let queue = try DatabaseQueue(path: path)
         return try queue.inDatabase { database in
+            // Setting the journal mode writes the header, after which this would have no effect.
+            if isShrinkable { try database.execute(sql: "PRAGMA auto_vacuum = INCREMENTAL") }
             guard try database.text("PRAGMA journal_mode = WAL") == "wal" else {
                 throw StorageError.notUsable(path: path, reason: "SQLite cannot use a write-ahead log in this location")
             }

@@ -30,7 +30,7 @@ final class DatabaseLog: Sendable {
 
     private let state = Mutex(State())
     /// The number of pages after which a checkpoint is due.
-    private let checkpointPages: Int
+    let checkpointPages: Int
 
     /// Does the checkpoints from now on, in place of SQLite.
     ///

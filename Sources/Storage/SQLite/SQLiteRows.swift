@@ -1,11 +1,17 @@
 /// Reads values in the order of their keys.
 enum SQLiteRows {
+    /// Ends a query early.
+    private struct PageFull: Error {}
+
     /// Values after a key, or before it with `isBackward`.
+    ///
+    /// - Parameter messageBytesMax: a page of messages ends with the one that reaches this total size.
     static func read(
         _ table: StorageTable,
         from key: StorageKey?,
         isBackward: Bool = false,
         limit: Int,
+        messageBytesMax: Int = .max,
         _ database: Database
     ) throws -> [StoredValue] {
         let (name, columns) = self.names(of: table)
@@ -15,11 +21,18 @@ enum SQLiteRows {
         let condition = key == nil ? "" : "WHERE (\(list)) \(isBackward ? "<" : ">") (\(marks))"
         let arguments = (key.map { self.columns(of: $0) } ?? []) + [limit.stored]
         var values: [StoredValue] = []
-        try database.forEachRow("SELECT * FROM \(name) \(condition) ORDER BY \(order) LIMIT ?", arguments) { row in
-            guard let value = self.value(table, row) else {
-                throw DatabaseError.damage("invalid row in table \(name)")
+        var bytes: Int = 0
+        do {
+            try database.forEachRow("SELECT * FROM \(name) \(condition) ORDER BY \(order) LIMIT ?", arguments) { row in
+                guard let value = self.value(table, row) else {
+                    throw DatabaseError.damage("invalid row in table \(name)")
+                }
+                values.append(value)
+                if case .message(let message) = value { bytes += message.record.count }
+                if bytes >= messageBytesMax { throw PageFull() }
             }
-            values.append(value)
+        } catch is PageFull {
+            // The caller continues after the last value.
         }
         return values
     }
@@ -38,11 +51,15 @@ enum SQLiteRows {
     }
 
     /// Sums up a session's deliveries after a message. That is much quicker than reading them.
-    static func tail(of session: UInt64, after message: UInt64, _ database: Database) throws -> TailSummary {
+    static func tail(of session: UInt64, after message: UInt64, limit: Int, _ database: Database) throws -> TailSummary
+    {
         var tail = TailSummary()
         try database.forEachRow(
-            "SELECT message, packet_id, is_received, size FROM delivery WHERE session = ? AND message > ? ORDER BY message",
-            [session.stored, message.stored]
+            """
+            SELECT message, packet_id, is_received, size FROM delivery WHERE session = ? AND message > ?
+            ORDER BY message LIMIT ?
+            """,
+            [session.stored, message.stored, limit.stored]
         ) { row in
             guard let message = self.number(row, 0), let packetID: UInt16 = row.integer(1),
                 let isReceived: Int = row.integer(2), let size: UInt32 = row.integer(3)

@@ -26,6 +26,8 @@ public final class SQLiteStorage: Storage {
     private static let files = ["", "-wal", "-shm"].map { fileName + $0 }
     /// How many messages one statement reads.
     private static let lookupCount = 100
+    /// Bounds the memory for a page of large messages.
+    private static let pageBytesMax: Int = 8 << 20
     /// How long a start may wait for the check of a large database. Damage that it does not find in time shows when it
     /// is read, and then the next start checks all of it.
     private static let checkTime = Duration.milliseconds(500)
@@ -40,6 +42,8 @@ public final class SQLiteStorage: Storage {
     private let reserve: DiskReserve
     /// Set for a broker's own database. Replicas have no reserve.
     private let usesReserve: Atomic<Bool> = Atomic(false)
+    /// Set for a promoted replica.
+    private let vacuum: Mutex<IncrementalVacuum?> = Mutex(nil)
 
     private struct State {
         var access: DatabaseAccess
@@ -70,7 +74,16 @@ public final class SQLiteStorage: Storage {
         try await Self.open(directory: directory, checkTime: Self.checkTime)
     }
 
-    package static func open(directory: String, checkTime: Duration) async throws -> SQLiteStorage {
+    /// Like `open`, but a new database supports `startShrinking`.
+    package static func openShrinkable(directory: String) async throws -> SQLiteStorage {
+        try await Self.open(directory: directory, checkTime: Self.checkTime, isShrinkable: true)
+    }
+
+    package static func open(
+        directory: String,
+        checkTime: Duration,
+        isShrinkable: Bool = false
+    ) async throws -> SQLiteStorage {
         let lock = try DirectoryLock(directory)
         try DirectoryLock.requireOwnership(of: Self.files, in: directory)
         let path = directory + "/" + Self.fileName
@@ -83,7 +96,7 @@ public final class SQLiteStorage: Storage {
                     reason: "the process exited while the database was being replaced"
                 )
             }
-            let access = try DatabaseAccess.open(path)
+            let access = try DatabaseAccess.open(path, isShrinkable: isShrinkable)
             let isSuspect = (try? FileManager.default.removeItem(atPath: "\(directory)/\(Self.suspectName)")) != nil
             if let reason = try await Self.check(access.queue, within: isSuspect ? nil : checkTime) {
                 try access.queue.close()
@@ -222,6 +235,7 @@ public final class SQLiteStorage: Storage {
                 }
                 // The changes are safe in the log, so a failed checkpoint is no failure.
                 if let log = access.log, log.isDue { try? log.checkpoint(database) }
+                self.shrink(database, log: access.log)
             }
         } catch let error as DatabaseError {
             // The connection was opened when nothing could be written, and stays read-only. It must be replaced.
@@ -239,6 +253,20 @@ public final class SQLiteStorage: Storage {
             // A transaction that writes nothing synchronises nothing.
             if changes.isEmpty { try database.execute(sql: "PRAGMA user_version = \(SQLiteSchema.version)") }
         }
+    }
+
+    /// After the next write, returns the space of deleted rows to the volume. The database must have been created by
+    /// `openShrinkable`; otherwise this has no effect.
+    package func startShrinking() {
+        self.vacuum.withLock { $0 = IncrementalVacuum() }
+    }
+
+    private func shrink(_ database: Database, log: DatabaseLog?) {
+        let current: IncrementalVacuum? = self.vacuum.withLock { $0 }
+        guard var vacuum = current, let log else { return }
+        // The write has been committed, and a failure only leaves the file larger.
+        try? vacuum.run(on: database, log: log)
+        self.vacuum.withLock { [vacuum] in $0 = vacuum }
     }
 
     /// Refills the disk reserve and measures the remaining space; nil if it is unknown. After the first call, a write
@@ -281,7 +309,7 @@ public final class SQLiteStorage: Storage {
     public func read(_ table: StorageTable, after key: StorageKey?, limit: Int) async throws -> [StoredValue] {
         do {
             return try await self.queue.run { database in
-                try SQLiteRows.read(table, from: key, limit: limit, database)
+                try SQLiteRows.read(table, from: key, limit: limit, messageBytesMax: Self.pageBytesMax, database)
             }
         } catch let error as DatabaseError {
             throw self.failure(error)
@@ -302,9 +330,9 @@ public final class SQLiteStorage: Storage {
         }
     }
 
-    package func tail(of session: UInt64, after message: UInt64) async throws -> TailSummary {
+    package func tail(of session: UInt64, after message: UInt64, limit: Int) async throws -> TailSummary {
         do {
-            return try await self.queue.run { try SQLiteRows.tail(of: session, after: message, $0) }
+            return try await self.queue.run { try SQLiteRows.tail(of: session, after: message, limit: limit, $0) }
         } catch let error as DatabaseError {
             throw self.failure(error)
         }

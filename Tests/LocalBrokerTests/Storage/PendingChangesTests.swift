@@ -64,7 +64,7 @@ struct PendingChangesTests {
         #expect(pending.take().contains(.delete(.message(7))))
     }
 
-    @Test("loaded messages that one session has need not be counted")
+    @Test("loaded messages are counted separately")
     func uncounted() {
         var pending = PendingChanges()
         pending.onLoaded(deliveriesOf: [7, 7, 8])
@@ -91,7 +91,7 @@ struct PendingChangesTests {
         let first = Set(pending.take().compactMap(\.deletedKey))
         #expect(first == [.session(1), .message(1), .delivery(session: 1, message: 1)])
         pending.onWritten()
-        pending.deleteTail(of: 1, [.test(message: 2), .test(message: 3)])
+        pending.deleteTail(of: 1, [2, 3])
         #expect(pending.tails == [1: 3])
         let keys = Set(pending.take().compactMap(\.deletedKey))
         #expect(keys == [.message(2), .delivery(session: 1, message: 2), .delivery(session: 1, message: 3)])
@@ -247,5 +247,13 @@ struct PendingChangesTests {
 extension StorageChange {
     fileprivate var deletedKey: StorageKey? {
         if case .delete(let key) = self { key } else { nil }
+    }
+}
+
+extension PendingChanges {
+    fileprivate mutating func onLoaded(deliveriesOf messages: [UInt64]) {
+        var counts = MessageCounts()
+        for message in messages { counts.add(message) }
+        self.onLoaded(counts, orphans: [])
     }
 }

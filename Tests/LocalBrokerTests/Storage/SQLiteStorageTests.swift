@@ -43,8 +43,9 @@ struct SQLiteStorageTests {
                 lastPacketID: deliveries[4].packetID,
                 receivedThrough: 4
             )
-            #expect(try await storage.tail(of: 7, after: 2) == expected)
-            #expect(try await storage.tail(of: 7, after: 5) == TailSummary())
+            #expect(try await storage.tail(of: 7, after: 2, limit: 9) == expected)
+            #expect(try await storage.tail(of: 7, after: 5, limit: 9) == TailSummary())
+            #expect(try await storage.tail(of: 7, after: 2, limit: 2).messages == [3, 4])
             try await storage.close()
         }
     }

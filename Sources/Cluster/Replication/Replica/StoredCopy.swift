@@ -100,7 +100,7 @@ struct StoredCopy: Sendable {
             attributes: [.posixPermissions: 0o750 as UInt]
         )
         Self.syncPath(to: directory)
-        self.storage = try await SQLiteStorage.open(directory: directory)
+        self.storage = try await SQLiteStorage.openShrinkable(directory: directory)
     }
 
     /// Makes the folders between the data directory and a replica survive a power loss.

@@ -1,0 +1,24 @@
+/// Shrinks a database file as rows are deleted. It has no effect unless the database was created with `auto_vacuum`.
+///
+/// Pages that were already unused at the first call stay in the file. The work is therefore proportional to the
+/// deletions, and a database that was once large does not delay a failover.
+struct IncrementalVacuum: Sendable {
+    /// The value of `PRAGMA auto_vacuum` for INCREMENTAL.
+    private static let incrementalMode: Int = 2
+
+    private var fewestUnusedPages: Int = .max
+
+    /// Must be called outside a transaction. After a failure, the next call continues the work.
+    mutating func run(on database: Database, log: DatabaseLog) throws {
+        guard try database.integer("PRAGMA auto_vacuum") == Self.incrementalMode,
+            let unused = try database.integer("PRAGMA freelist_count")
+        else { return }
+        self.fewestUnusedPages = min(self.fewestUnusedPages, unused)
+        // Relocated pages pass through the write-ahead log, and the file is truncated only at a checkpoint.
+        let steps: Int = (unused - self.fewestUnusedPages) / log.checkpointPages
+        for _ in 0..<steps {
+            try database.execute(sql: "PRAGMA incremental_vacuum(\(log.checkpointPages))")
+            try log.checkpoint(database)
+        }
+    }
+}
