@@ -44,7 +44,8 @@ struct CopyCursor: Sendable {
 
     /// - Parameter written: the bytes that were written since the page before. The next page is at least twice as large:
     ///   otherwise a table that grows would never be done.
-    mutating func onRead(_ page: CopyPage, written: Int = 0) {
+    /// - Parameter target: the size of the next page if little was written.
+    mutating func onRead(_ page: CopyPage, written: Int = 0, target: Int = CopyCursor.pageBytes) {
         guard !page.isLast else {
             self.tables = self.tables.dropFirst()
             self.after = nil
@@ -52,9 +53,9 @@ struct CopyCursor: Sendable {
             return
         }
         self.after = page.keys.last
-        let bytes = min(max(Self.pageBytes, 2 * written), Self.pageBytesMax)
+        let bytes = min(max(target, 2 * written), Self.pageBytesMax)
         let fitting = bytes * page.keys.count / max(page.changes.readableBytes, 1)
-        let limitMax = self.limitMax * bytes / Self.pageBytes
+        let limitMax = self.limitMax * max(bytes, Self.pageBytes) / Self.pageBytes
         self.limit = max(1, min(fitting, self.limit * 2, limitMax))
     }
 }

@@ -18,6 +18,8 @@ package struct ReplicaSender: Sendable {
         package var bytesMax = 8 << 20
         /// Longer batches are sent in several frames.
         package var frameBytes = 256 << 10
+        /// The same while a replica is filled. Each frame is acknowledged, so a slow link does not appear unresponsive.
+        package var fillFrameBytes: Int = 32 << 10
         /// A page has at most so many values.
         package var pageCountMax = 1_000
         /// How long something may stay unconfirmed. Publishers' nodes wait 5 s for an answer, so this must be less.
@@ -80,6 +82,7 @@ package struct ReplicaSender: Sendable {
     /// What the backup has when everything is confirmed.
     private var last: CopyPosition
     private var cursor: CopyCursor
+    private var pace: FillPace = FillPace()
     /// What is compared next.
     private var compared: CopyCursor
     private var lastCompared: NIODeadline
@@ -131,7 +134,7 @@ package struct ReplicaSender: Sendable {
     package mutating func onRead(_ page: CopyPage, now: NIODeadline) -> [Instruction] {
         guard self.isReading, !self.hasGivenUp else { return [] }
         if self.phase == .inStep { return self.compare(page) }
-        self.cursor.onRead(page, written: self.writtenBytes)
+        self.cursor.onRead(page, written: self.writtenBytes, target: self.pace.pageBytes)
         self.writtenBytes = 0
         // The first page is sent even if it is empty: it begins the copy. So is the last one, which ends it.
         if page.keys.isEmpty, self.last.page > 0, let next = self.cursor.next { return [.read(next)] }
@@ -177,9 +180,11 @@ package struct ReplicaSender: Sendable {
     private func frames(of copy: BatchCopy) -> [Instruction] {
         var frames: [Instruction] = []
         var rest = copy.changes
+        var frameBytes: Int = self.limits.frameBytes
+        if self.phase == .filling { frameBytes = min(frameBytes, self.limits.fillFrameBytes) }
         repeat {
             var part = copy
-            part.changes = rest.readSlice(length: min(rest.readableBytes, self.limits.frameBytes)) ?? ByteBuffer()
+            part.changes = rest.readSlice(length: min(rest.readableBytes, frameBytes)) ?? ByteBuffer()
             part.hasMore = rest.readableBytes > 0
             frames.append(.send(part))
         } while rest.readableBytes > 0
@@ -230,6 +235,7 @@ package struct ReplicaSender: Sendable {
         while let first = self.unconfirmed.first, first.position <= position {
             _ = self.unconfirmed.popFirst(trackingPeak: &self.unconfirmedPeak)
             self.unconfirmedBytes -= first.bytes
+            if first.copy.page != nil { self.pace.onConfirmed(bytes: first.bytes, after: now - first.since) }
             if first.copy.page?.isLast == true {
                 self.phase = .inStep
                 self.lastCompared = now
