@@ -38,6 +38,8 @@ BOUNDS = [
         "test_console.py::test_odd_requests_are_answered_and_idle_connections_keep_nobody_out",
     ),
     Bound("console.ping_p25_seconds", 0.025, "test_page_socket.py::test_answers_do_not_collect"),
+    Bound("deep_queue.extra_memory_mib", 64, "test_deep_queues.py::test_queues_move_completely"),
+    Bound("deep_queue.bystander_puback_seconds", 2, "test_deep_queues.py::test_live_traffic_continues_on_a_slow_link"),
     Bound("gateway.reconnect_seconds", 3.5, "test_gateway_pair.py"),
     Bound("gossip.kill_detection_p99_seconds", 0.25, "test_gossip_times.py::test_every_node_detects_a_killed_process"),
     Bound(

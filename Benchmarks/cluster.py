@@ -39,16 +39,18 @@ class Node:
         self._command = [*(host.prefix if host else []), options.node, "--name", self.name, "--bind", address]
         self._command += ["--mqtt-port", "0", "--ws-port", "off", "--gossip-port", "0", "--link-port", "0"]
         self._node = options.node
-        for seed in seeds:
-            self._command += ["--join", seed.ready["gossip"]]
         if data:
             self._command += ["--data", str(directory / self.name)]
         self._command += flags
         self._log = directory / f"{self.name}.log"
+        self.start(seeds)
+
+    def start(self, seeds=()):
+        joins = [word for seed in seeds for word in ("--join", seed.ready["gossip"])]
         began = time.perf_counter()
-        with open(self._log, "wb") as log:
+        with open(self._log, "ab") as log:
             self.process = subprocess.Popen(
-                self._command,
+                self._command + joins,
                 stdout=subprocess.PIPE,
                 stderr=log,
                 text=True,
@@ -56,7 +58,7 @@ class Node:
             )
         line = self.process.stdout.readline()
         if not line.startswith("ready "):
-            sys.exit(f"{options.node} does not start: {self._log.read_text()}")
+            sys.exit(f"{self._node} does not start: {self._log.read_text()}")
         self.began, self.ready_after = began, time.perf_counter() - began
         self.ready = dict(field.split("=", 1) for field in line.split()[1:])
         address, port = self.ready["mqtt"].rsplit(":", 1)
