@@ -12,7 +12,8 @@ was acknowledged with PUBACK or PUBREC is checked, at every subscriber:
 
 A client that changes sides while the network is broken is in doubt, and so are all when all nodes were killed. What
 is published by such a client or comes to it, up to the next time that all is quiet, may come twice and in another
-order, and wills too. Nothing may be missing.
+order, and wills too. Nothing may be missing, except the will of a client that has connected again. A subscriber whose
+session is merged may also miss such a will, but never receives it late.
 """
 
 from __future__ import annotations
@@ -71,6 +72,8 @@ class Client:
         self.last = home
         # Its connections so far; the will of each says which one it is.
         self.connection = 0
+        # The last of them that was accepted.
+        self.accepted = 0
         self.is_welcome = False
         self.is_refused = False
         self.is_in_doubt = False
@@ -191,6 +194,7 @@ class Client:
             self.on_new_session()
         self.trail.append(f"{clock()} welcome")
         self.is_welcome = self._has_session = True
+        self.accepted = self.connection
         self.on_welcome()
 
     def __str__(self) -> str:
@@ -219,6 +223,10 @@ class Publisher(Client):
     @property
     def mark(self) -> int:
         return self.next
+
+    @property
+    def first_unacknowledged(self) -> int:
+        return min((number for number, _ in self._waiting.values()), default=self.next)
 
     @property
     def is_done(self) -> bool:
@@ -279,8 +287,12 @@ class Received:
         self._highest = 0
         # Numbers below this were sent while one of the two was in doubt.
         self._doubtful = 0
+        # While the subscriber's session is being merged, numbers from this one on may arrive out of order.
+        self.merged_from: int | None = None
+        # Connections whose wills must not arrive any more, because a later connection's message has.
+        self.overtaken: set[int] = set()
 
-    def take(self, number: int, is_in_doubt: bool, moved_at: float, is_merged: bool) -> str | None:
+    def take(self, number: int, is_in_doubt: bool, moved_at: float) -> str | None:
         """Returns what is wrong with it.
 
         `moved_at` is when the subscriber has gone to another node without need.
@@ -291,8 +303,8 @@ class Received:
             is_excused |= self.qos == 1 or (repeated_at is not None and repeated_at <= moved_at)
             is_excused |= repeated_at is not None and self.publisher.crowd.duplicates_retransmissions
             return None if is_excused else "twice"
-        is_excused |= is_merged
-        if number < self._highest and not is_excused:
+        is_merged = self.merged_from is not None and number >= self.merged_from
+        if number < self._highest and not is_excused and not is_merged:
             return f"behind {self._highest}"
         self._numbers.add(number)
         self._highest = max(number, self._highest)
@@ -300,12 +312,15 @@ class Received:
         while self._deaths < len(deaths) and deaths[self._deaths][1] <= number:
             connection = deaths[self._deaths][0]
             if connection not in self._wills and not is_excused:
-                return f"before the will of connection {connection}"
+                if self.merged_from is None:
+                    return f"before the will of connection {connection}"
+                self.overtaken.add(connection)
             self._deaths += 1
         return None
 
     def settle(self, is_in_doubt: bool) -> None:
         """All is quiet."""
+        self.merged_from = None
         if is_in_doubt or self.publisher.is_in_doubt:
             self._doubtful = self.publisher.next
 
@@ -323,8 +338,9 @@ class Subscriber(Client):
     def __init__(self, crowd: Crowd, name: str, home: Node, is_away: bool) -> None:
         super().__init__(crowd, name, home)
         self.is_away = is_away
-        # Its queue is merged from two copies, so messages and wills may arrive out of order.
-        self.is_merged = False
+        self._is_merged = False
+        # By client: the wills of connections before this one may have been dropped as superseded.
+        self._superseded: dict[str, int] = {}
         self.is_subscribed = False
         self.count = 0
         self._unreleased: set[bytes] = set()
@@ -338,6 +354,12 @@ class Subscriber(Client):
             for publisher in crowd.publishers
             for qos in (1, 2)
         }
+
+    def expect_merge(self) -> None:
+        """Its session will have two copies, which are merged before all is quiet again."""
+        self._is_merged = True
+        for received in self._received.values():
+            received.merged_from = received.publisher.first_unacknowledged
 
     def on_new_session(self) -> None:
         self.is_subscribed = False
@@ -366,7 +388,7 @@ class Subscriber(Client):
             self.send(packet(PUBACK, identifier))
         self.count += 1
         if received := self._received.get(topic):
-            if wrong := received.take(number, self.is_in_doubt, self.moved_at, self.is_merged):
+            if wrong := received.take(number, self.is_in_doubt, self.moved_at):
                 told = self.crowd.history(received.publisher, number)
                 raise AssertionError(f"{self} received {number} at QoS {received.qos} {wrong}; {told}")
         else:
@@ -378,6 +400,9 @@ class Subscriber(Client):
         is_excused = self.is_in_doubt or client.is_in_doubt or connection <= self._doubtful.get(name, 0)
         assert connection not in wills or is_excused, (
             f"{self} received the will of connection {connection} twice, of {client}"
+        )
+        assert not any(connection in each.overtaken for each in self._received.values() if each.publisher is client), (
+            f"{self} received the will of connection {connection} after a later message, of {client}"
         )
         # The client may not have noticed yet that its node was killed.
         is_dying = connection == client.connection and client.node not in self.crowd.open
@@ -397,6 +422,13 @@ class Subscriber(Client):
         for client in self.crowd.clients:
             if self.is_in_doubt or client.is_in_doubt:
                 self._doubtful[client.name] = client.connection
+            self._superseded[client.name] = self._first_owed_will(client)
+        self._is_merged = False
+
+    def _first_owed_will(self, client: Client) -> int:
+        if self._is_merged or self.is_in_doubt or client.is_in_doubt:
+            return client.accepted
+        return self._superseded.get(client.name, 0)
 
     @property
     def is_complete(self) -> bool:
@@ -406,7 +438,8 @@ class Subscriber(Client):
     def _missing_wills(self) -> list[str]:
         missing = []
         for client in self.crowd.clients:
-            if wills := {death for death, _ in client.deaths} - self._wills.get(client.name, set()):
+            owed = {death for death, _ in client.deaths if death >= self._first_owed_will(client)}
+            if wills := owed - self._wills.get(client.name, set()):
                 missing.append(f"the wills of connections {sorted(wills)} of {client}")
         return missing
 

@@ -36,7 +36,8 @@ def test_a_host_falls_silent_under_load_and_its_node_starts_again(cluster, netwo
             crowd.go_on(crowd.random.randrange(500, 3000))
             silent, host = crowd.random.choice([*zip(nodes, network.hosts, strict=True)])
             for subscriber in crowd.subscribers:
-                subscriber.is_merged = where == "data" and subscriber.is_away and subscriber.home is silent
+                if where == "data" and subscriber.is_away and subscriber.home is silent:
+                    subscriber.expect_merge()
             network.isolate(host)
             crowd.lose(silent)
             crowd.call(0.5)

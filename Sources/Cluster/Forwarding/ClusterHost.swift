@@ -26,6 +26,7 @@ final class ClusterHost: LinkHost {
         self.sharedRetained = sharedRetained
         self.logger = logger
         self.onDead = onDead
+        broker.enableWillOrdering()
     }
 
     private var retained: RetainedStore { self.sharedRetained ?? self.broker.retained }
@@ -97,6 +98,16 @@ final class ClusterHost: LinkHost {
             metadata: ["peer": "\(name.nodeDisplayName)", "epoch": "\(epoch)"]
         )
         self.onDead(name, epoch)
+    }
+
+    // MARK: Client connections
+
+    func connections(after serial: UInt64, countMax: Int) -> ConnectionPage? {
+        self.broker.connections(after: serial, countMax: countMax)
+    }
+
+    func noteConnections(_ connections: [AcceptedConnection]) {
+        self.broker.noteConnections(connections)
     }
 
     // MARK: Retained messages

@@ -17,7 +17,10 @@ extension TakeoverShell {
     /// A client has connected and waits for its session.
     func onClaim(_ claim: SessionClaim) {
         let owner = claim.isNew && !claim.discards ? self.core.directory.owners(of: claim.clientID)?.last : nil
-        self.startInTurn(PendingClaim(claim: claim, owner: owner))
+        let pending: PendingClaim = PendingClaim(claim: claim, owner: owner)
+        guard self.broker.hasRecentWill(of: claim.clientID) else { return self.startInTurn(pending) }
+        // The claim then follows the will on every link, so a peer's response confirms the will too.
+        self.broker.drainShards { [weak self] in self?.startInTurn(pending) }
     }
 
     /// Whether sessions are being merged or adopted. Queued claims wait only while others are running.

@@ -28,6 +28,7 @@ extension TakeoverShell {
         case .backups(let nodes): self.failover.succession?.onBackups(nodes, of: peer)
         case .noCopy(let owner): self.failover.succession?.onNoCopy(of: owner, at: peer)
         case .successors(let successors): self.failover.onSuccessors(successors, from: peer)
+        case .flushed(let number): self.willFlush.onFlushed(number, at: peer)
         case .barrierPassed(let number, let wasStraggler):
             (self.willBarrier ?? self.adoptedWillBarrier).onPassed(number, wasStraggler: wasStraggler, at: peer)
         case .heldReplicas(let owners): self.failover.core.heldReplicas[peer] = owners
@@ -88,12 +89,18 @@ extension TakeoverShell {
     /// Other clients must not wait: the barrier may be waiting for their moves.
     func afterWill(
         of claim: TakeoverMessage.Claim,
+        from claimant: String,
         _ fenced: TakeoverCore.Fenced,
         releasedBefore: UInt64,
         _ body: @escaping () -> Void
     ) {
         if self.willBarrier == nil, !claim.isTransfer, self.broker.releasedWillCount > releasedBefore {
-            return self.adoptedWillBarrier.whenPassed(body)
+            return self.broker.drainShards { [weak self] in self?.adoptedWillBarrier.whenPassed(body) }
+        }
+        if self.willBarrier == nil, !claim.isTransfer, fenced != .claiming,
+            self.broker.hasRecentWill(of: claim.clientID)
+        {
+            return self.broker.drainShards { [weak self] in self?.willFlush.flush(except: claimant, body) }
         }
         guard self.isInCopy(claim.clientID), let barrier = self.willBarrier else { return body() }
         barrier.whenAnswerable(claim, fenced, body)

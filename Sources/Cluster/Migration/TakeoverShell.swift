@@ -54,6 +54,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
         [broker] in
         broker.releasedWillCount
     }
+    private(set) lazy var willFlush: WillFlush = WillFlush(hub: self.hub)
     private(set) lazy var endedSessions: EndedSessionsNotifier = EndedSessionsNotifier(
         hub: self.hub,
         broker: self.broker
@@ -101,6 +102,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
         self.cuts[peer] = nil
         self.core.awaitNextStandIn(after: peer, if: self.failover.hasSeveralCopies, now: self.loop.now)
         self.carryOut(self.core.onPeerGone(peer, hasCopies: self.failover.hasCopies(peer), now: self.loop.now))
+        self.willFlush.onPeerGone(peer)
     }
 
     func memberKnown(_ peer: String, epoch: UInt64) {
@@ -298,7 +300,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
                     earlier: session.earlierMove
                 )
             }
-            self.afterWill(of: claim, fenced, releasedBefore: releasedWills) { [weak self] in
+            self.afterWill(of: claim, from: key.newOwner, fenced, releasedBefore: releasedWills) { [weak self] in
                 guard let self else { return }
                 self.carryOut(self.core.onFenced(key, fenced, now: self.loop.now))
             }

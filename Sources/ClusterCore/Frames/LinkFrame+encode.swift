@@ -1,3 +1,4 @@
+import LocalBroker
 package import NIOCore
 
 extension LinkFrame {
@@ -29,6 +30,7 @@ extension LinkFrame {
         case .clocks: LinkFrameType.clocks.rawValue
         case .copy: LinkFrameType.copy.rawValue
         case .copied: LinkFrameType.copied.rawValue
+        case .connections: LinkFrameType.connections.rawValue
         case .skipped(let type): type
         }
     }
@@ -130,6 +132,10 @@ extension LinkFrame {
         case .clocks(let clocks):
             body.writeInteger(clocks.steady)
             body.writeInteger(clocks.wall)
+        case .connections(let page):
+            body.writeLinkInteger(UInt64(page.connections.count))
+            for connection in page.connections { body.writeMultipleIntegers(connection.client, connection.epoch) }
+            body.writeLinkInteger(page.serial)
         case .copy(let copy):
             copy.encode(into: &body)
         case .copied(let answer):
@@ -174,6 +180,7 @@ extension LinkFrame {
         body.writeInteger(answer.tableSequence)
         body.writeInteger(answer.frameBytesMax)
         self.encode(name: answer.name, into: &body)
+        if answer.connectionSerial > 0 { body.writeInteger(answer.connectionSerial) }
     }
 
     /// Appends a name after its length, which is one byte: the configuration refuses longer names.

@@ -1,3 +1,4 @@
+package import LocalBroker
 package import NIOCore
 
 /// The number of a frame's type. A receiver skips unknown types from 128 on. An unknown type below that ends the link.
@@ -23,6 +24,7 @@ package enum LinkFrameType: UInt8, CaseIterable, Sendable {
     case clocks = 19
     case copy = 20
     case copied = 21
+    case connections = 22
     case checkRequest = 128
     case checkReport = 129
     case question = 130
@@ -129,6 +131,8 @@ package enum LinkFrame: Hashable, Sendable {
     case heartbeat(LinkHeartbeat)
     /// The opener's clocks.
     case clocks(LinkClocks)
+    /// Client connections that the initiator knows of. They precede every message that those connections publish.
+    case connections(ConnectionPage)
     /// A message about a session that moves. It is numbered and kept until it is acknowledged, like a message of QoS 1.
     case control(ByteBuffer)
     case checkRequest(UInt64)

@@ -1,3 +1,4 @@
+import LocalBroker
 package import NIOCore
 
 /// Reads frames from a stream of bytes, however it is cut.
@@ -152,6 +153,8 @@ package struct LinkFrameDecoder: Sendable {
             return .copy(try BatchCopy(&reader))
         case .copied:
             return .copied(try CopyAnswer(&reader))
+        case .connections:
+            return .connections(try self.connections(&reader))
         }
     }
 
@@ -213,6 +216,8 @@ package struct LinkFrameDecoder: Sendable {
         let tableSequence = try reader.integer(as: UInt64.self)
         let frameBytesMax = try reader.integer(as: UInt32.self)
         let name = try reader.name()
+        let hasSerial: Bool = version >= LinkProtocol.identitiesSince && reader.remaining >= 8
+        let connectionSerial: UInt64 = hasSerial ? try reader.integer(as: UInt64.self) : 0
         _ = reader.rest()
         return LinkHelloAnswer(
             verdict: verdict,
@@ -222,7 +227,8 @@ package struct LinkFrameDecoder: Sendable {
             epoch: epoch,
             sequence: sequence,
             tableSequence: tableSequence,
-            frameBytesMax: frameBytesMax
+            frameBytesMax: frameBytesMax,
+            connectionSerial: connectionSerial
         )
     }
 
@@ -258,6 +264,21 @@ package struct LinkFrameDecoder: Sendable {
             changes.append(change)
         }
         return changes
+    }
+
+    private static func connections(_ reader: inout BodyReader) throws(LinkError) -> ConnectionPage {
+        let count: Int = try reader.count(bytesEach: 16)
+        var connections: [AcceptedConnection] = []
+        connections.reserveCapacity(count)
+        for _ in 0..<count {
+            let client: UInt64 = try reader.integer()
+            let connection: AcceptedConnection = AcceptedConnection(client: client, epoch: try reader.integer())
+            guard connection.client == client else {
+                throw LinkError(.malformed, "reserved bits of a client hash are set")
+            }
+            connections.append(connection)
+        }
+        return ConnectionPage(connections: connections, serial: try reader.linkInteger())
     }
 
     private static func digests(_ reader: inout BodyReader) throws(LinkError) -> [UInt64] {

@@ -142,6 +142,8 @@ package struct LinkHelloAnswer: Hashable, Sendable {
     package var tableSequence: UInt64
     /// The longest frame the called node accepts, in bytes.
     package var frameBytesMax: UInt32
+    /// The serial of the last `connections` frame that the acceptor has received from this process; 0 for none.
+    package var connectionSerial: UInt64
 
     package init(
         verdict: Verdict,
@@ -151,7 +153,8 @@ package struct LinkHelloAnswer: Hashable, Sendable {
         epoch: UInt64,
         sequence: UInt64 = 0,
         tableSequence: UInt64 = 0,
-        frameBytesMax: UInt32 = 0
+        frameBytesMax: UInt32 = 0,
+        connectionSerial: UInt64 = 0
     ) {
         self.verdict = verdict
         self.version = version
@@ -161,5 +164,6 @@ package struct LinkHelloAnswer: Hashable, Sendable {
         self.sequence = sequence
         self.tableSequence = tableSequence
         self.frameBytesMax = frameBytesMax
+        self.connectionSerial = connectionSerial
     }
 }

@@ -1,3 +1,4 @@
+import LocalBroker
 import NIOCore
 
 /// How much an incoming link takes in during one turn. The clients of its event loop wait meanwhile.
@@ -26,6 +27,7 @@ package struct IntakeBudget {
     package mutating func spend(on frame: LinkFrame) {
         switch frame {
         case .snapshotEntries(let entries), .tableDelta(_, let entries): self.tableEntries += entries.count
+        case .connections(let page): self.tableEntries += page.connections.count
         case .control(let body): self.controlBytes += body.readableBytes
         default: break
         }

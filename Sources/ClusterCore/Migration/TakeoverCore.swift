@@ -301,6 +301,10 @@ package struct TakeoverCore: Sendable {
         case .moved(let sessions):
             // One that is on its way to another node will be united with the sender's.
             return sessions.filter { self.departuresByClient[$0.clientID] == nil }.map { .discard($0) }
+        case .flush(let number):
+            return [.send(.flushed(number), to: peer)]
+        case .flushed:
+            return []
         case .barrier(let number):
             self.onBarrier(number, from: peer)
             return []

@@ -116,6 +116,10 @@ package enum TakeoverMessage: Hashable, Sendable {
     case heldReplicas([NodeID])
     /// Sessions that have ended at the sender, as `Broker.endedSessions` encodes them.
     case ended(ByteBuffer)
+    /// Asks the receiver to confirm that it has routed all earlier messages from the sender.
+    case flush(UInt64)
+    /// The response, with the number of the request.
+    case flushed(UInt64)
 }
 
 extension TakeoverMessage {
@@ -158,6 +162,8 @@ extension TakeoverMessage {
         case givenAway = 23
         case heldReplicas = 24
         case ended = 25
+        case flush = 27
+        case flushed = 28
     }
 
     // MARK: Writing
@@ -250,6 +256,10 @@ extension TakeoverMessage {
         case .noCopy(let owner):
             body.write(Kind.noCopy.rawValue, 0)
             body.writeNode(owner)
+        case .flush(let number):
+            body.write(Kind.flush.rawValue, number)
+        case .flushed(let number):
+            body.write(Kind.flushed.rawValue, number)
         case .barrier(let number):
             body.write(Kind.barrier.rawValue, number)
         case .barrierPassed(let number, let wasStraggler):
@@ -415,6 +425,10 @@ extension TakeoverMessage {
             return .ended(reader.rest())
         case .noCopy:
             return .noCopy(owner: try reader.node())
+        case .flush:
+            return .flush(claim)
+        case .flushed:
+            return .flushed(claim)
         case .barrier:
             return .barrier(claim)
         case .barrierPassed:

@@ -104,6 +104,11 @@ struct NodeMetrics: Sendable {
                 broker.publishesUnconfirmed
             ),
             Self.counter(
+                "wills_superseded",
+                "Wills dropped because their client had connected again.",
+                broker.willsSuperseded ?? 0
+            ),
+            Self.counter(
                 "publishes_dropped",
                 "Messages not delivered to a client because a limit was reached.",
                 by: "reason",

@@ -25,6 +25,7 @@ final class BrokerShared: Sendable {
     let directory = SessionDirectory()
     let stragglers = Stragglers()
     let reconciliation: ReconciliationState = ReconciliationState()
+    let wills: WillRegistry = WillRegistry()
     /// The first shard's stream of message identities. Those of the other shards follow.
     let firstStream: UInt64
     /// QoS 2 messages of peers, in case that their publishers send them again.

@@ -68,6 +68,8 @@ final class Connection: ChannelInboundHandler {
     /// The common name in the client's certificate, which is verified; the whole subject if the listener asks for that.
     var peerCommonName: String?
     var will: StoredWill?
+    /// Its epoch in the `ConnectionLog`; 0 if it is not recorded there.
+    var epoch: UInt64 = 0
     /// The largest packet accepted from the client at present, in bytes.
     var inboundPacketSizeMax: Int
     var inboundAliases = InboundAliases()
@@ -381,6 +383,7 @@ final class Connection: ChannelInboundHandler {
         self.noteDisconnected()
         self.session = nil
         self.noteOpenReceipts(of: session)
+        self.shard.wills.onClosing(self, of: session)
         if let will = self.will.take(), will.delaySeconds == 0 || !continues { self.shard.publish(will, of: session) }
         self.disconnect(farewell)
     }
@@ -462,6 +465,7 @@ final class Connection: ChannelInboundHandler {
         if let session = self.session { self.noteOpenReceipts(of: session) }
         self.held = nil
         self.retainedGate = nil
+        if let session = self.session { self.shard.wills.onClosing(self, of: session) }
         let will = self.will.take()
         if let session = self.session.take() { self.shard.onDisconnected(session, will: will) }
     }

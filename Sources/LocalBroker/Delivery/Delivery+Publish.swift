@@ -31,7 +31,7 @@ extension Delivery {
         if message.retain, scope != .status {
             self.awaited.storage = self.shared.storage != nil
             self.shard.addPublisher(publisher, to: &message)
-            outcome.isTaken = self.shard.storeRetained(&message)
+            outcome.isTaken = self.shard.storeRetained(&message, isOwnWill: scope == .everyone && message.id.isWill)
             // MQTT 5 can tell the publisher that the message was refused, and so can the application be. Then nobody gets it.
             if !outcome.isTaken,
                 publisher?.isApplication == true || message.qos != .atMostOnce && source?.version == .v5
@@ -253,6 +253,8 @@ extension Delivery {
     /// Delivers messages that another shard has matched with receivers of this one.
     func deliverPosted(_ buffer: ByteBuffer, from sender: Int) {
         Outbox.forEach(in: buffer) { message, receivers, publisher in
+            // A peer's messages come from the link shard, and may have overtaken a will from any other shard.
+            if message.id.isWill, sender != Shard.linkShard, self.shard.wills.drops(message.id) { return }
             let origin = FanOut.Origin(shard: sender, connection: publisher)
             self.deliverPosted(message, receivers, from: origin)
             self.shard.flushOverdue()

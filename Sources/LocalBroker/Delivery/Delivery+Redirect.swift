@@ -33,6 +33,7 @@ extension Delivery {
 
     private func redirect(_ message: MessageView, marked mark: ByteBuffer, avoiding name: String?) {
         guard message.qos != .atMostOnce else { return }
+        if message.id.isWill, !self.shard.wills.admit(message.id, isOwn: true) { return }
         // Every receiver copies the message before this closure returns.
         mark.withUnsafeReadableBytes { mark in
             var message: MessageView = message

@@ -1,5 +1,6 @@
 import NIOCore
 import Protocol
+import Synchronization
 
 /// The last step of a message: into the connection or the queue of a session of this shard.
 extension Delivery {
@@ -101,6 +102,10 @@ extension Delivery {
         {
             self.shard.migration.leave(message, to: crossing, session, qos, retain, subscriptionIdentifier, share)
             return
+        }
+        if message.id.isWill, self.shared.reconciliation.isRecording.load(ordering: .relaxed) {
+            // Both a primary and its replica may publish the will, so even a clean session needs a ledger.
+            session.state.updateLedger { _ in }
         }
         let size = message.payload.count
         guard self.shard.hasRoom(for: size, in: session) || self.shard.makeRoom(for: size, in: session) else { return }

@@ -164,6 +164,7 @@ extension Delivery {
             guard let filter = session.state.shares.filter(share), let message = MessageRecord.read(record) else {
                 return
             }
+            if message.id.isWill, !self.shard.wills.admit(message.id, isOwn: true) { return }
             let question = self.shareQuestion(message, publisher: nil, scope: .everyone)
             self.beginMessage()
             self.deliverToGroup(message, filter, question)
@@ -269,7 +270,10 @@ extension Delivery {
     /// - Parameter records: records that name groups, each preceded by its length.
     private func publishToGroups(_ records: ByteBuffer) {
         records.withUnsafeReadableBytes { bytes in
-            _ = MessageRecord.forEach(in: bytes) { self.publishToGroups($0, isOwnFirst: false) }
+            _ = MessageRecord.forEach(in: bytes) { message in
+                if message.id.isWill, !self.shard.wills.admit(message.id, isOwn: true) { return }
+                self.publishToGroups(message, isOwnFirst: false)
+            }
         }
     }
 

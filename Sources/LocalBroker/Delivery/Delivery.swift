@@ -109,6 +109,7 @@ final class Delivery {
     @inline(__always)
     func identify(_ message: inout MessageView) {
         guard message.qos != .atMostOnce, self.shared.reconciliation.isEnabled.load(ordering: .relaxed) else { return }
+        guard !message.id.isWill else { return }
         self.lastID.sequence &+= 1
         message.id = self.lastID
     }

@@ -21,7 +21,7 @@ package struct MessageView {
     package var groups = UnsafeRawBufferPointer(start: nil, count: 0)
     /// A `MessageOrigin`; empty for most messages.
     package var origin = UnsafeRawBufferPointer(start: nil, count: 0)
-    /// Set for QoS 1 and 2 messages in a cluster with replication.
+    /// Set for QoS 1 and 2 messages in a cluster with replication, and for the wills of any cluster node.
     var id: MessageID = .absent
 
     package init(

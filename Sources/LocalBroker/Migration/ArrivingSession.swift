@@ -23,6 +23,7 @@ package final class ArrivingSession {
     /// A marker has come, from a peer or from this node (nil): the session takes what that node sends from now on.
     package func onMarker(from origin: PeerSlot?) {
         self.crossing.onMarker(from: origin ?? Crossing.ownOrigin, lastFanOut: self.shard.delivery.lastFanOut)
+        self.crossing.connectionSerial = self.shard.shared.wills.serial
     }
 
     /// Another node has the slot from now on, and has not sent its marker.
@@ -58,7 +59,12 @@ package final class ArrivingSession {
         if early.log.waitingCount > 0 { self.shard.queueRetained(for: self.session) }
         self.movedCount = self.session.state.log.waitingCount
         self.session.lacksEarlier(self.shard.shared)
-        self.session.state.log.appendWaiting(of: early.log.withoutRepeated(state.former))
+        var later: OutboundLog = early.log.withoutRepeated(state.former)
+        if !state.log.isEmpty {
+            let horizon: UInt64 = self.shard.wills.horizon(of: self.session, self.crossing)
+            later = self.shard.wills.withoutSuperseded(later, asOf: horizon)
+        }
+        self.session.state.log.appendWaiting(of: later)
         return true
     }
 
@@ -74,7 +80,9 @@ package final class ArrivingSession {
             self.shard.queueRetained(for: self.session)
             self.movedCount = self.session.state.log.waitingCount
         }
-        self.session.state.log.insertWaiting(of: rest, after: self.movedCount)
+        self.session.state.log.insertWaiting(of: rest, after: self.movedCount) { later in
+            rest.waitingCount > 0 ? self.shard.wills.withoutSuperseded(later) : later
+        }
         self.movedCount += rest.waitingCount
         return true
     }

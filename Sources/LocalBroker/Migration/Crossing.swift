@@ -30,6 +30,8 @@ final class Crossing {
     var isCaptured = false
     /// The new owner has the session.
     var isLeft = false
+    /// The position of the `ConnectionLog` when the last marker arrived.
+    var connectionSerial: UInt64 = .max
     /// For each node, the last message in the fan-out queue when its marker came. Messages up to that one are older
     /// than the marker.
     private var markers: [PeerSlot: UInt64] = [:]
@@ -48,6 +50,8 @@ final class Crossing {
     func onMarker(from origin: PeerSlot, lastFanOut: UInt64) {
         if self.markers[origin] == nil { self.markers[origin] = lastFanOut }
     }
+
+    func hasMarker(from origin: PeerSlot) -> Bool { self.markers[origin] != nil }
 
     func forgetMarker(from origin: PeerSlot) {
         self.markers[origin] = nil

@@ -24,6 +24,7 @@ package final class DepartingSession {
     /// A marker has come, from a peer or from this node (nil): the new owner takes what that node sends from now on.
     package func onMarker(from origin: PeerSlot?) {
         self.crossing.onMarker(from: origin ?? Crossing.ownOrigin, lastFanOut: self.shard.delivery.lastFanOut)
+        self.crossing.connectionSerial = self.shard.shared.wills.serial
     }
 
     /// Another node has the slot from now on, and has not sent its marker.

@@ -120,6 +120,7 @@ extension SessionMigration {
         self.shard.beginTick()
         rest.forEachWaiting { entry, record in
             guard let message = MessageRecord.read(record), self.shard.mayRead(message.topic, session) else { return }
+            if self.shard.wills.drops(message.id) { return }
             self.shard.delivery.publishSerial &+= 1
             self.shard.delivery.beginMessage()
             if let crossing = session.crossing, crossing.side == .departing, crossing.isCaptured {

@@ -166,7 +166,8 @@ extension SessionMigration {
         // Of each node's messages `copies` has the newer ones, so `rest` comes first.
         self.shard.appendEarly(crossing.earlyRest, to: session)
         self.shard.appendEarly(crossing.rest, to: session)
-        self.shard.appendEarly(crossing.copies, to: session)
+        let horizon: UInt64 = self.shard.wills.horizon(of: session, crossing)
+        self.shard.appendEarly(self.shard.wills.withoutSuperseded(crossing.copies, asOf: horizon), to: session)
         self.keepAway(session)
         self.shard.storeEarly(session)
         self.shard.goOn(withHeldHandOversOf: session)

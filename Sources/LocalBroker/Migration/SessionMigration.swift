@@ -27,7 +27,7 @@ struct SessionMigration {
     func absence(of session: Session) -> Absence {
         Absence(
             endsAt: session.endDue == .distantFuture ? nil : self.time(of: session.endDue),
-            will: session.delayedWill,
+            will: self.shard.wills.migratingWill(of: session),
             willDueAt: session.willDue == .distantFuture ? 0 : self.time(of: session.willDue)
         )
     }

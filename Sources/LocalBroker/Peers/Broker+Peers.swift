@@ -182,6 +182,13 @@ extension Shard {
         }
         var areStored = true
         let count = MessageRecord.forEach(in: records) { message in
+            if message.id.isWill, !self.wills.admit(message.id, isOwn: false) {
+                guard message.retain, message.stamp != 0, message.groups.isEmpty else { return }
+                // Timestamps alone order retained messages, so that all stores converge.
+                self.store(message, in: self.shared.retained, origin: .peer)
+                if self.shared.storage != nil, message.qos != .atMostOnce { areStored = false }
+                return
+            }
             let message = message.origin.count > 0 ? self.delivery.judgeOrigin(message) : message
             let awaits =
                 message.groups.count > 0

@@ -12,7 +12,7 @@ package final class RetainedStore: Sendable {
     private static let stepsPerEntry = 2
 
     private let state: Mutex<RetainedState>
-    private let tombstoneMilliseconds: UInt64
+    let tombstoneMilliseconds: UInt64
 
     /// - Parameter notesRemovals: set this if `takeRemovals` is called now and then.
     package init(limits: RetainedLimits = RetainedLimits(), notesRemovals: Bool = false) {

@@ -7,12 +7,13 @@ extension Shard {
     ///
     /// A client's message gets its stamp here, by which every node orders it.
     ///
+    /// - Parameter isOwnWill: the message is published here, but `WillOrdering` has chosen its stamp.
     /// - Returns: false if the store is full.
-    func storeRetained(_ message: inout MessageView) -> Bool {
+    func storeRetained(_ message: inout MessageView, isOwnWill: Bool = false) -> Bool {
         let outcome =
             message.stamp == 0
             ? self.storeOwn(&message, in: self.shared.retained)
-            : self.store(message, in: self.shared.retained, origin: .peer)
+            : self.store(message, in: self.shared.retained, origin: isOwnWill ? .client : .peer)
         switch outcome {
         case .stored, .superseded: return true
         case .countLimit, .bytesLimit:

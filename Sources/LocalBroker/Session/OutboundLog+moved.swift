@@ -36,7 +36,9 @@ extension OutboundLog {
 
     /// Puts the waiting messages of another log behind the first `count` that wait here. Those that follow must not be stored
     /// yet.
-    mutating func insertWaiting(of other: OutboundLog, after count: Int) {
+    ///
+    /// - Parameter filter: selects which of the following messages are kept.
+    mutating func insertWaiting(of other: OutboundLog, after count: Int, filter: (OutboundLog) -> OutboundLog) {
         let index = self.inFlight + self.dropped + count
         guard index < self.entries.count else { return self.appendWaiting(of: other) }
         var later = OutboundLog()
@@ -48,7 +50,7 @@ extension OutboundLog {
         self.heldBytes -= later.heldBytes
         self.entries.removeLast(self.entries.count - index)
         self.appendWaiting(of: other)
-        self.appendWaiting(of: later)
+        self.appendWaiting(of: filter(later))
     }
 
     /// No other member of a share group gets the stored messages up to this number when the session ends.

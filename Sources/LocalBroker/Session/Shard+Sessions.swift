@@ -166,11 +166,12 @@ extension Shard {
         if isPresent { self.reconciler.onResumed(session) }
         self.storeSession(session, disconnectedAt: 0)
         self.storeEarly(session)
+        self.wills.identify(connection, of: session)
         if let will = connection.will { self.storeWill(will, of: session) }
         if isPresent { self.migration.awaitCopy(of: session) }
         session.phase = .joining
         self.onArrivalStored(session)
-        self.whenWillIsCopied(of: connection) {
+        let finish: () -> Void = {
             self.settle(session, onTaken) {
                 guard connection.isOpen else {
                     // The client has gone meanwhile. It does not know of a new session.
@@ -185,6 +186,7 @@ extension Shard {
                 connection.onSession(session, isPresent: isPresent)
             }
         }
+        self.whenWillIsCopied(of: connection) { self.wills.accept(connection, of: session, finish) }
     }
 
     /// Keeps a session whose client has gone before it was told that it is connected.
@@ -401,6 +403,10 @@ extension Shard {
 
     /// Checks what is due for a session whose client is away: its end or its will.
     func onTimer(of session: Session) {
+        if self.now >= min(session.endDue, session.willDue), (session.state.provisional?.willPostponedSeconds ?? 0) > 0
+        {
+            session.delayedWill?.id.markPresumed()
+        }
         if self.now >= session.endDue {
             self.statistics.sessionsExpired += 1
             self.end(session, .expired)

@@ -32,10 +32,11 @@ extension Shard {
     }
 
     func publish(_ will: StoredWill, of session: Session?) {
-        self.willCount += 1
         let expiry = will.expirySeconds.map { self.nowMilliseconds + UInt64($0) * 1000 } ?? 0
-        will.withMessage(expiry: expiry) { message in
-            _ = self.delivery.publish(message, from: nil, publisher: session, scope: .everyone)
+        will.withMessage(expiry: expiry) { (message: MessageView) -> Void in
+            guard let admitted = self.wills.admit(own: message) else { return }
+            self.willCount += 1
+            _ = self.delivery.publish(admitted, from: nil, publisher: session, scope: .everyone)
         }
     }
 

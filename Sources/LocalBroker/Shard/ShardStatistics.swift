@@ -25,6 +25,8 @@ package struct ShardStatistics: Sendable, Equatable {
     package var droppedExpired: UInt64 = 0
     /// Ticks whose messages were acknowledged although a peer had not confirmed them in time.
     package var unconfirmedByPeers: UInt64 = 0
+    /// Wills dropped because their client had connected again.
+    package var willsSuperseded: UInt64 = 0
     package var protocolErrors: UInt64 = 0
     /// Messages that their publisher had no right to publish.
     package var publishesDenied: UInt64 = 0
@@ -88,6 +90,7 @@ package struct ShardStatistics: Sendable, Equatable {
         sum.droppedTooLarge += part.droppedTooLarge
         sum.droppedExpired += part.droppedExpired
         sum.unconfirmedByPeers += part.unconfirmedByPeers
+        sum.willsSuperseded += part.willsSuperseded
         sum.protocolErrors += part.protocolErrors
         sum.publishesDenied += part.publishesDenied
         sum.subscriptionsDenied += part.subscriptionsDenied

@@ -129,6 +129,16 @@ final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {
     /// Its clocks, if they do not show the time.
     var clocksSet: LinkClocks?
 
+    let wills = WillRegistry()
+
+    func connections(after serial: UInt64, countMax: Int) -> ConnectionPage? {
+        self.wills.page(after: serial, countMax: countMax)
+    }
+
+    func noteConnections(_ connections: [AcceptedConnection]) {
+        self.wills.note(connections, nowSeconds: 0)
+    }
+
     var clocks: LinkClocks {
         let now = NIODeadline.now().uptimeNanoseconds / 1_000_000
         return self.clocksSet ?? LinkClocks(steady: now, wall: now)

@@ -68,6 +68,8 @@ struct TakeoverMessageTests {
         (.copiedElsewhere(batch: 300), "11 ac 02"),
         (.barrier(300), "15 ac 02"),
         (.barrierPassed(3, wasStraggler: true), "16 03 01"),
+        (.flush(3), "1b 03"),
+        (.flushed(3), "1c 03"),
         (.givenAway(claim: 3, owner: Self.straggler), "17 03 00 00 00 00 00 00 00 05 01 78"),
         (.successors([:]), "12 00"),
         (

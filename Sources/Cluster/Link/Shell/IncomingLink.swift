@@ -224,6 +224,9 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
             try self.onHeartbeat(beat, from: peer)
         case .clocks(let clocks):
             self.hub.onClocks(clocks, of: peer)
+        case .connections(let page):
+            self.hub.host.noteConnections(page.connections)
+            peer.connectionSerial = page.serial
         case .checkRequest(let request):
             for part in self.hub.requestHandler?.report(for: request).parts ?? [] { self.send(.checkReport(part)) }
         case .question(let number, let question):

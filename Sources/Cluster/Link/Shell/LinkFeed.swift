@@ -13,11 +13,14 @@ final class LinkFeed {
     private static let turnBytes = 2 << 20
     /// The size of a frame of table changes or retained messages, about.
     private static let frameBytes = 256 << 10
+    private static let connectionsPerFrame: Int = 2_048
 
     private let output: LinkOutput
     private unowned let host: any LinkHost
     /// The last change of this node's table that was sent to the peer.
     private var tableCursor: UInt64
+    /// How much of this node's log of client connections the peer has.
+    private var connectionSerial: UInt64
     private var snapshot: SnapshotCursor?
     private var retained: (any RetainedSource)?
     private let recordBytesMax: Int
@@ -28,11 +31,19 @@ final class LinkFeed {
     /// - Parameters:
     ///   - tableSequence: the last change of this node's table that the peer has.
     ///   - version: the protocol version of this connection.
-    init(output: LinkOutput, host: any LinkHost, tableSequence: UInt64, recordBytesMax: Int, version: UInt8) {
+    init(
+        output: LinkOutput,
+        host: any LinkHost,
+        tableSequence: UInt64,
+        connectionSerial: UInt64,
+        recordBytesMax: Int,
+        version: UInt8
+    ) {
         self.version = version
         self.output = output
         self.host = host
         self.tableCursor = tableSequence
+        self.connectionSerial = connectionSerial
         self.recordBytesMax = recordBytesMax
     }
 
@@ -54,6 +65,7 @@ final class LinkFeed {
         var isOver = false
         while self.output.isWritable, !isOver {
             let before = self.output.bytesRaw
+            try self.sendConnections()
             try self.sendChanges(of: table)
             if let batch = sender.next() { try self.output.send(self.forVersion(batch)) }
             // These come last, as nobody waits for them as clients do for messages.
@@ -86,6 +98,18 @@ final class LinkFeed {
     func sendClocks() throws(LinkError) {
         guard !self.isDated else { return }
         try self.output.send(.clocks(self.host.clocks))
+    }
+
+    /// Announces all client connections that the peer does not know from this node. No message may overtake them, so
+    /// they are written even if that fills the socket. The size of the log bounds them.
+    private func sendConnections() throws(LinkError) {
+        guard self.version >= LinkProtocol.identitiesSince else { return }
+        let countMax: Int = min(Self.connectionsPerFrame, self.recordBytesMax / 16)
+        while let page = self.host.connections(after: self.connectionSerial, countMax: countMax) {
+            try self.output.send(LinkFrame.connections(page))
+            self.connectionSerial = page.serial
+            if page.connections.count < countMax { return }
+        }
     }
 
     private func sendChanges(of table: OwnTable) throws(LinkError) {
@@ -128,6 +152,8 @@ final class LinkFeed {
         guard let part = self.retained?.next(bytesMax: Self.frameBytes, recordBytesMax: self.recordBytesMax) else {
             return false
         }
+        // Another shard may have accepted a client and retained its message just before the part was read.
+        try self.sendConnections()
         let batch = RecordBatch(count: part.count, sequenced: 0, records: part.records)
         try self.output.send(.retainedRecords(self.forVersion(batch), isLast: part.isLast))
         self.retainedSent += UInt64(part.count)
@@ -140,6 +166,7 @@ final class LinkFeed {
         // Not while changes of the table wait to be sent: the peer would take its replica for wrong.
         guard self.output.isWritable, self.tableCursor == table.sequence else { return }
         let digest = self.host.retainedDigests(isDated: self.isDated).reduce(0, ^)
+        try self.sendConnections()
         try self.sendClocks()
         try self.send(
             .heartbeat(

@@ -52,6 +52,14 @@ package protocol LinkHost: AnyObject {
     /// A member's process is proven dead.
     func confirmDead(name: String, epoch: UInt64)
 
+    // MARK: Client connections
+
+    /// The connections that this node has learned of after `serial`; nil if there are none.
+    func connections(after serial: UInt64, countMax: Int) -> ConnectionPage?
+
+    /// Records connections that a peer has announced. They supersede their clients' earlier wills.
+    func noteConnections(_ connections: [AcceptedConnection])
+
     // MARK: Retained messages
 
     var retainedCount: Int { get }

@@ -282,6 +282,7 @@ package final class LinkHub {
         peer.retainedSync.onDisconnected()
         accepting.sequence = sequence
         accepting.tableSequence = peer.table.sequence
+        accepting.connectionSerial = peer.connectionSerial
         return (accepting, peer)
     }
 

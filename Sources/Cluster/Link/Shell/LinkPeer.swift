@@ -12,6 +12,8 @@ package final class LinkPeer {
     var receiver: LinkReceiver
     var table: PeerTable
     var retainedSync = RetainedSync()
+    /// The serial of the last `connections` frame from the peer.
+    var connectionSerial: UInt64 = 0
     var incoming: IncomingLink?
     /// Routes from before the member's restart. The broker keeps them until the new table is here and the member takes messages.
     var oldRoutes: [TableChange] = []

@@ -276,6 +276,7 @@ package final class OutgoingLink: LinkOpener {
             output: LinkOutput(channel: channel, compressor: compressor),
             host: self.hub.host,
             tableSequence: answer.tableSequence,
+            connectionSerial: answer.connectionSerial,
             recordBytesMax: self.sender.limits.recordBytesMax,
             version: answer.version
         )

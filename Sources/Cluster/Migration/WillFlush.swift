@@ -1,0 +1,51 @@
+import DunlinClusterCore
+import NIOCore
+
+/// Delays the response to a claim until the other peers have received the client's will, as `WillFlushCore` decides.
+///
+/// Owned by the link loop.
+final class WillFlush {
+    /// Half of the time that a claim waits for its response.
+    private static let timeout: TimeAmount = .milliseconds(500)
+
+    private unowned let hub: LinkHub
+    private var core: WillFlushCore = WillFlushCore()
+    private var waiting: [UInt64: () -> Void] = [:]
+
+    init(hub: LinkHub) {
+        self.hub = hub
+    }
+
+    /// - Parameter claimant: is not asked, because the response to its claim follows the will on the same link.
+    func flush(except claimant: String, _ body: @escaping () -> Void) {
+        let peers: [String] = self.hub.peers.keys.sorted().filter { $0 != claimant && self.hub.hasIdentities($0) }
+        let request: (number: UInt64, mustWait: Bool) = self.core.begin(peers: Set(peers))
+        let number: UInt64 = request.number
+        if request.mustWait {
+            self.waiting[number] = body
+            self.hub.loop.assumeIsolated().scheduleTask(in: Self.timeout) { [weak self] in
+                guard let self else { return }
+                self.core.onTimeout(number)
+                self.finish(number)
+            }
+        }
+        for peer in peers { self.hub.send(control: TakeoverMessage.flush(number).encode(), to: peer) }
+        if !request.mustWait { body() }
+    }
+
+    func onFlushed(_ number: UInt64, at peer: String) {
+        if self.core.onFlushed(number, at: peer) { self.finish(number) }
+    }
+
+    func onPeerGone(_ peer: String) {
+        for number in self.core.onPeerGone(peer) { self.finish(number) }
+    }
+
+    private func finish(_ number: UInt64) {
+        guard let body = self.waiting.removeValue(forKey: number) else { return }
+        body()
+    }
+}
+
+@available(*, unavailable)
+extension WillFlush: Sendable {}

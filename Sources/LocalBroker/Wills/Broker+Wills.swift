@@ -1,0 +1,31 @@
+import NIOCore
+
+/// What the cluster needs to keep wills ahead of later connections. For the link loop only.
+extension Broker {
+    /// Gives wills identities and records connections from now on.
+    package func enableWillOrdering() {
+        self.shared.wills.enable(at: self.shared.makeStamp())
+    }
+
+    /// The connections that this node has learned of after `serial`; nil if there are none.
+    package func connections(after serial: UInt64, countMax: Int) -> ConnectionPage? {
+        self.shared.wills.page(after: serial, countMax: countMax)
+    }
+
+    /// Records connections that a peer has announced.
+    package func noteConnections(_ connections: [AcceptedConnection]) {
+        guard let highest = connections.lazy.map(\.epoch).max() else { return }
+        self.shared.observe(epoch: highest)
+        self.shared.wills.note(connections, nowSeconds: self.linkLoop.now.seconds)
+    }
+
+    /// Whether this node has published a will of the client within the last few seconds.
+    package func hasRecentWill(of clientID: String) -> Bool {
+        self.shared.wills.hasRecentlyPublished(willOf: ClientID(text: clientID), nowSeconds: self.linkLoop.now.seconds)
+    }
+
+    /// Calls `body` when every message routed so far has reached its sessions and peer outlets.
+    package func drainShards(_ body: @escaping () -> Void) {
+        ShardDrain.run(from: self.linkShard, body)
+    }
+}

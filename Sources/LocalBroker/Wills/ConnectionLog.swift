@@ -1,0 +1,107 @@
+/// The latest known connection of each client, in the order in which this node learned of them.
+///
+/// At its capacity the log forgets the oldest entries, except those of clients that are connected to this node.
+/// Forgetting an entry can let a stale will through, but never suppresses a will.
+struct ConnectionLog: Sendable {
+    struct Entry: Sendable {
+        var epoch: UInt64
+        /// The epoch of the entry that this one replaced; 0 if there was none.
+        var previousEpoch: UInt64
+        var serial: UInt64
+        /// When this node learned of the connection, by the monotonic clock.
+        var notedAtSeconds: UInt32
+        /// The client has a connection to this node, though possibly an older one.
+        var isLocal: Bool
+    }
+
+    private let capacityMin: Int
+    private var entries: [UInt64: Entry] = [:]
+    /// Sorted by serial. Replaced entries remain until the next compaction.
+    private var order: [(client: UInt64, serial: UInt64)] = []
+    private var localCount: Int = 0
+    /// The highest epoch that was evicted. Without it, nodes could pass evicted entries to each other indefinitely.
+    private var evictedEpoch: UInt64 = 0
+    /// The number of entries ever added.
+    private(set) var serial: UInt64 = 0
+
+    init(capacityMin: Int = 65_536) {
+        self.capacityMin = capacityMin
+    }
+
+    subscript(client: UInt64) -> Entry? { self.entries[client] }
+
+    /// Records a connection, unless the same or a later one is known.
+    mutating func note(_ connection: AcceptedConnection, isLocal: Bool = false, nowSeconds: Int) {
+        let old: Entry? = self.entries[connection.client]
+        let knownEpoch: UInt64 = old?.epoch ?? (isLocal ? 0 : self.evictedEpoch)
+        if connection.epoch > knownEpoch {
+            self.serial += 1
+            self.order.append((connection.client, self.serial))
+            self.entries[connection.client] = Entry(
+                epoch: connection.epoch,
+                previousEpoch: old?.epoch ?? 0,
+                serial: self.serial,
+                notedAtSeconds: UInt32(clamping: nowSeconds),
+                isLocal: old?.isLocal ?? false
+            )
+        }
+        if isLocal { self.setLocal(connection.client, true) }
+        let capacity: Int = max(self.capacityMin, 2 * self.localCount)
+        if self.entries.count > capacity {
+            self.compact(to: capacity - capacity / 4)
+        } else if self.order.count > 2 * self.entries.count {
+            self.compact(to: capacity)
+        }
+    }
+
+    mutating func setLocal(_ client: UInt64, _ isLocal: Bool) {
+        guard let entry = self.entries[client], entry.isLocal != isLocal else { return }
+        self.entries[client]?.isLocal = isLocal
+        self.localCount += isLocal ? 1 : -1
+    }
+
+    /// Whether a later connection of the client is known.
+    ///
+    /// - Parameter serial: ignore the latest connection if it was added after this position.
+    func isSuperseded(_ connection: AcceptedConnection, asOf serial: UInt64 = .max) -> Bool {
+        guard let entry = self.entries[connection.client] else { return false }
+        return (entry.serial <= serial ? entry.epoch : entry.previousEpoch) > connection.epoch
+    }
+
+    /// Whether a later connection of the client is known to have begun before `epoch`.
+    func isSuperseded(_ connection: AcceptedConnection, before epoch: UInt64) -> Bool {
+        guard let entry = self.entries[connection.client] else { return false }
+        let candidate: UInt64 = entry.epoch < epoch ? entry.epoch : entry.previousEpoch
+        return candidate > connection.epoch && candidate < epoch
+    }
+
+    func page(after serial: UInt64, countMax: Int) -> ConnectionPage {
+        var low: Int = 0
+        var high: Int = self.order.count
+        while low < high {
+            let middle: Int = (low + high) / 2
+            if self.order[middle].serial <= serial { low = middle + 1 } else { high = middle }
+        }
+        var connections: [AcceptedConnection] = []
+        for item in self.order[low...] {
+            guard let entry = self.entries[item.client], entry.serial == item.serial else { continue }
+            connections.append(AcceptedConnection(client: item.client, epoch: entry.epoch))
+            if connections.count >= countMax { return ConnectionPage(connections: connections, serial: item.serial) }
+        }
+        return ConnectionPage(connections: connections, serial: self.serial)
+    }
+
+    private mutating func compact(to count: Int) {
+        var kept: [(client: UInt64, serial: UInt64)] = []
+        for item in self.order {
+            guard let entry = self.entries[item.client], entry.serial == item.serial else { continue }
+            if self.entries.count > count, !entry.isLocal {
+                self.entries[item.client] = nil
+                self.evictedEpoch = max(self.evictedEpoch, entry.epoch)
+            } else {
+                kept.append(item)
+            }
+        }
+        self.order = kept
+    }
+}

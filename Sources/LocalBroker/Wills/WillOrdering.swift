@@ -1,0 +1,146 @@
+import NIOCore
+import Synchronization
+
+/// Applies the decisions of the `WillRegistry` to one shard's connections, wills and queues.
+///
+/// A value that the shard creates on demand. Confined to the shard's event loop.
+struct WillOrdering {
+    let shard: Shard
+
+    private var registry: WillRegistry { self.shard.shared.wills }
+    private var hasHadPeers: Bool { self.shard.shared.sessionClaims.withLock { $0 != nil } }
+
+    // MARK: Connections
+
+    /// Gives a connection its epoch and its will an identity, before the will is stored.
+    func identify(_ connection: Connection, of session: Session) {
+        guard self.registry.startStamp != 0 else { return }
+        // A client ID that was just assigned has no earlier connection to supersede.
+        let isAssigned: Bool =
+            connection.connect.assignedClientID != nil && !connection.listener.configuration.usesUserNameAsClientID
+        guard connection.will != nil || !isAssigned && self.hasHadPeers else { return }
+        let epoch: UInt64 = self.registry.epoch(for: AcceptedConnection(session.clientID, epoch: session.state.epoch))
+        self.shard.shared.observe(epoch: epoch)
+        if !isAssigned { connection.epoch = epoch }
+        guard connection.will != nil else { return }
+        connection.will?.id = MessageID(willOf: AcceptedConnection(session.clientID, epoch: epoch))
+        connection.will?.stampFloor = self.shard.shared.makeStamp().rawValue
+    }
+
+    /// Calls `body` once the client's earlier wills have been delivered on this node. If the connection is still open
+    /// then, it supersedes all others, and `body` must accept it.
+    func accept(_ connection: Connection, of session: Session, _ body: @escaping () -> Void) {
+        guard connection.isOpen, connection.epoch != 0 else { return body() }
+        let accepted: AcceptedConnection = AcceptedConnection(session.clientID, epoch: connection.epoch)
+        if self.registry.accept(accepted, nowSeconds: self.shard.now.seconds) { return body() }
+        ShardDrain.run(from: self.shard) { self.accept(connection, of: session, body) }
+    }
+
+    /// An accepted connection is ending. Call this before taking its will.
+    func onClosing(_ connection: Connection, of session: Session) {
+        guard connection.epoch != 0 else { return }
+        let id: MessageID = self.registry.close(
+            AcceptedConnection(session.clientID, epoch: connection.epoch),
+            lastReadSeconds: connection.lastRead.seconds
+        )
+        connection.will?.id = id
+    }
+
+    // MARK: Publishing
+
+    /// Prepares a will for publication on this node. Returns nil if it is superseded.
+    func admit(own will: MessageView) -> MessageView? {
+        var will: MessageView = will
+        // The timestamp comes first. If the store has a later connection's value, the registry knows that connection.
+        will.stamp = will.retain && will.id.isWill ? self.stamp(for: will) : 0
+        return !will.id.isWill || self.admit(will.id, isOwn: true) ? will : nil
+    }
+
+    /// Whether a will may be routed. Counts it otherwise.
+    func admit(_ will: MessageID, isOwn: Bool) -> Bool {
+        if self.registry.admit(will, isOwn: isOwn, nowSeconds: self.shard.now.seconds) { return true }
+        self.shard.statistics.willsSuperseded += 1
+        return false
+    }
+
+    /// The lowest timestamp that replaces this node's retained value. An isolated node cannot know that the client has
+    /// reconnected, and with the current time its will would replace the new connection's value everywhere.
+    private func stamp(for will: MessageView) -> UInt64 {
+        let shared: BrokerShared = self.shard.shared
+        var stamp: UInt64 = max(1, will.stamp)
+        // A promoted replica has no retained values to compare with, and a single node sees every reconnection.
+        let isSingle: Bool = !self.hasHadPeers && will.stamp >= self.registry.startStamp
+        if isSingle || shared.configuration.standsIn != nil { stamp = max(stamp, shared.makeStamp().rawValue) }
+        if let last = shared.retained.stamp(topic: will.topic) {
+            stamp = max(stamp, min(last.rawValue, UInt64.max - 1) + 1)
+        }
+        if will.payload.isEmpty {
+            // After a restart, a tombstone's remaining lifetime is derived from its timestamp.
+            let now: UInt64 = shared.wallClock()
+            let earliest: UInt64 = now - min(now, shared.retained.tombstoneMilliseconds / 2)
+            stamp = max(stamp, HybridTimestamp(milliseconds: earliest).rawValue)
+        }
+        return HybridTimestamp(rawValue: stamp).next(isDeletion: will.payload.isEmpty).rawValue
+    }
+
+    /// The delayed will that migrates with a session. When it leaves a promoted replica, it must be able to replace
+    /// retained values that the primary accepted but never forwarded.
+    func migratingWill(of session: Session) -> StoredWill? {
+        guard var will = session.delayedWill else { return nil }
+        guard will.id.isWill, let primary = self.shard.shared.configuration.standsIn?.former.node else { return will }
+        if (session.state.provisional?.original.node ?? primary) == primary {
+            will.stampFloor = max(will.stampFloor, self.registry.startStamp)
+        }
+        return will
+    }
+
+    // MARK: Queues
+
+    /// Whether a message is a superseded will, which the caller must drop. Counts it if so.
+    ///
+    /// - Parameter serial: ignore connections that became known after this position in the `ConnectionLog`.
+    func drops(_ id: MessageID, asOf serial: UInt64 = .max) -> Bool {
+        guard id.isWill, self.registry.isSuperseded(id, asOf: serial) else { return false }
+        self.shard.statistics.willsSuperseded += 1
+        return true
+    }
+
+    /// Whether a queued will was already superseded when its session was last merged. Counts it if so.
+    func drops(_ id: MessageID, mergedAt epoch: UInt64) -> Bool {
+        guard epoch != 0, id.isWill, self.registry.isSuperseded(id, before: epoch) else { return false }
+        self.shard.statistics.willsSuperseded += 1
+        return true
+    }
+
+    /// Filters waiting messages before they are appended to a queue that was filled elsewhere, and that may therefore
+    /// contain messages of later connections. The result is only suitable for appending.
+    func withoutSuperseded(_ messages: OutboundLog, asOf serial: UInt64 = .max) -> OutboundLog {
+        var hasWills: Bool = false
+        messages.forEachWaiting { _, record in
+            if MessageRecord.read(record)?.id.isWill == true { hasWills = true }
+        }
+        guard hasWills else { return messages }
+        var kept: OutboundLog = OutboundLog()
+        messages.forEachWaiting { entry, record in
+            if let message = MessageRecord.read(record), self.drops(message.id, asOf: serial) { return }
+            _ = kept.add(moved: record, entry)
+        }
+        return kept
+    }
+
+    /// The position in the `ConnectionLog` after which no connection has messages in the source's part of a migrating
+    /// queue. That part ends at the markers, and each node announces its connections ahead of its marker.
+    func horizon(of session: Session, _ crossing: Crossing) -> UInt64 {
+        // Markers do not apply to shared subscriptions.
+        guard session.state.shares.isEmpty, crossing.hasMarker(from: Crossing.ownOrigin) else { return .max }
+        for case let outlet? in self.shard.delivery.outlets where !crossing.hasMarker(from: outlet.slot) { return .max }
+        return crossing.connectionSerial
+    }
+}
+
+@available(*, unavailable)
+extension WillOrdering: Sendable {}
+
+extension Shard {
+    var wills: WillOrdering { WillOrdering(shard: self) }
+}

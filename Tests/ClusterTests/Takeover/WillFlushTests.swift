@@ -1,0 +1,52 @@
+import NIOCore
+import Testing
+
+@testable import DunlinClusterCore
+
+@Suite("Flushing wills and announcing connections")
+struct WillFlushTests {
+    @Test("a request completes when every peer has responded or is gone")
+    func completes() {
+        var core = WillFlushCore()
+        let first = core.begin(peers: ["b", "c"]).number
+        let second = core.begin(peers: ["b", "c"]).number
+        let results = [
+            core.onFlushed(first, at: "b"), core.onFlushed(second, at: "b"), core.onFlushed(first, at: "c"),
+            core.onFlushed(first, at: "c"),
+        ]
+        let released = core.onPeerGone("c")
+        #expect(results == [false, false, true, false])
+        #expect(released == [second])
+    }
+
+    @Test("a peer that missed a deadline delays nothing until it responds again")
+    func overdue() {
+        var core = WillFlushCore()
+        let missed = core.begin(peers: ["b"]).number
+        core.onTimeout(missed)
+        let skipped = core.begin(peers: ["b"])
+        _ = core.onFlushed(skipped.number, at: "b")
+        let awaited = core.begin(peers: ["b"])
+        #expect(!skipped.mustWait)
+        #expect(awaited.mustWait)
+    }
+
+    @Test("a connections frame with a wrong count or reserved bits is rejected")
+    func malformed() {
+        let starts: [[UInt8]] = [[2, 0], [0, 0], [1, 0x10]]
+        for start in starts {
+            let body = ByteBuffer(bytes: start + [UInt8](repeating: 1, count: 16))
+            #expect(throws: LinkError.self) { try LinkFrameDecoder.decode(type: 22, body: body) }
+        }
+    }
+
+    @Test("the hello answer says where announcements resume")
+    func resumes() throws {
+        let answer = LinkHelloAnswer(verdict: .accepted, version: 3, name: "a", epoch: 1, connectionSerial: 9)
+        let frame = LinkFrame.helloAnswer(answer)
+        var decoder = LinkFrameDecoder(frameBytesMax: 100)
+        frame.encode(into: &decoder.buffer)
+        let decoded = try decoder.next()
+        #expect(decoded == frame)
+    }
+}

@@ -1,0 +1,186 @@
+"""A will arrives before anything that a later connection of its client publishes, or not at all."""
+
+import contextlib
+import signal
+
+import pytest
+
+import wire
+from dunlin import scaled, unique, until
+from durable import Flow
+from network import within_namespace
+from test_failover_rounds import cluster_with_copies
+from test_members import wait_for_state
+from test_node_status import status, wait_for_links, wait_for_routes
+from tiers import full_only
+
+# CONNECT flags for a retained will at QoS 1.
+WILL, CLEAN = 0x2C, 0x02
+CYCLE = ["offline", "online"]
+
+
+@pytest.fixture
+def sockets():
+    with contextlib.ExitStack() as stack:
+        yield stack
+
+
+def dial(sockets, node, name, topic=None):
+    """Sends CONNECT, directly followed by a retained birth message. Names with "clean" start a clean session."""
+    with within_namespace(node.prefix):
+        device = sockets.enter_context(wire.Raw(node.mqtt))
+    will = wire.text(topic or f"state/{name}") + wire.binary(b"offline")
+    connect = wire.connect(name, version=4, flags=WILL | (CLEAN if "clean" in name else 0), rest=will)
+    device.send(connect + wire.publish(f"state/{name}", b"online", retain=True, version=4))
+    return device
+
+
+def accepted(device):
+    kind, body = device.packet()
+    assert (kind, body[1]) == (wire.CONNACK, 0)
+    device.expect_ping()
+    return device
+
+
+class Watcher(Flow):
+    """Records the states of each device."""
+
+    def __init__(self, node, client_id=None):
+        super().__init__(node, client_id or unique("watcher"), clean=client_id is None)
+        self.states = {}
+        if not self.session_present:
+            self.subscribe("state/#", 1, self._record)
+
+    def _record(self, message):
+        self.states.setdefault(message.topic.removeprefix("state/"), []).append(message.payload.decode())
+
+    def wait_for(self, name, count):
+        while len(self.states.get(name, [])) < count:
+            message = self.message(*self.packet())
+            self.acknowledge(message)
+            self._record(message)
+        return self.states[name]
+
+    def catch_up(self, nodes):
+        for node in nodes:
+            marker = unique("marker")
+            with Flow(node, marker, clean=True) as publisher:
+                publisher.publish(f"state/{marker}", b"", 1)
+            self.wait_for(marker, 1)
+
+
+def retained(node, names):
+    with Watcher(node) as watcher:
+        return {name: watcher.wait_for(name, 1)[0] for name in names}
+
+
+def start(cluster, hosts, directory=None):
+    """Starts nodes without replication."""
+    nodes = []
+    for number, host in enumerate(hosts):
+        place = {"address": host.address, "prefix": host.prefix} if host else {}
+        flags = ["--data", str(directory / f"data{number}"), "--replicas", "0"] if directory else []
+        nodes.append(cluster.node(join=nodes[:1], flags=flags, **place))
+    for node in nodes:
+        node.join = nodes
+    wait_for_links(*nodes)
+    return nodes
+
+
+def watch(sockets, nodes):
+    watchers = [sockets.enter_context(Watcher(node)) for node in nodes]
+    wait_for_routes(*nodes)
+    return watchers
+
+
+def test_every_takeover_delivers_exactly_one_will_before_the_birth(cluster, sockets):
+    nodes = start(cluster, [None] * 3)
+    watchers = watch(sockets, nodes)
+    names = [f"{kind}{number}" for kind in ("clean", "persistent") for number in range(5)]
+    for number in range(scaled(6, 30) + 1):
+        # Every second takeover happens within one node.
+        for device in [dial(sockets, nodes[number // 2 % 3], name) for name in names]:
+            accepted(device)
+        for watcher in watchers:
+            for name in names:
+                assert watcher.wait_for(name, 1 + 2 * number) == ["online", *CYCLE * number]
+    assert [status(node)["broker"]["wills_superseded"] for node in nodes] == [0, 0, 0]
+
+
+@pytest.mark.parametrize("network", [3], indirect=True)
+def test_a_will_that_is_delayed_on_its_way_to_a_third_node_never_follows_the_birth(cluster, network, sockets):
+    first, second, _ = nodes = start(cluster, network.hosts)
+    watcher = watch(sockets, nodes)[2]
+    old = {name: accepted(dial(sockets, first, name)) for name in ("clean-taken-over", "clean-reset")}
+    for name in old:
+        watcher.wait_for(name, 1)
+    network.cut_one_way(network.hosts[0], network.hosts[2])
+    old["clean-reset"].reset()
+    for name in old:
+        accepted(dial(sockets, second, name))
+        watcher.wait_for(name, 2)
+    network.heal()
+    watcher.catch_up(nodes)
+    for name in old:
+        assert watcher.states[name] in (["online", "online"], ["online", *CYCLE])
+
+
+@pytest.mark.parametrize(
+    ("fault", "has_replicas"), [("pause", False), ("pause", True), ("kill", False), full_only("kill", True)]
+)
+def test_a_returning_node_leaves_only_absent_devices_offline(cluster, tmp_path, sockets, fault, has_replicas):
+    hosts = [None] * 3
+    nodes = cluster_with_copies(cluster, tmp_path, True, hosts) if has_replicas else start(cluster, hosts, tmp_path)
+    failing, second, third = nodes
+    watcher = watch(sockets, nodes)[2]
+    expected = {"clean": "online", "persistent": "online", "clean-gone": "offline", "persistent-gone": "offline"}
+    old = [accepted(dial(sockets, failing, name)) for name in expected]
+    for device in old:
+        # The acknowledgement waits for storage, which then has the will too.
+        device.send(wire.publish("stored", b"1", 1, retain=True, version=4))
+        assert device.packet()[0] == wire.PUBACK
+    getattr(failing, fault)()
+    for device in old:
+        device.reset()
+    for node in (second, third):
+        wait_for_state(node, failing.name, "dead")
+    current = [accepted(dial(sockets, second, name)) for name in ("clean", "persistent")]
+    if fault == "pause":
+        failing.process.send_signal(signal.SIGCONT)
+    else:
+        failing.start()
+    wait_for_links(*nodes)
+    for name in expected:
+        watcher.wait_for(name, 2)
+    watcher.catch_up(nodes)
+    assert {name: watcher.states[name][-1] for name in expected} == expected
+    until(lambda: all(retained(node, expected) == expected for node in nodes), "all retained states are correct")
+    for device in current:
+        device.reset()
+    offline = dict.fromkeys(expected, "offline")
+    until(lambda: all(retained(node, offline) == offline for node in nodes), "the new connections' wills are retained")
+
+
+def test_a_refused_connection_supersedes_nothing(cluster, sockets):
+    first, second = nodes = start(cluster, [None] * 2)
+    watchers = watch(sockets, nodes)
+    device = accepted(dial(sockets, first, "device"))
+    kind, body = dial(sockets, second, "device", topic="$SYS/reserved").packet()
+    assert kind != wire.CONNACK or body[1] != 0
+    watchers[0].catch_up(nodes)
+    device.reset()
+    for watcher in watchers:
+        assert watcher.wait_for("device", 2) == ["online", "offline"]
+
+
+def test_a_queued_will_and_birth_both_migrate_with_their_session(cluster, sockets):
+    first, second = nodes = start(cluster, [None] * 2)
+    with Watcher(first, "watcher") as watcher:
+        watcher.send(wire.packet(wire.DISCONNECT))
+        watcher.is_at_end()
+    wait_for_routes(*nodes)
+    accepted(dial(sockets, first, "device"))
+    with Flow(second, "device") as device:
+        device.publish("state/device", b"online", 1)
+    with Watcher(second, "watcher") as watcher:
+        assert watcher.wait_for("device", 2) == CYCLE

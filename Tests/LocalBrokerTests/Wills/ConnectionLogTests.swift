@@ -1,0 +1,94 @@
+import NIOCore
+import Protocol
+import TestSupport
+import Testing
+
+@testable import LocalBroker
+
+@Suite("The connection log and will identities")
+struct ConnectionLogTests {
+    private func connection(_ client: UInt64, _ epoch: UInt64) -> AcceptedConnection {
+        AcceptedConnection(client: client, epoch: epoch)
+    }
+
+    @Test("pages contain each client's latest connection, and an echo adds nothing")
+    func pages() {
+        var log = ConnectionLog()
+        let all = [self.connection(1, 10), self.connection(2, 20), self.connection(1, 30), self.connection(3, 40)]
+        for connection in all + all { log.note(connection, nowSeconds: 0) }
+        let first = ConnectionPage(connections: [all[1], all[2]], serial: 3)
+        let second = ConnectionPage(connections: [all[3]], serial: 4)
+        #expect(log.page(after: 0, countMax: 2) == first)
+        #expect(log.page(after: 3, countMax: 2) == second)
+        let old = all[0]
+        let verdicts = [
+            log.isSuperseded(old), log.isSuperseded(all[2]), log.isSuperseded(old, asOf: 3),
+            log.isSuperseded(old, asOf: 2), log.isSuperseded(old, before: 31), log.isSuperseded(old, before: 30),
+        ]
+        #expect(verdicts == [true, false, true, false, true, false])
+    }
+
+    @Test("eviction spares connected clients, and an evicted entry is not learned again")
+    func evicts() {
+        var log = ConnectionLog(capacityMin: 4)
+        for number: UInt64 in 1...5 { log.note(self.connection(number, number), isLocal: number == 1, nowSeconds: 0) }
+        log.note(self.connection(2, 2), nowSeconds: 0)
+        let clients = log.page(after: 0, countMax: 9).connections.map(\.client)
+        #expect(clients == [1, 4, 5])
+    }
+
+    @Test("a connection waits for a will in transit, and only one that outlives it keeps its will")
+    func registry() {
+        let registry = WillRegistry()
+        let old = self.connection(1, 10)
+        let next = self.connection(1, 20)
+        let verdicts = [
+            registry.admit(MessageID(willOf: old), isOwn: true, nowSeconds: 0),
+            registry.accept(next, nowSeconds: 0), registry.accept(next, nowSeconds: 0),
+            registry.admit(registry.close(old, lastReadSeconds: 5), isOwn: true, nowSeconds: 9),
+            registry.admit(registry.close(old, lastReadSeconds: 6), isOwn: true, nowSeconds: 9),
+        ]
+        #expect(verdicts == [true, false, true, false, true])
+        #expect(registry.epoch(for: old) == 22)
+    }
+
+    @Test("a will keeps its identity in records and images, except for an earlier release")
+    func image() throws {
+        var will = try StoredWill(Will(topic: "w", payload: [1]))
+        will.id = MessageID(willOf: self.connection(.max, 7))
+        will.stampFloor = 8
+        var state = SessionState()
+        state.absence = Absence(endsAt: nil, will: will, willDueAt: 0)
+        state.mergeEpoch = 9
+        func moved(_ version: UInt8) -> SessionState? {
+            let image = SessionImage.encode(state, nowMilliseconds: 0, version: version)
+            return SessionImage.decode(image, subscribed: SessionState(), nowMilliseconds: 0)
+        }
+        let (old, current) = (moved(2), moved(3))
+        #expect(old?.absence?.will?.id == MessageID.absent)
+        #expect(current?.absence?.will?.id == will.id)
+        #expect(current?.absence?.will?.stampFloor == 8)
+        #expect(current?.mergeEpoch == 9)
+    }
+
+    @Test("ledgers distinguish clients, connections and presumed wills within one stream")
+    func ledgerKeys() {
+        let connections = [self.connection(1, 1), self.connection(1, 1), self.connection(1, 2), self.connection(2, 1)]
+        var ids = connections.map { MessageID(willOf: $0) }
+        ids[0].markPresumed()
+        var keys: Set<MessageID> = []
+        withMessage(topic: "w", payload: "gone") { (message: MessageView) -> Void in
+            var log = OutboundLog()
+            log.append(message, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0)
+            var will = message
+            for id in ids {
+                will.id = id
+                keys.insert(MessageID(of: will, log.entry(0), shares: ShareNumbers()))
+            }
+        }
+        let streams = Set(keys.map(\.stream))
+        #expect(keys.count == 4)
+        #expect(streams.count == 1)
+        #expect(ids[0].connection == ids[1].connection)
+    }
+}
