@@ -105,7 +105,7 @@ extension Delivery {
         }
         if message.id.isWill, self.shared.reconciliation.isRecording.load(ordering: .relaxed) {
             // Both a primary and its replica may publish the will, so even a clean session needs a ledger.
-            session.state.updateLedger { _ in }
+            self.shard.reconciler.histories.startLedger(of: session)
         }
         let size = message.payload.count
         guard self.shard.hasRoom(for: size, in: session) || self.shard.makeRoom(for: size, in: session) else { return }
