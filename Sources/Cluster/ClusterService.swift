@@ -199,6 +199,7 @@ package final class ClusterService: Sendable {
         hub.observer = takeover
         failover.observer = takeover
         failover.broker = broker
+        failover.onStart(of: broker)
         failover.isMerging = { [weak takeover] in takeover?.isMerging ?? false }
         host.onFirstPeer = { [unowned hub] in
             hub.ownTableChanged(broker.observe(routes).map(TableChange.init))

@@ -114,9 +114,6 @@ class Journey:
     def change(self, sides, act=lambda: None):
         print(f"{time.monotonic():.3f}: {({node.name: side for node, side in sides.items()})}")
         self.world.change(self._actors, sides, act)
-        if any(sides.values()):
-            for publisher in self._publishers:
-                publisher.on_partition()
 
     def figures(self):
         received, refusals = sum(subscriber.count for subscriber in self._subscribers), sum(a.refusals for a in self._actors)

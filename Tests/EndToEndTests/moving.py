@@ -4,7 +4,7 @@ What is checked, of all that was acknowledged with PUBACK or PUBREC, at every su
 
 1. It is received, whatever happened to the cluster meanwhile.
 2. At QoS 2 it is received once, unless its publisher's node was killed before it had answered. At QoS 1 it is received again
-   only if its publisher or its subscriber had left it unacknowledged, or it was in flight when a partition began.
+   only if its publisher or its subscriber had left it unacknowledged.
 3. What one publisher sends at one QoS to one topic comes in that order. Excepted is what it sent at two nodes, if some of it
    was unacknowledged when it moved, or a node was out of reach: then each of the two may have something that waits.
 
@@ -188,10 +188,6 @@ class Publisher(Traveller):
         super().on_change()
         if self.is_in_doubt or self.world.side(self.home) is None:
             self.on_new_session()
-
-    def on_partition(self):
-        """An isolated node may have delivered these before replicating them, and the adopted session receives them too."""
-        self.repeated.update([number for number, qos, *_ in list(self._waiting.values()) if qos == 1])
 
     def visit(self, flow, leaves):
         is_calm = self.world.is_whole and time.monotonic() - self.world.changed_at > 2

@@ -77,15 +77,11 @@ def test_messages_completed_while_a_node_was_frozen_are_not_repeated_when_it_res
 
 
 @pytest.mark.full
-def test_a_stale_replica_releases_a_packet_identifier_before_reusing_it(cluster, network, tmp_path):
-    primary, replica = nodes = Hosts(cluster, network, tmp_path).start(2)
+@pytest.mark.parametrize("restart", [None, "kill"])
+def test_a_stale_replica_releases_a_packet_identifier_before_reusing_it(cluster, network, tmp_path, restart):
+    hosts = Hosts(cluster, network, tmp_path)
+    primary, replica = nodes = hosts.start(2)
     with Consumer(primary, "meter", is_new=True) as consumer:
-        # Advance the primary to the packet identifier at which a promoted replica starts. Each marker uses one too.
-        for _ in range(32):
-            send(primary, "filler", range(511), qos=1)
-            consumer.expect([primary], filler=range(511))
-        # The SUBACK waits until the preceding acknowledgements are replicated.
-        consumer.subscribe("unused", 1)
         replica.pause()
         wait_for_state(primary, replica.name, "dead")
         until(lambda: not in_step(primary), "the primary has stopped replicating")
@@ -97,10 +93,18 @@ def test_a_stale_replica_releases_a_packet_identifier_before_reusing_it(cluster,
     primary.pause()
     replica.process.send_signal(signal.SIGCONT)
     wait_for_state(replica, primary.name, "dead")
+    if restart:
+        with Consumer(replica, "meter") as consumer:
+            # The SUBACK waits until the session is stored as no longer provisional.
+            consumer.subscribe("unused", 1)
+        wait_for_sessions([replica], offline=1)
+        hosts.restart(replica, restart)
     with Consumer(replica, "meter") as consumer:
-        consumer.unreleased.add(held.identifier)
+        # The replica starts at a random identifier, so the client behaves as if it held them all.
+        consumer.unreleased.update(range(1, 65_536))
         send(replica, "second", range(5))
         consumer.expect([replica], second=range(5))
+        consumer.unreleased &= {held.identifier}
         primary.process.send_signal(signal.SIGCONT)
         wait_for_merge(nodes, offline=0)
         consumer.expect(nodes)

@@ -62,6 +62,19 @@ final class FailoverCoordinator {
 
     // MARK: Events
 
+    /// Members from before a restart count as absent until they are linked.
+    func onStart(of broker: Broker) {
+        self.core.hasHadReplica = broker.hasHadCopies
+        self.onAbsences(broker.keptMembers.map { AbsentMember(name: $0.name, ageSeconds: 0, hasLeft: $0.hasLeft) })
+    }
+
+    func onAbsences(_ members: [AbsentMember]) {
+        let hub: LinkHub = self.hub
+        let absent: [AbsentMember] = members.filter { $0.name != hub.configuration.name && hub.peers[$0.name] == nil }
+        self.core.learn(absent, now: hub.loop.now)
+        self.updateCondition()
+    }
+
     func onLinkUp(_ name: String, version: UInt8) {
         guard !self.isStandIn(name) else { return }
         self.core.onLinked(name, version: version)
@@ -91,7 +104,8 @@ final class FailoverCoordinator {
     /// sessions must therefore be merged before any postponed will is released.
     func onProvenDead(_ node: NodeID, hasLeft: Bool = false) {
         guard !self.isStandIn(node.name) else { return }
-        self.core.onEnded(node.name, mayRestart: !hasLeft)
+        self.core.onEnded(node.name, mayRestart: true)
+        if hasLeft { self.core.onLeft(node.name, now: self.hub.loop.now) }
         self.provenDeaths[node.epoch] = self.hub.loop.now + Self.mergePatience
     }
 
@@ -107,7 +121,23 @@ final class FailoverCoordinator {
     /// Makes sessions keep ledgers. Call it before anything is acknowledged that a second copy might lack.
     func onDisturbance() {
         self.core.onDisturbance(now: self.hub.loop.now)
-        self.broker?.setClusterCondition(isHealthy: false, hasUnreachableMembers: self.hasSilentMembers)
+        self.updateCondition()
+    }
+
+    /// Call it before clients are accepted, and then regularly.
+    func checkReplication(now: NIODeadline) {
+        if let status = self.replication() {
+            self.core.onReplication(isInSync: status.backups.contains(where: \.isInStep), now: now)
+        }
+    }
+
+    /// Tells the broker whether sessions may have second copies.
+    func updateCondition() {
+        self.broker?.setClusterCondition(
+            isHealthy: self.core.isHealthy(at: self.hub.loop.now),
+            hasUnreachableMembers: self.hasSilentMembers,
+            retainsHistory: self.core.retainsHistory
+        )
     }
 
     func onHeartbeat(now: NIODeadline) {
@@ -120,10 +150,12 @@ final class FailoverCoordinator {
             self.provenDeaths[epoch] = nil
             self.broker?.onProvenDead(bootEpoch: epoch)
         }
-        if self.lacksBackup() { self.core.onDisturbance(now: now) }
+        self.checkReplication(now: now)
+        let broken: [LinkPeer] = self.hub.peers.values.filter { $0.outgoing.connects > 0 && $0.outgoing.phase != .up }
+        self.core.onBrokenLinks(Set(broken.map(\.name)), now: now)
         self.core.onTime(now, isSettled: self.hub.peers.values.allSatisfy(\.isInStep) && !self.isMerging())
         let isHealthy: Bool = self.core.isHealthy(at: now)
-        self.broker?.setClusterCondition(isHealthy: isHealthy, hasUnreachableMembers: self.hasSilentMembers)
+        self.updateCondition()
         guard now >= self.nextSweep else { return }
         self.nextSweep = now + FailoverCore.recoveryTime
         self.broker?.sweepLedgers(isHealthy: isHealthy)

@@ -163,6 +163,8 @@ final class Succession {
         }
         self.tellOfBackups(peer)
         self.announceReplicas(to: peer)
+        let absent: [AbsentMember] = self.failover.core.absentMembers(at: self.hub.loop.now)
+        if !absent.isEmpty, self.hub.hasIdentities(peer) { self.send(.absences(absent), to: peer) }
         // The peer will never hear of a stand-in that is just ending, so it must hear that its sessions have moved.
         var successors = self.failover.core.successors
         for (owner, opened) in self.opened

@@ -18,6 +18,8 @@ extension ClusterService {
     ///   - timeout: after this, the sessions that are left stay here.
     /// - Returns: how many were offered, and how many sessions are left.
     package func giveSessionsAway(to peers: Set<String>, within timeout: TimeAmount) async -> (all: Int, left: Int) {
+        // Sessions that stay here may outlive this process both on its disk and in its replica.
+        self.loop.execute { self.state.value.failover.onDisturbance() }
         let end = self.broker.linkLoop.now + timeout
         var offers = [OfferedSession: Int](minimumCapacity: self.broker.sessionCount)
         var count = self.broker.sessionCount

@@ -103,6 +103,8 @@ extension ClusterService.Links {
             return broker.setStorageCopies(writer, epoch: configuration.bootEpoch)
         }
         if !replicas.isAutomatic || broker.hasHadCopies || !found.isEmpty { shell.begin() }
+        self.failover.checkReplication(now: hub.loop.now)
+        self.failover.updateCondition()
     }
 
     /// Other nodes need not wait for this one any more, and its own backups stay until the end.
@@ -117,6 +119,7 @@ extension ClusterService.Links {
         status.copies = self.failover.keeper?.status ?? []
         status.standIns = self.failover.succession?.status ?? []
         status.unsafeBacklog = self.failover.unsafeBacklogMessages
+        status.ledgerOverflows = self.failover.broker?.ledgerOverflowCount ?? 0
         status.unsafeAnswers +=
             self.failover.backlogs.unsafeTotal + (self.failover.succession?.unsafeMessages ?? 0)
         return status

@@ -59,6 +59,8 @@ package struct ReplicaStatus: Sendable, Equatable {
     package var unsafeBacklog: Int = 0
     /// Messages acknowledged while only some of the configured replicas were in sync.
     package var underReplicated: UInt64 = 0
+    /// How often a session's history of acknowledged messages was truncated.
+    package var ledgerOverflows: UInt64 = 0
 
     package init() {}
 }

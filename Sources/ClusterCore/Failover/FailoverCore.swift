@@ -17,7 +17,7 @@ package struct FailoverCore: Sendable {
 
     /// How many completed failovers are remembered.
     private static let successorsMax: Int = 1_000
-    /// How long a failed member is expected to return with copies of sessions.
+    /// How long an absent member is expected to return with copies of sessions.
     private static let absenceMax: TimeAmount = .hours(24)
     /// How long the cluster must be undisturbed to count as healthy. Sessions are merged within this time.
     package static let recoveryTime: TimeAmount = .minutes(1)
@@ -36,7 +36,11 @@ package struct FailoverCore: Sendable {
     package var heldReplicas: [String: [NodeID]] = [:]
     /// Members that speak a link version without message identities.
     private var legacyMembers: Set<String> = []
-    private var absentSince: [String: NIODeadline] = [:]
+    /// Members that have failed or left, and until when they are expected to return.
+    private var absences: [String: (until: NIODeadline, hasLeft: Bool)] = [:]
+    /// Another node may have a replica of this one, from this process or an earlier one.
+    package var hasHadReplica: Bool = false
+    private var brokenLinks: Set<String> = []
     private var disturbedUntil: NIODeadline = .distantPast
 
     package init() {}
@@ -121,7 +125,7 @@ package struct FailoverCore: Sendable {
     package var adoptsEarly: Bool { self.legacyMembers.isEmpty }
 
     package mutating func onLinked(_ name: String, version: UInt8) {
-        self.absentSince[name] = nil
+        self.absences[name] = nil
         if version < LinkProtocol.identitiesSince {
             self.legacyMembers.insert(name)
         } else {
@@ -131,15 +135,46 @@ package struct FailoverCore: Sendable {
 
     package mutating func onAbsent(_ name: String, now: NIODeadline) {
         self.heldReplicas[name] = nil
-        self.absentSince[name] = now
+        self.absences[name] = (until: now + Self.absenceMax, hasLeft: false)
     }
+
+    package mutating func onLeft(_ name: String, now: NIODeadline) {
+        self.absences[name] = (until: now + Self.absenceMax, hasLeft: true)
+    }
+
+    /// Adds absences that this process has not witnessed. Those that it already knows are unchanged.
+    package mutating func learn(_ members: [AbsentMember], now: NIODeadline) {
+        for member in members where self.absences[member.name] == nil && self.absences.count < AbsentMember.countMax {
+            let remaining: TimeAmount = Self.absenceMax - TimeAmount.seconds(Int64(member.ageSeconds))
+            guard remaining > .zero else { continue }
+            self.absences[member.name] = (until: now + remaining, hasLeft: member.hasLeft)
+            if !member.hasLeft { self.onDisturbance(now: now) }
+        }
+    }
+
+    /// The most recent absences. Their ages are rounded up, so that passing them on does not prolong them.
+    package func absentMembers(at now: NIODeadline) -> [AbsentMember] {
+        var members: [AbsentMember] = []
+        for (name, absence) in self.absences where absence.until > now {
+            let remaining: TimeAmount = absence.until - now
+            let age: Int64 = Self.absenceMax.nanoseconds - remaining.nanoseconds
+            let seconds: Int64 = (age + 999_999_999) / 1_000_000_000
+            members.append(AbsentMember(name: name, ageSeconds: UInt32(clamping: seconds), hasLeft: absence.hasLeft))
+        }
+        members.sort { ($0.ageSeconds, $0.name) < ($1.ageSeconds, $1.name) }
+        return Array(members.prefix(AbsentMember.countMax))
+    }
+
+    /// Whether stored histories are still needed. A member that has left receives no new messages, so the cluster can be
+    /// healthy without it, but it may return with old ones.
+    package var retainsHistory: Bool { !self.absences.isEmpty }
 
     /// The member's process will not return.
     ///
     /// - Parameter mayRestart: it may restart with copies of sessions.
     package mutating func onEnded(_ name: String, mayRestart: Bool) {
         self.legacyMembers.remove(name)
-        if !mayRestart { self.absentSince[name] = nil }
+        if !mayRestart { self.absences[name] = nil }
     }
 
     // MARK: Health
@@ -149,10 +184,25 @@ package struct FailoverCore: Sendable {
         self.disturbedUntil = now + Self.recoveryTime
     }
 
+    /// A node that has never had a replica cannot have a stale one, so a fresh start is no disturbance.
+    package mutating func onReplication(isInSync: Bool, now: NIODeadline) {
+        if isInSync {
+            self.hasHadReplica = true
+        } else if self.hasHadReplica {
+            self.onDisturbance(now: now)
+        }
+    }
+
+    /// Call it at every heartbeat. A peer whose link stays down may declare this node dead without its knowledge.
+    package mutating func onBrokenLinks(_ peers: Set<String>, now: NIODeadline) {
+        if !peers.isDisjoint(with: self.brokenLinks) { self.onDisturbance(now: now) }
+        self.brokenLinks = peers
+    }
+
     /// - Parameter isSettled: all links and replicas are in sync, and no session is waiting to be merged.
     package mutating func onTime(_ now: NIODeadline, isSettled: Bool) {
-        self.absentSince = self.absentSince.filter { now - $0.value < Self.absenceMax }
-        let isFailingOver: Bool = !self.absentSince.isEmpty || !self.openCopies.isEmpty
+        self.absences = self.absences.filter { $0.value.until > now }
+        let isFailingOver: Bool = self.absences.values.contains(where: { !$0.hasLeft }) || !self.openCopies.isEmpty
         if isFailingOver || !isSettled && !self.isHealthy(at: now) { self.onDisturbance(now: now) }
     }
 

@@ -47,6 +47,8 @@ package struct ReplicasSection: StatusSection {
     package var unsafeBacklog: Int?
     /// Messages acknowledged while only some of the configured replicas were in sync. Earlier releases omit it.
     package var underReplicated: UInt64?
+    /// How often a session's history of acknowledged messages was truncated. Earlier releases omit it.
+    package var ledgerOverflows: UInt64?
 
     package enum CodingKeys: String, CodingKey {
         case wanted, batch, backups, copies
@@ -55,6 +57,7 @@ package struct ReplicasSection: StatusSection {
         case aloneSeconds = "alone_seconds"
         case unsafeBacklog = "unsafe_backlog"
         case underReplicated = "under_replicated"
+        case ledgerOverflows = "ledger_overflows"
     }
 
     package var text: String {
@@ -96,7 +99,8 @@ extension ReplicasSection {
             unsafeMessages: status.unsafeAnswers,
             aloneSeconds: status.aloneSeconds,
             unsafeBacklog: status.unsafeBacklog,
-            underReplicated: status.underReplicated
+            underReplicated: status.underReplicated,
+            ledgerOverflows: status.ledgerOverflows
         )
     }
 
@@ -109,6 +113,7 @@ extension ReplicasSection {
             ("replicas/unsafe", Int(clamping: status.unsafeAnswers)),
             ("replicas/alone-seconds", Int(clamping: status.aloneSeconds)),
             ("replicas/under-replicated", Int(clamping: status.underReplicated)),
+            ("replicas/ledger-overflows", Int(clamping: status.ledgerOverflows)),
             ("replicas/unsafe-backlog", status.unsafeBacklog),
         ]
     }

@@ -298,7 +298,9 @@ extension Connection {
         guard let session = self.session else { return }
         self.shard.noteAcknowledged(session, ack.kind, ack.packetID, ack.reason)
         if session.state.ledger != nil || self.shard.shared.reconciliation.isRecording.load(ordering: .relaxed) {
-            self.shard.reconciler.onAcknowledgement(ack.kind, ack.packetID, of: session)
+            self.shard.reconciler.histories.onAcknowledgement(ack.kind, ack.packetID, of: session)
+        } else if session.state.storedNumber != 0, self.shard.shared.reconciliation.isEnabled.load(ordering: .relaxed) {
+            self.shard.rememberAcknowledgement(ack.kind, ack.packetID, of: session)
         }
         switch ack.kind {
         case .pubAck:

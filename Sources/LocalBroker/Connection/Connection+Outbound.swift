@@ -175,14 +175,17 @@ extension Connection {
     ///
     /// - Returns: false if the client has this message already, or another entry is delivering it.
     private func passesLedger(_ message: MessageView, _ entry: OutboundLog.Entry, isDuplicate: Bool) -> Bool {
-        guard let session = self.session, let ledger = session.state.ledger, entry.qos != .atMostOnce else {
-            return true
+        guard let session = self.session, let releasesFirst = session.state.ledger?.releasesFirst,
+            entry.qos != .atMostOnce
+        else { return true }
+        var isNew: Bool = true
+        if message.id.isPresent {
+            let id: MessageID = MessageID(of: message, entry, shares: session.state.shares)
+            isNew = session.state.history?.all.contains(id) != true && session.deliveriesInFlight.insert(id).inserted
         }
-        let id: MessageID = MessageID(of: message, entry, shares: session.state.shares)
-        let isNew: Bool =
-            !message.id.isPresent || !ledger.delivered.contains(id) && session.deliveriesInFlight.insert(id).inserted
-        let mayHaveBeenSent: Bool = isDuplicate || ledger.mayHaveSent(entry.packetID)
-        if entry.qos == .exactlyOnce, isNew ? ledger.releasesFirst && !mayHaveBeenSent : mayHaveBeenSent {
+        guard entry.qos == .exactlyOnce else { return isNew }
+        let mayHaveBeenSent: Bool = isDuplicate || session.state.ledger?.mayHaveSent(entry.packetID) == true
+        if isNew ? releasesFirst && !mayHaveBeenSent : mayHaveBeenSent {
             self.freePacketID(entry.packetID)
         }
         return isNew

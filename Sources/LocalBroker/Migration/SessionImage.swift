@@ -18,6 +18,7 @@ import Protocol
 ///                          count u32, { packet identifier u16, batch u64, copied u8 }
 ///                 count u32, { packet identifier u16 }                     PUBREL is owed, without a message
 ///                 ledger u8, if 1: `SessionLedger`; provisional u8, if 1: `ProvisionalSession`
+///                 `NumberRuns`                                             the history, which may be empty
 /// filter, key     length u16, bytes
 /// ```
 ///
@@ -83,6 +84,8 @@ enum SessionImage {
         state.ledger?.encode(into: &buffer)
         buffer.writeInteger(state.provisional == nil ? 0 : 1 as UInt8)
         state.provisional?.encode(into: &buffer)
+        let history: NumberRuns = state.history?.all ?? NumberRuns()
+        history.encode(into: &buffer)
         return buffer
     }
 
@@ -209,6 +212,8 @@ enum SessionImage {
         if hasLedger { state.ledger = SessionLedger.decode(&bytes) }
         guard hasLedger == (state.ledger != nil), let isProvisional = bytes.readFlag() else { return false }
         if isProvisional { state.provisional = ProvisionalSession.decode(&bytes) }
+        guard let history = NumberRuns.decode(&bytes) else { return false }
+        if !history.isEmpty { state.history = DeliveryHistory(history) }
         return isProvisional == (state.provisional != nil)
     }
 

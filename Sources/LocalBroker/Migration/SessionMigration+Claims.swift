@@ -213,6 +213,7 @@ extension SessionMigration {
 
     /// Merges the same client's state from another node into a session.
     private func unite(_ state: SessionState, into session: Session, tail: NumberRuns = NumberRuns()) {
+        self.shard.reconciler.histories.willMerge(state, into: session)
         let messages: OutboundLog = session.state.unite(state, tail: tail)
         session.mayBeReplaying = true
         session.connection?.sendOwedReleases()

@@ -8,6 +8,10 @@ final class ReconciliationState: Sendable {
     /// Any persistent session may have a second copy, so all of them keep ledgers.
     let isRecording: Atomic<Bool> = Atomic(false)
     let hasUnreachableMembers: Atomic<Bool> = Atomic(false)
+    /// A member that has left may return with old copies of sessions, so stored histories must not expire.
+    let retainsHistory: Atomic<Bool> = Atomic(false)
+    /// How often a history has exceeded its size limit and forgotten acknowledgements.
+    let overflows: Atomic<UInt64> = Atomic(0)
     /// How many postponed wills were published because their clients reconnected.
     let releasedWills: Atomic<UInt64> = Atomic(0)
     let originals: Mutex<OriginalSessions> = Mutex(OriginalSessions())
@@ -20,11 +24,17 @@ extension Broker {
         self.shared.reconciliation.isEnabled.store(true, ordering: .relaxed)
     }
 
-    package func setClusterCondition(isHealthy: Bool, hasUnreachableMembers: Bool) {
+    package func setClusterCondition(isHealthy: Bool, hasUnreachableMembers: Bool, retainsHistory: Bool) {
         let state: ReconciliationState = self.shared.reconciliation
-        state.isRecording.store(!isHealthy && state.isEnabled.load(ordering: .relaxed), ordering: .relaxed)
         state.hasUnreachableMembers.store(hasUnreachableMembers, ordering: .relaxed)
+        state.retainsHistory.store(retainsHistory, ordering: .relaxed)
+        let isRecording: Bool = !isHealthy && state.isEnabled.load(ordering: .relaxed)
+        let wasRecording: Bool = state.isRecording.exchange(isRecording, ordering: .relaxed)
+        guard isRecording, !wasRecording else { return }
+        for mailbox in self.shared.mailboxes { mailbox.post(.command { $0.reconciler.histories.beginRecording() }) }
     }
+
+    package var ledgerOverflowCount: UInt64 { self.shared.reconciliation.overflows.load(ordering: .relaxed) }
 
     /// Frees what was recorded for merges that can no longer happen.
     ///

@@ -4,11 +4,16 @@ import NIOCore
 struct NumberRuns: Equatable, Sendable {
     /// 512 KiB of runs.
     static let runsMax: Int = 32_768
+    /// A stream takes as much memory as this many runs.
+    static let streamWeight: Int = 6
 
     private var streams: [UInt64: [ClosedRange<UInt64>]] = [:]
     private(set) var runCount: Int = 0
 
     var isEmpty: Bool { self.streams.isEmpty }
+
+    /// The memory in use, in units of one run.
+    var weight: Int { self.runCount + Self.streamWeight * self.streams.count }
 
     func contains(_ number: UInt64, in stream: UInt64) -> Bool {
         guard let runs = self.streams[stream] else { return false }
@@ -18,6 +23,13 @@ struct NumberRuns: Equatable, Sendable {
 
     mutating func insert(_ number: UInt64, in stream: UInt64) {
         self.runCount += Self.insert(number...number, into: &self.streams[stream, default: []])
+    }
+
+    /// Faster than `formUnion` for a few runs that mostly follow the existing ones.
+    mutating func insert(contentsOf other: NumberRuns) {
+        for (stream, runs) in other.streams {
+            for run in runs { self.runCount += Self.insert(run, into: &self.streams[stream, default: []]) }
+        }
     }
 
     mutating func formUnion(_ other: NumberRuns) {
@@ -32,13 +44,53 @@ struct NumberRuns: Equatable, Sendable {
 
     /// Forgets the middle half of each stream if there are too many runs. The oldest numbers are those in a stale replica
     /// and the newest are those in a backlog, so both ends are more useful.
-    mutating func trim(toAbout limit: Int) {
-        guard self.runCount > limit + 4 * self.streams.count else { return }
+    ///
+    /// - Returns: whether any numbers were forgotten.
+    @discardableResult
+    mutating func trim(toAbout limit: Int) -> Bool {
+        guard self.runCount > limit + 4 * self.streams.count else { return false }
         for (stream, runs) in self.streams where runs.count >= 4 {
             let kept: Int = runs.count / 4
             self.streams[stream] = Array(runs.prefix(kept)) + runs.suffix(kept)
             self.runCount -= runs.count - 2 * kept
         }
+        return true
+    }
+
+    /// If there are too many streams, forgets those with the fewest numbers until a quarter of the limit is free.
+    ///
+    /// - Returns: whether any numbers were forgotten.
+    mutating func limitStreams(to limit: Int, keeping kept: UInt64?) -> Bool {
+        guard self.streams.count > limit else { return false }
+        var sizes: [(UInt64, UInt64)] = []
+        for (stream, runs) in self.streams where stream != kept {
+            var size: UInt64 = UInt64(runs.count)
+            for run in runs { size &+= run.upperBound - run.lowerBound }
+            sizes.append((size, stream))
+        }
+        sizes.sort { $0 < $1 }
+        let excess: Int = self.streams.count - limit + limit / 4
+        for (_, stream) in sizes.prefix(excess) {
+            let removed: Int = self.streams.removeValue(forKey: stream)?.count ?? 0
+            self.runCount -= removed
+        }
+        return true
+    }
+
+    /// Divides the set into parts of at most `limit` runs, in ascending order.
+    func split(runs limit: Int) -> [NumberRuns] {
+        guard self.runCount > limit else { return self.isEmpty ? [] : [self] }
+        var parts: [NumberRuns] = []
+        var part: NumberRuns = NumberRuns()
+        for (stream, runs) in self.streams.sorted(by: { $0.key < $1.key }) {
+            for run in runs {
+                if part.runCount == limit { parts.append(exchange(&part, with: NumberRuns())) }
+                part.streams[stream, default: []].append(run)
+                part.runCount += 1
+            }
+        }
+        parts.append(part)
+        return parts
     }
 
     /// - Returns: the change in the number of runs.

@@ -15,13 +15,13 @@ struct SessionHome: Hashable, Sendable {
 
 /// What happened to a session while another node may have a second copy of it. Merging the copies relies on this.
 ///
-/// An acknowledgement stays true at every node, so ledgers merge by union, and forgetting one can only cause duplicates.
+/// While a session has a ledger, acknowledgements are added to its `DeliveryHistory`, which is checked before each send.
 struct SessionLedger: Sendable {
     private static let homesMax: Int = 32
     private static let unsubscribedMax: Int = 256
 
-    /// The deliveries that the client has acknowledged.
-    var delivered: NumberRuns = NumberRuns()
+    /// The acknowledged deliveries of messages without identities. Never stored, because they can match other messages.
+    var unidentified: NumberRuns = NumberRuns()
     /// The places that the session has migrated or been loaded from.
     private(set) var homes: [SessionHome] = []
     private(set) var unsubscribed: Set<FilterKey> = []
@@ -65,7 +65,7 @@ struct SessionLedger: Sendable {
 
     /// Adds the ledger of an older copy. Its unsubscriptions do not count against the newer one.
     mutating func merge(_ other: SessionLedger) {
-        self.delivered.formUnion(other.delivered)
+        self.unidentified.formUnion(other.unidentified)
         for home in other.homes { self.addHome(home) }
         self.isRestored = self.isRestored || other.isRestored
     }
@@ -81,7 +81,7 @@ struct SessionLedger: Sendable {
             buffer.writeInteger(UInt16(filter.bytes.count))
             buffer.writeBytes(filter.bytes)
         }
-        self.delivered.encode(into: &buffer)
+        self.unidentified.encode(into: &buffer)
     }
 
     /// Returns nil if the bytes are malformed.
@@ -106,8 +106,8 @@ struct SessionLedger: Sendable {
             else { return nil }
             ledger.addUnsubscribed(FilterKey(filter))
         }
-        guard let delivered = NumberRuns.decode(&buffer) else { return nil }
-        ledger.delivered = delivered
+        guard let unidentified = NumberRuns.decode(&buffer) else { return nil }
+        ledger.unidentified = unidentified
         return ledger
     }
 }

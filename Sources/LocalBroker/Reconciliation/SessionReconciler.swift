@@ -7,17 +7,16 @@ import Synchronization
 ///
 /// Owned by the shard's event loop.
 final class SessionReconciler {
-    /// 32 MiB for all ledgers of a node.
-    private static let nodeRunsMax: Int = 2 << 20
-
+    let histories: HistoryRecorder
     private unowned let shard: Shard
     private let shared: ReconciliationState
-    /// The size of this shard's ledgers. Sessions that leave are subtracted at the next sweep.
-    private var runCount: Int = 0
+    private var offsets: PacketIDOffsets
 
     init(_ shard: Shard) {
         self.shard = shard
         self.shared = shard.shared.reconciliation
+        self.histories = HistoryRecorder(shard)
+        self.offsets = PacketIDOffsets(seed: shard.shared.firstStream + UInt64(shard.index))
     }
 
     private var isEnabled: Bool { self.shared.isEnabled.load(ordering: .relaxed) }
@@ -38,45 +37,32 @@ final class SessionReconciler {
 
     // MARK: Ledgers
 
-    /// Records an acknowledgement before the queue processes it. PUBCOMP counts too, as recording may begin after PUBREC.
-    func onAcknowledgement(_ kind: AckKind, _ packetID: UInt16, of session: Session) {
-        guard self.isEnabled else {
-            session.state.ledger = nil
-            return
+    /// The session was loaded from storage or a replica. Neither has the identifiers that its client may still hold.
+    func onLoaded(_ session: Session) {
+        guard session.state.ledger != nil else { return }
+        if session.state.history != nil { session.state.ledger?.releasesFirst = true }
+        self.histories.update(session)
+        // A gap within a queue would widen `mayHaveSent` at the next load, and so suppress protective PUBRELs.
+        guard session.state.log.isEmpty, session.state.log.tail.count == 0 else { return }
+        if self.shard.shared.configuration.standsIn != nil {
+            session.state.log.lastPacketID &+= self.offsets.forPromotedSession()
+        } else {
+            session.state.log.lastPacketID = self.offsets.forRestartedSession()
         }
-        guard session.state.ledger != nil || session.state.expirySeconds > 0,
-            let index = session.state.log.find(packetID)
-        else { return }
-        let entry: OutboundLog.Entry = session.state.log.entries[index]
-        switch (kind, entry.state) {
-        case (.pubAck, .awaitingAck), (.pubRec, .awaitingReceived), (.pubComp, .awaitingComplete): break
-        default: return
-        }
-        var id: MessageID?
-        session.state.log.withBytes(of: entry) { record in
-            id = MessageRecord.read(record).map { MessageID(of: $0, entry, shares: session.state.shares) }
-        }
-        guard let id else { return }
-        session.deliveriesInFlight.remove(id)
-        var ledger: SessionLedger = session.state.ledger.take() ?? SessionLedger()
-        self.runCount -= ledger.delivered.runCount
-        ledger.delivered.insert(id)
-        ledger.delivered.trim(toAbout: self.runsPerSession)
-        self.runCount += ledger.delivered.runCount
-        session.state.ledger = ledger
     }
 
-    /// Once the shard's budget is spent, each session gets an equal share of it.
-    private var runsPerSession: Int {
-        let budget: Int = Self.nodeRunsMax / self.shard.shared.shardCount
-        // A provisional copy can hold a whole queue of messages that the client has received.
-        let limit: Int = max(NumberRuns.runsMax, min(budget, self.shard.shared.configuration.maximumQueuedMessages))
-        guard self.runCount > budget else { return limit }
-        return min(limit, budget / max(1, self.shard.sessions.count))
+    /// A client wanted to resume its session and got a new one. An unreachable node may have the old one.
+    func onNotFound(_ session: Session) {
+        guard self.isEnabled, self.shared.hasUnreachableMembers.load(ordering: .relaxed),
+            session.state.expirySeconds > 0, session.state.log.isEmpty
+        else { return }
+        session.state.log.lastPacketID = self.offsets.forNewSession()
     }
 
     func onUnsubscribed(_ filter: [UInt8], of session: Session) {
-        if self.isEnabled { session.state.updateLedger { $0.addUnsubscribed(FilterKey(filter)) } }
+        guard self.isEnabled else { return }
+        self.histories.startLedger(of: session)
+        session.state.updateLedger { $0.addUnsubscribed(FilterKey(filter)) }
     }
 
     /// The session is about to migrate. This node's replica may outlive the migration.
@@ -89,7 +75,10 @@ final class SessionReconciler {
     /// A client has connected to its existing session.
     func onResumed(_ session: Session) {
         guard self.isEnabled || session.state.provisional != nil else { return }
-        if session.state.provisional != nil || self.shared.hasUnreachableMembers.load(ordering: .relaxed) {
+        let mayBeStale: Bool =
+            session.state.ledger?.isRestored == true && self.shared.isRecording.load(ordering: .relaxed)
+        if mayBeStale || session.state.provisional != nil || self.shared.hasUnreachableMembers.load(ordering: .relaxed)
+        {
             session.state.updateLedger { $0.releasesFirst = true }
         }
         self.deleteMark(of: session)
@@ -99,7 +88,6 @@ final class SessionReconciler {
     /// Drops the ledgers that are no longer needed. That takes two sweeps in a row in a healthy cluster, and every message
     /// that was queued at the first must be finished.
     func sweep(isHealthy: Bool) {
-        self.runCount = 0
         for session in self.shard.sessions.values where session.state.ledger != nil {
             if !isHealthy || session.phase != .present {
                 session.state.ledger?.retiresAfter = nil
@@ -113,8 +101,8 @@ final class SessionReconciler {
                 let last: UInt64 = session.state.log.lastMessage
                 session.state.ledger?.retiresAfter = last
             }
-            self.runCount += session.state.ledger?.delivered.runCount ?? 0
         }
+        self.histories.sweep(isHealthy: isHealthy)
     }
 
     // MARK: Merging

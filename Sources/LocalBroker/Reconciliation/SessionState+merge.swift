@@ -6,7 +6,7 @@ extension SessionState {
     /// How many queued messages may have been sent without storage knowing it.
     private static let possiblySentMax: Int = 1_024
 
-    /// Adds the subscriptions and the ledger of an older copy.
+    /// Adds the subscriptions, ledger and history of an older copy.
     ///
     /// - Parameter tail: the deliveries of this session that are only in storage.
     /// - Returns: the other copy's messages that are neither queued here nor acknowledged. They belong after this queue.
@@ -17,6 +17,7 @@ extension SessionState {
         for packetID in other.owedReleases.all { _ = self.owedReleases.insert(packetID) }
         let isReplica: Bool = other.provisional != nil
         var otherLedger: SessionLedger = other.ledger ?? SessionLedger()
+        var otherHistory: NumberRuns = other.history?.all ?? NumberRuns()
         var messages: OutboundLog = OutboundLog()
         var position: Int = 0
         let obsoleteCount: Int = otherLedger.isSuperseded ? other.provisional?.inheritedCount(in: other.log) ?? 0 : 0
@@ -24,8 +25,8 @@ extension SessionState {
             position += 1
             guard position > obsoleteCount else { return }
             let isComparable: Bool = message.id.isPresent || isReplica
-            let isKnown: Bool =
-                isComparable && (queued[id] != nil || tail.contains(id) || self.ledger?.delivered.contains(id) == true)
+            let isDelivered: Bool = self.hasDelivered(id, hasIdentity: message.id.isPresent)
+            let isKnown: Bool = isComparable && (isDelivered || queued[id] != nil || tail.contains(id))
             if entry.qos == .exactlyOnce, entry.packetID != 0, position <= other.log.inFlight + Self.possiblySentMax {
                 // A release of an identifier that the same message still has here would let the client accept it twice.
                 let mayBeHeld: Bool =
@@ -33,8 +34,11 @@ extension SessionState {
                     ? !isKnown && otherLedger.mayHaveSent(entry.packetID) : !isKnown || queued[id] != entry.packetID
                 if mayBeHeld { _ = self.owedReleases.insert(entry.packetID) }
             }
-            guard entry.state != .awaitingComplete else { return otherLedger.delivered.insert(id) }
-            guard !isKnown, !message.id.isPresent || !otherLedger.delivered.contains(id),
+            guard entry.state != .awaitingComplete else {
+                if message.id.isPresent { otherHistory.insert(id) } else { otherLedger.unidentified.insert(id) }
+                return
+            }
+            guard !isKnown, !message.id.isPresent || !otherHistory.contains(id),
                 !hasUnwanted || entry.share != 0 || self.subscribes(to: message)
             else { return }
             if message.id.isPresent { queued[id] = 0 }
@@ -48,7 +52,11 @@ extension SessionState {
         for (_, filter) in other.shares.all where self.subscriptions[FilterKey(filter)] != nil {
             _ = self.shares.assign(filter)
         }
-        if self.ledger != nil || other.ledger != nil { self.updateLedger { $0.merge(otherLedger) } }
+        let hasHistory: Bool = self.history != nil || other.history != nil
+        guard hasHistory || self.ledger != nil || other.ledger != nil else { return messages }
+        self.updateLedger { $0.merge(otherLedger) }
+        if self.history == nil, !otherHistory.isEmpty { self.history = DeliveryHistory() }
+        self.history?.formUnion(otherHistory)
         return messages
     }
 
@@ -64,6 +72,7 @@ extension SessionState {
         swap(&self.log, &original.log)
         swap(&self.provisional, &original.provisional)
         swap(&self.ledger, &original.ledger)
+        swap(&self.history, &original.history)
     }
 
     /// Prepares a provisional session for a merge. If the other copy descends from the same or a later state of the

@@ -148,6 +148,8 @@ struct SessionState: Sendable {
     var absence: Absence?
     /// Nil unless another node may have a second copy of the session.
     var ledger: SessionLedger?
+    /// Can outlast the ledger, and is then used only for merging.
+    var history: DeliveryHistory?
     var provisional: ProvisionalSession?
 }
 
@@ -177,6 +179,9 @@ final class Session {
     /// How many QoS 1 and 2 messages the client takes at a time.
     var window = 0
     @exclusivity(unchecked) var readable = ReadableTopics.unknown
+    /// The position of its newest entry in the shard's `RecentAcknowledgements`, or 0. Every access is a single load or
+    /// store.
+    @exclusivity(unchecked) var lastAcknowledgement: UInt64 = 0
     @exclusivity(unchecked) var state = SessionState()
 
     // All else.
@@ -223,6 +228,10 @@ final class Session {
     var heldHandOvers: [HandOver] = []
     /// The deliveries that this connection has sent and the client has not acknowledged, while there is a ledger.
     var deliveriesInFlight: Set<MessageID> = []
+    /// How much of the shard's budget for histories it uses.
+    var historyWeight: Int = 0
+    /// The changes to its history are to be stored with the shard's next submission.
+    var isHistoryDirty: Bool = false
     /// The tail is being read.
     var isReadingTail = false
     /// Messages for it that were dropped, if that is still to be told.

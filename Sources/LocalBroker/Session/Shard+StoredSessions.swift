@@ -39,6 +39,7 @@ extension Shard {
         guard session.state.storedNumber != 0 else { return }
         if hasEnded { self.reconciler.onEnded(session, storedAs: session.state.storedNumber) }
         self.reconciler.deleteMark(of: session)
+        self.reconciler.histories.deleteRows(of: session)
         self.storeChanges(of: session)
         for message in session.state.log.storedMessages {
             self.store(.delete(.delivery(session: session.state.storedNumber, message: message)))
@@ -95,6 +96,7 @@ extension Shard {
             session.state.former = standsIn.former.former(of: loaded.state.storedNumber, copied: copied)
             self.delivery.copiedShares?.add(loaded.state, of: loaded.clientID)
         }
+        self.reconciler.onLoaded(session)
         if let endsAt = loaded.endsAt { session.endDue = self.due(at: endsAt) }
         if let (will, dueAt) = loaded.will {
             session.delayedWill = will

@@ -53,6 +53,8 @@ struct ShardJournal {
     var awaitedShards: UInt64 = 0
     /// Arriving sessions that have got messages.
     var arriving: Set<UInt32> = []
+    /// Sessions whose histories have changed since the last submission.
+    var dirtyHistories: [Session] = []
 
     fileprivate var isEmpty: Bool {
         self.entries.isEmpty && self.promise == nil && self.groups.isEmpty && self.reads.isEmpty
@@ -62,6 +64,11 @@ struct ShardJournal {
     /// Whether nothing waits for this tick but answers to clients.
     fileprivate var mayDefer: Bool {
         self.groups.isEmpty && self.reads.isEmpty && self.promise?.afterwards.isEmpty != false
+    }
+
+    /// Adds changes that may overtake deferred deliveries. A tick must have begun.
+    mutating func appendUnordered(_ changes: [JournalEntry]) {
+        self.entries += changes
     }
 
     fileprivate mutating func stopDeferring() {
@@ -113,6 +120,7 @@ extension Shard {
     /// receipt must be stored together or not at all.
     func handInJournal() {
         guard self.delivery.fanOuts.isEmpty, self.journal.arriving.isEmpty else { return }
+        while let session = self.journal.dirtyHistories.popLast() { self.reconciler.histories.store(session) }
         if self.journal.awaitedShards != 0 { self.delivery.postOutboxes() }
         if !self.journal.deferred.isEmpty { self.endDeferringTick() }
         defer { self.journal.isUrgent = false }
@@ -183,7 +191,9 @@ extension Shard {
 
     /// A session moves to another shard. Its changes there must be stored after those made here.
     func leaveStored(_ session: Session, to target: Int) {
-        guard target != self.index, session.state.storedNumber != 0 else { return }
+        guard session.state.storedNumber != 0 else { return }
+        self.reconciler.histories.onHandOver(of: session)
+        guard target != self.index else { return }
         let group = self.addGroup(parts: 2)
         self.shared.mailboxes[target].post(.command { $0.join(group) })
         self.beginTick()
@@ -297,6 +307,7 @@ extension Shard {
     /// Stores messages that came for a session while it was on its way here. They are sent when that is done.
     func storeEarly(_ session: Session) {
         guard session.state.storedNumber != 0 else { return }
+        self.reconciler.histories.update(session)
         if session.isUnstored { self.storeMoved(session) }
         var log = session.state.log
         session.state.log = OutboundLog()

@@ -25,7 +25,7 @@ struct WriteDelay: Sendable {
             case .enqueue(_, let record): self.bytes += record.count
             case .put(.retained(let value)): self.bytes += value.record.count
             case .put(.delivery), .put(.receipt), .put(.setting), .delete(.delivery), .delete(.receipt),
-                .deleteRetained:
+                .delete(.setting), .deleteRetained:
                 break
             // Clients that connect or subscribe are not kept waiting.
             default: return false

@@ -60,10 +60,11 @@ struct ReplicasSectionTests {
         #expect(
             figures.map(\.name) == [
                 "replicas/backups", "replicas/copies", "replicas/stand-ins", "replicas/unsafe",
-                "replicas/alone-seconds", "replicas/under-replicated", "replicas/unsafe-backlog",
+                "replicas/alone-seconds", "replicas/under-replicated", "replicas/ledger-overflows",
+                "replicas/unsafe-backlog",
             ]
         )
-        #expect(figures.map(\.value) == [1, 1, 1, 40, 61, 0, 0])
+        #expect(figures.map(\.value) == [1, 1, 1, 40, 61, 0, 0, 0])
     }
 
     @Test("an unsafe backlog appears in the text and in $SYS")
@@ -95,7 +96,7 @@ struct ReplicasSectionTests {
         #expect(
             Set(fields.keys) == [
                 "wanted", "batch", "backups", "copies", "stand_ins", "unsafe", "alone_seconds", "unsafe_backlog",
-                "under_replicated",
+                "under_replicated", "ledger_overflows",
             ]
         )
         let backup = try #require((fields["backups"] as? [[String: Any]])?.first)

@@ -51,11 +51,12 @@ struct SessionMergeTests {
             var other: SessionState = self.state(all + all)
             var tail = NumberRuns()
             for number in parts[1] { tail.insert(number, in: 1) }
-            for number in parts[2] { own.updateLedger { $0.delivered.insert(number, in: 1) } }
-            for number in parts[3] { other.updateLedger { $0.delivered.insert(number, in: 1) } }
+            for number in parts[2] { own.addToHistory(MessageID(stream: 1, sequence: number)) }
+            for number in parts[3] { other.addToHistory(MessageID(stream: 1, sequence: number)) }
             let added: OutboundLog = own.unite(other, tail: tail)
             #expect(self.sequences(added) == parts[4], "seed \(seed)")
-            let delivered: NumberRuns = own.ledger?.delivered ?? NumberRuns()
+            let delivered: NumberRuns = own.history?.all ?? NumberRuns()
+            #expect(own.ledger != nil)
             let recorded: [UInt64] = all.filter { delivered.contains($0, in: 1) }
             let expected: [UInt64] = (parts[2] + parts[3]).sorted()
             #expect(recorded == expected, "seed \(seed)")
@@ -158,7 +159,8 @@ struct SessionMergeTests {
         ledger.releasesFirst = true
         ledger.addHome(self.home)
         ledger.addUnsubscribed(self.filter)
-        ledger.delivered.insert(4, in: 1)
+        ledger.unidentified.insert(3, in: .max)
+        state.addToHistory(MessageID(stream: 1, sequence: 4))
         state.ledger = ledger
         state.provisional = ProvisionalSession(
             original: self.home,
@@ -183,7 +185,8 @@ struct SessionMergeTests {
         #expect(read.isRestored && read.releasesFirst)
         #expect(read.homes == ledger.homes)
         #expect(read.unsubscribed == ledger.unsubscribed)
-        #expect(read.delivered == ledger.delivered)
+        #expect(read.unidentified == ledger.unidentified)
+        #expect(decoded.history?.all == state.history?.all)
         let packetIDs: [UInt16] = [65_534, 65_535, 1, 2]
         let sent: [UInt16] = packetIDs.filter { read.mayHaveSent($0) }
         #expect(sent == [65_535, 1])

@@ -26,7 +26,8 @@ struct SessionFuzzTarget: FuzzTarget {
         var ledger = SessionLedger(restoring: full.log)
         ledger.addHome(home)
         ledger.addUnsubscribed(FilterKey(Array("b".utf8)))
-        ledger.delivered.insert(4, in: 1)
+        ledger.unidentified.insert(3, in: .max)
+        full.addToHistory(MessageID(stream: 1, sequence: 4))
         full.ledger = ledger
         full.provisional = ProvisionalSession(original: home)
         var log = OutboundLog()
@@ -56,6 +57,7 @@ struct SessionFuzzTarget: FuzzTarget {
         guard let state = SessionImage.decode(image, subscribed: SessionState(), nowMilliseconds: 5, shift: 1_000)
         else { return isAccepted }
         try Self.checkRoundTrip(state)
+        if let history = state.history { try Self.checkRows(history) }
         try Self.deliver(state.log)
         return true
     }
@@ -70,6 +72,16 @@ struct SessionFuzzTarget: FuzzTarget {
         try Self.require(tests.messages(again) == tests.messages(state), "a round trip changes the messages")
         let size = SessionImage.encode(again, nowMilliseconds: 5).readableBytes
         try Self.require(size == image.readableBytes, "a round trip changes the size of the image")
+    }
+
+    private static func checkRows(_ history: DeliveryHistory) throws {
+        var history = history
+        _ = history.limit(runs: 100, streams: 4, keeping: nil)
+        var rows: [HistoryRow] = []
+        for case .put(.setting(let setting)) in history.takeChanges(session: 1, client: 2) {
+            if let row = HistoryRow(setting) { rows.append(row) }
+        }
+        try Self.require(DeliveryHistory(restoring: rows).all == history.all, "storage changes the history")
     }
 
     /// Sends the messages as if the client had reconnected.

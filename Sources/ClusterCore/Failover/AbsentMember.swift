@@ -1,0 +1,17 @@
+/// A member that has failed or left, and may return with copies of sessions.
+package struct AbsentMember: Hashable, Sendable {
+    /// The most that a control message lists.
+    static let countMax: Int = 1_000
+
+    package var name: String
+    /// How long it has been absent.
+    package var ageSeconds: UInt32
+    /// It left gracefully, so no messages are queued for it.
+    package var hasLeft: Bool
+
+    package init(name: String, ageSeconds: UInt32, hasLeft: Bool) {
+        self.name = name
+        self.ageSeconds = ageSeconds
+        self.hasLeft = hasLeft
+    }
+}

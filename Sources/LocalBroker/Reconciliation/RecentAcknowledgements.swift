@@ -1,0 +1,101 @@
+import NIOCore
+import Protocol
+
+/// The latest deliveries that a shard's clients have acknowledged while their sessions had no ledger.
+///
+/// A node notices a network partition only after some seconds, and must then know what was acknowledged in between. To
+/// keep this cheap, all sessions share one ring buffer, in which each entry links to the previous one of its session.
+/// Positions start at 1 and are never reused, so a chain cannot lead to another session's entries.
+struct RecentAcknowledgements: Sendable {
+    private struct Slot: Sendable {
+        var id: MessageID
+        var previous: UInt64
+    }
+
+    /// 768 KiB.
+    static var capacity: UInt64 { 32_768 }
+
+    private var slots: [Slot] = []
+    private var last: UInt64 = 0
+    private var expiredThrough: UInt64 = 0
+    private var lastWhenAged: UInt64 = 0
+
+    /// - Parameter previous: the position of the session's previous entry, or 0.
+    /// - Returns: the position of the new entry.
+    @inline(__always)
+    mutating func append(_ id: MessageID, after previous: UInt64) -> UInt64 {
+        let slot: Slot = Slot(id: id, previous: previous)
+        if self.last < Self.capacity {
+            self.slots.append(slot)
+        } else {
+            self.slots[Int(self.last % Self.capacity)] = slot
+        }
+        self.last &+= 1
+        return self.last
+    }
+
+    /// The entries of a session that have neither expired nor been overwritten, oldest first.
+    func chain(endingAt end: UInt64) -> [MessageID] {
+        var ids: [MessageID] = []
+        var position: UInt64 = end
+        while position > self.expiredThrough, self.last - position < Self.capacity {
+            let slot: Slot = self.slots[Int((position - 1) % Self.capacity)]
+            ids.append(slot.id)
+            position = slot.previous
+        }
+        ids.reverse()
+        return ids
+    }
+
+    /// Expires the entries that were added before the previous call.
+    mutating func age() {
+        self.expiredThrough = self.lastWhenAged
+        self.lastWhenAged = self.last
+    }
+}
+
+extension Shard {
+    /// Remembers an acknowledgement before the queue processes it. In a healthy cluster, this runs for every message to a
+    /// stored session.
+    @inline(__always)
+    func rememberAcknowledgement(_ kind: AckKind, _ packetID: UInt16, of session: Session) {
+        guard kind == .pubAck || kind == .pubRec, let entry = session.state.log.entryAwaiting(kind, packetID) else {
+            return
+        }
+        var id: MessageID = session.state.log.identity(of: entry)
+        guard id.isPresent else { return }
+        if entry.share != 0 {
+            guard let delivery = session.state.delivery(of: entry) else { return }
+            id = delivery.id
+        }
+        session.lastAcknowledgement = self.recentAcknowledgements.append(id, after: session.lastAcknowledgement)
+    }
+}
+
+/// These change nothing, but without `mutating` each call would copy the log.
+extension OutboundLog {
+    /// The message in flight that is waiting for this acknowledgement.
+    @inline(__always)
+    mutating func entryAwaiting(_ kind: AckKind, _ packetID: UInt16) -> Entry? {
+        guard self.inFlight > 0, var entry = self.entries.first else { return nil }
+        if entry.packetID != packetID {
+            guard let index = self.find(packetID) else { return nil }
+            entry = self.entries[index]
+        }
+        switch (kind, entry.state) {
+        case (.pubAck, .awaitingAck), (.pubRec, .awaitingReceived), (.pubComp, .awaitingComplete): return entry
+        default: return nil
+        }
+    }
+
+    @inline(__always)
+    fileprivate mutating func identity(of entry: Entry) -> MessageID {
+        guard entry.hasRecord else { return .absent }
+        let start: Int = Int(entry.offset - self.base)
+        let end: Int = start + Int(entry.length)
+        // The entry is in this log, so its record lies within the buffer.
+        return self.bytes.withUnsafeReadableBytes { (all: UnsafeRawBufferPointer) -> MessageID in
+            MessageRecord.identity(of: UnsafeRawBufferPointer(rebasing: all[start..<end]))
+        }
+    }
+}

@@ -1,0 +1,66 @@
+import NIOCore
+import Testing
+
+@testable import DunlinClusterCore
+
+@Suite("When sessions record and retain acknowledgements")
+struct ClusterConditionTests {
+    private let start = NIODeadline.uptimeNanoseconds(1)
+
+    @Test("a missing replica is a disturbance only if there has been one")
+    func replication() {
+        var core = FailoverCore()
+        var health: [Bool] = []
+        for isInSync in [false, true, false] {
+            core.onReplication(isInSync: isInSync, now: self.start)
+            health.append(core.isHealthy(at: self.start))
+        }
+        #expect(health == [true, true, false])
+    }
+
+    @Test("a link that is down at two consecutive heartbeats is a disturbance")
+    func brokenLinks() {
+        var core = FailoverCore()
+        var health: [Bool] = []
+        for peer in ["a", "b", "a", "a"] {
+            core.onBrokenLinks([peer], now: self.start)
+            health.append(core.isHealthy(at: self.start))
+        }
+        #expect(health == [true, true, true, false])
+    }
+
+    @Test("a reported absence keeps its age, and only a failure is unhealthy", arguments: [false, true])
+    func absences(hasLeft: Bool) {
+        var witness = FailoverCore()
+        witness.onAbsent("a", now: self.start)
+        if hasLeft { witness.onLeft("a", now: self.start) }
+        let later: NIODeadline = self.start + .hours(23)
+        var core = FailoverCore()
+        core.learn(witness.absentMembers(at: later), now: later)
+        core.learn([AbsentMember(name: "a", ageSeconds: 0, hasLeft: false)], now: later)
+        core.learn([AbsentMember(name: "b", ageSeconds: .max, hasLeft: false)], now: later)
+        core.onTime(later, isSettled: true)
+        #expect(core.isHealthy(at: later) == hasLeft)
+        #expect(core.retainsHistory)
+        core.onTime(later + .hours(1), isSettled: true)
+        #expect(!core.retainsHistory)
+        witness.onLinked("a", version: 3)
+        #expect(!witness.retainsHistory)
+    }
+
+    @Test("absences have a fixed encoding, and truncated or oversized lists are rejected")
+    func encoding() throws {
+        let member = AbsentMember(name: "a", ageSeconds: 258, hasLeft: true)
+        let message = TakeoverMessage.absences([member])
+        let bytes: [UInt8] = [26, 1, 1, 0x61, 0, 0, 1, 2, 1]
+        let decoded: TakeoverMessage = try TakeoverMessage.decode(ByteBuffer(bytes: bytes))
+        #expect(decoded == message)
+        #expect(message.encode() == ByteBuffer(bytes: bytes))
+        var invalid: [ByteBuffer] = [TakeoverMessage.absences(Array(repeating: member, count: 1_001)).encode()]
+        for length in 0..<bytes.count { invalid.append(ByteBuffer(bytes: bytes[..<length])) }
+        for body in invalid {
+            let result: TakeoverMessage? = try? TakeoverMessage.decode(body)
+            #expect(result == nil)
+        }
+    }
+}
