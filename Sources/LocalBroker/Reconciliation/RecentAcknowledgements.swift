@@ -64,7 +64,8 @@ extension Shard {
         }
         var id: MessageID = session.state.log.identity(of: entry)
         guard id.isPresent else { return }
-        if entry.share != 0 {
+        // These deliveries are not recorded under the identity of their message.
+        if entry.share != 0 || id.isWill {
             guard let delivery = session.state.delivery(of: entry) else { return }
             id = delivery.id
         }
