@@ -31,6 +31,7 @@ extension TakeoverShell {
         case .flushed(let number): self.willFlush.onFlushed(number, at: peer)
         case .barrierPassed(let number, let wasStraggler):
             (self.willBarrier ?? self.adoptedWillBarrier).onPassed(number, wasStraggler: wasStraggler, at: peer)
+        case .absences(let members): self.failover.onAbsences(members)
         case .heldReplicas(let owners): self.failover.core.heldReplicas[peer] = owners
         case .owned(let sessions) where sessions.contains(where: \.isProvisional): self.endedSessions.notify(peer)
         case .ended(let sessions):

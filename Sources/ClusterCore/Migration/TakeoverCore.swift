@@ -309,7 +309,7 @@ package struct TakeoverCore: Sendable {
             self.onBarrier(number, from: peer)
             return []
         case .standIn, .standInOver, .copiedElsewhere, .successors, .backups, .noCopy, .barrierPassed, .heldReplicas,
-            .ended:
+            .absences, .ended:
             // `TakeoverShell` has passed it on.
             return []
         }

@@ -116,6 +116,8 @@ package enum TakeoverMessage: Hashable, Sendable {
     case heldReplicas([NodeID])
     /// Sessions that have ended at the sender, as `Broker.endedSessions` encodes them.
     case ended(ByteBuffer)
+    /// Members that may return with copies of sessions. The receiver may have started after they failed or left.
+    case absences([AbsentMember])
     /// Asks the receiver to confirm that it has routed all earlier messages from the sender.
     case flush(UInt64)
     /// The response, with the number of the request.
@@ -162,6 +164,7 @@ extension TakeoverMessage {
         case givenAway = 23
         case heldReplicas = 24
         case ended = 25
+        case absences = 26
         case flush = 27
         case flushed = 28
     }
@@ -253,6 +256,13 @@ extension TakeoverMessage {
         case .ended(let sessions):
             body.write(Kind.ended.rawValue, 0)
             body.writeImmutableBuffer(sessions)
+        case .absences(let members):
+            body.write(Kind.absences.rawValue, UInt64(members.count))
+            for member in members {
+                body.writeText(member.name)
+                body.writeInteger(member.ageSeconds)
+                body.writeInteger(member.hasLeft ? 1 : 0 as UInt8)
+            }
         case .noCopy(let owner):
             body.write(Kind.noCopy.rawValue, 0)
             body.writeNode(owner)
@@ -423,6 +433,15 @@ extension TakeoverMessage {
             return .heldReplicas(try reader.nodes())
         case .ended:
             return .ended(reader.rest())
+        case .absences:
+            guard claim <= UInt64(AbsentMember.countMax) else { throw LinkError(.malformed, "too many absent members") }
+            var members: [AbsentMember] = []
+            for _ in 0..<claim {
+                let name: String = try reader.text()
+                let age: UInt32 = try reader.integer(as: UInt32.self)
+                members.append(AbsentMember(name: name, ageSeconds: age, hasLeft: try reader.flag()))
+            }
+            return .absences(members)
         case .noCopy:
             return .noCopy(owner: try reader.node())
         case .flush:

@@ -280,6 +280,11 @@ struct NodeMetrics: Sendable {
                 "Messages acknowledged while only some of the configured replicas were in sync.",
                 replicas.underReplicated ?? 0
             ),
+            Self.counter(
+                "replica_ledger_overflows",
+                "Times that a session's history of acknowledged messages was truncated.",
+                replicas.ledgerOverflows ?? 0
+            ),
             Self.counter("replica_alone_seconds", "Time spent without an in-sync replica.", replicas.aloneSeconds),
             Metric(
                 .gauge,

@@ -23,6 +23,8 @@ package struct BrokerSection: StatusSection {
     package var publishesSent: UInt64
     package var publishesExpired: UInt64
     package var publishesUnconfirmed: UInt64
+    /// Nil in the status of an earlier release.
+    package var willsSuperseded: UInt64?
     package var payloadBytesReceived: UInt64
     package var payloadBytesSent: UInt64
     /// By reason.
@@ -52,6 +54,7 @@ package struct BrokerSection: StatusSection {
         case publishesSent = "publishes_sent"
         case publishesExpired = "publishes_expired"
         case publishesUnconfirmed = "publishes_unconfirmed"
+        case willsSuperseded = "wills_superseded"
         case payloadBytesReceived = "payload_bytes_received"
         case payloadBytesSent = "payload_bytes_sent"
         case dropped, errors, refused, limits
@@ -109,6 +112,7 @@ extension BrokerSection {
             publishesSent: status.publishesSent,
             publishesExpired: status.publishesExpired,
             publishesUnconfirmed: status.publishesUnconfirmed,
+            willsSuperseded: status.statistics.willsSuperseded,
             payloadBytesReceived: status.payloadBytesReceived,
             payloadBytesSent: status.payloadBytesSent,
             dropped: Counters.json(status.dropped),

@@ -218,6 +218,11 @@ extension Connection {
             self.noteDropped(.expired)
             return false
         }
+        if message.id.isWill, let session, self.shard.wills.drops(message.id, mergedAt: session.state.mergeEpoch) {
+            let mayHaveBeenSent: Bool = isDuplicate || session.state.ledger?.mayHaveSent(entry.packetID) == true
+            if entry.qos == .exactlyOnce, mayHaveBeenSent { self.freePacketID(entry.packetID) }
+            return false
+        }
         guard self.passesLedger(message, entry, isDuplicate: isDuplicate) else { return false }
         let header = PublishHeader(
             version: self.version,

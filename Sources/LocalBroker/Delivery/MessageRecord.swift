@@ -216,6 +216,18 @@ package enum MessageRecord {
         }
     }
 
+    /// Reads only the identity. In most queued records, it directly follows the flags and its length.
+    @inline(__always)
+    static func identity(of record: UnsafeRawBufferPointer) -> MessageID {
+        let end: Int = 2 + MessageID.size
+        let leadingFields: UInt8 = Self.stampFlag | Self.expiryFlag | Self.groupsFlag | Self.originFlag
+        guard record.count >= end, record[0] & leadingFields == Self.originFlag, Int(record[1]) == MessageID.size else {
+            return Self.read(record)?.id ?? .absent
+        }
+        var origin: UnsafeRawBufferPointer = UnsafeRawBufferPointer(rebasing: record[2..<end])
+        return MessageID.take(from: &origin)
+    }
+
     static func hasOrigin(_ record: UnsafeRawBufferPointer) -> Bool {
         record.first.map { $0 & Self.originFlag != 0 } ?? false
     }

@@ -17,12 +17,13 @@ import Protocol
 ///                 former u8, if 1: boot epoch u64, batch u64,                if its node has died: `FormerNode`
 ///                          count u32, { packet identifier u16, batch u64, copied u8 }
 ///                 count u32, { packet identifier u16 }                     PUBREL is owed, without a message
+///                 merge epoch u64
 ///                 ledger u8, if 1: `SessionLedger`; provisional u8, if 1: `ProvisionalSession`
 ///                 `NumberRuns`                                             the history, which may be empty
 /// filter, key     length u16, bytes
 /// ```
 ///
-/// The version is that of the link. Version 1 ends before `former`, and version 2 before `ledger`.
+/// The version is that of the link. Version 1 ends before `former`, and version 2 before the merge epoch.
 enum SessionImage {
     private static let version: UInt8 = 3
 
@@ -75,11 +76,12 @@ enum SessionImage {
             buffer.writeShort(filter)
         }
         self.encode(state.log, shift, version, into: &buffer)
-        self.encode(state.absence, nowMilliseconds, into: &buffer)
+        self.encode(state.absence, nowMilliseconds, version, into: &buffer)
         guard version >= 2 else { return buffer }
         self.encode(state.former, into: &buffer)
         buffer.writePacketIDs(state.owedReleases.all)
         guard version >= 3 else { return buffer }
+        buffer.writeInteger(state.mergeEpoch)
         buffer.writeInteger(state.ledger == nil ? 0 : 1 as UInt8)
         state.ledger?.encode(into: &buffer)
         buffer.writeInteger(state.provisional == nil ? 0 : 1 as UInt8)
@@ -104,12 +106,16 @@ enum SessionImage {
     }
 
     /// Clocks differ between nodes, so times are sent as durations from now.
-    private static func encode(_ absence: Absence?, _ now: UInt64, into buffer: inout ByteBuffer) {
+    private static func encode(_ absence: Absence?, _ now: UInt64, _ version: UInt8, into buffer: inout ByteBuffer) {
         buffer.writeInteger(absence == nil ? 0 : 1 as UInt8)
         guard let absence else { return }
         buffer.writeInteger(absence.endsAt.map { max($0, now) - now } ?? .max)
         buffer.writeInteger(absence.will == nil ? 0 : 1 as UInt8)
-        guard let will = absence.will else { return }
+        guard var will = absence.will else { return }
+        if version < 3 {
+            will.id = .absent
+            will.stampFloor = 0
+        }
         buffer.writeInteger(max(absence.willDueAt, now) - now)
         buffer.writeInteger(will.delaySeconds)
         buffer.writeInteger(will.expirySeconds == nil ? 0 : 1 as UInt8)
@@ -208,6 +214,8 @@ enum SessionImage {
     }
 
     private static func decodeReconciliation(_ bytes: inout ByteBuffer, into state: inout SessionState) -> Bool {
+        guard let mergeEpoch = bytes.readInteger(as: UInt64.self) else { return false }
+        state.mergeEpoch = mergeEpoch
         guard let hasLedger = bytes.readFlag() else { return false }
         if hasLedger { state.ledger = SessionLedger.decode(&bytes) }
         guard hasLedger == (state.ledger != nil), let isProvisional = bytes.readFlag() else { return false }

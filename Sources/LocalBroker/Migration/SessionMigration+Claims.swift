@@ -214,7 +214,12 @@ extension SessionMigration {
     /// Merges the same client's state from another node into a session.
     private func unite(_ state: SessionState, into session: Session, tail: NumberRuns = NumberRuns()) {
         self.shard.reconciler.histories.willMerge(state, into: session)
-        let messages: OutboundLog = session.state.unite(state, tail: tail)
+        let missing: OutboundLog = session.state.unite(state, tail: tail)
+        let messages: OutboundLog = self.shard.wills.withoutSuperseded(missing)
+        // No client has read from a provisional copy, or from one that arrived without its state.
+        if state.provisional == nil, state.expirySeconds > 0 {
+            session.state.mergeEpoch = self.shard.shared.makeEpoch()
+        }
         session.mayBeReplaying = true
         session.connection?.sendOwedReleases()
         if session.state.log.tail.count > 0 {

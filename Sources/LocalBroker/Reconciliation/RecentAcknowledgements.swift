@@ -65,7 +65,7 @@ extension Shard {
         var id: MessageID = session.state.log.identity(of: entry)
         guard id.isPresent else { return }
         // These deliveries are not recorded under the identity of their message.
-        if entry.share != 0 {
+        if entry.share != 0 || id.isWill {
             guard let delivery = session.state.delivery(of: entry) else { return }
             id = delivery.id
         }

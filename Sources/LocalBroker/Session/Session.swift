@@ -19,6 +19,10 @@ struct StoredWill: Sendable {
     var retain: Bool
     var delaySeconds: UInt32
     var expirySeconds: UInt32?
+    /// Names its connection; absent if the broker is no cluster node, or an earlier release stored the will.
+    var id: MessageID = .absent
+    /// The lowest timestamp that it may have as a retained message.
+    var stampFloor: UInt64 = 0
 
     init(_ will: Will) throws(ProtocolError) {
         self.topic = Array(will.topic.utf8)
@@ -37,7 +41,8 @@ struct StoredWill: Sendable {
             MessageRecord.read(record).map { message in
                 (
                     topic: [UInt8](message.topic), properties: ByteBuffer(bytes: message.properties),
-                    payload: [UInt8](message.payload), qos: message.qos, retain: message.retain
+                    payload: [UInt8](message.payload), qos: message.qos, retain: message.retain,
+                    id: message.id, stamp: message.stamp
                 )
             }
         }
@@ -49,23 +54,28 @@ struct StoredWill: Sendable {
         self.retain = parts.retain
         self.delaySeconds = stored.delaySeconds
         self.expirySeconds = stored.expirySeconds
+        if parts.id.isWill {
+            self.id = parts.id
+            self.stampFloor = parts.stamp
+        }
     }
 
     /// Hands out the will as a message.
     func withMessage<Result>(expiry: UInt64, _ body: (MessageView) -> Result) -> Result {
         self.topic.withUnsafeBytes { topic in
             self.properties.withUnsafeReadableBytes { properties in
-                self.payload.withUnsafeBytes { payload in
-                    body(
-                        MessageView(
-                            topic: topic,
-                            properties: properties,
-                            payload: payload,
-                            qos: self.qos,
-                            retain: self.retain,
-                            expiry: expiry
-                        )
+                self.payload.withUnsafeBytes { (payload: UnsafeRawBufferPointer) -> Result in
+                    var message: MessageView = MessageView(
+                        topic: topic,
+                        properties: properties,
+                        payload: payload,
+                        qos: self.qos,
+                        retain: self.retain,
+                        expiry: expiry,
+                        stamp: self.stampFloor
                     )
+                    message.id = self.id
+                    return body(message)
                 }
             }
         }
@@ -151,6 +161,9 @@ struct SessionState: Sendable {
     /// Can outlast the ledger, and is then used only for merging.
     var history: DeliveryHistory?
     var provisional: ProvisionalSession?
+    /// The epoch of the last merge with a copy that the client may have read from; 0 if there was none. Queued wills that
+    /// were superseded by then are not sent.
+    var mergeEpoch: UInt64 = 0
 }
 
 /// A client's session. Owned by the event loop of the shard that holds it.

@@ -164,6 +164,7 @@ extension Shard {
             session.state.epoch = self.shared.makeEpoch()
         }
         if isPresent { self.reconciler.onResumed(session) }
+        if !isPresent, !request.isCleanStart { self.reconciler.onNotFound(session) }
         self.storeSession(session, disconnectedAt: 0)
         self.storeEarly(session)
         self.wills.identify(connection, of: session)

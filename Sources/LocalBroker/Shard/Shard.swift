@@ -42,6 +42,7 @@ final class Shard {
     let reader: RoutingReader
     private(set) lazy var delivery = Delivery(self)
     private(set) lazy var reconciler: SessionReconciler = SessionReconciler(self)
+    @exclusivity(unchecked) var recentAcknowledgements: RecentAcknowledgements = RecentAcknowledgements()
     var migration: SessionMigration { SessionMigration(shard: self) }
     /// Changes still to be stored.
     @exclusivity(unchecked) var journal = ShardJournal()

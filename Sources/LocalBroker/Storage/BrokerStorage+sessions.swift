@@ -37,8 +37,10 @@ extension BrokerStorage {
         var wallLead = Int64(clamping: shared.wallClock()) - Int64(clamping: nowMilliseconds)
         if shared.configuration.standsIn != nil { wallLead -= StandInSettings.clockError }
         let standsIn: StandInSettings? = shared.configuration.standsIn
+        var histories: StoredHistories = StoredHistories()
         var marks: [String: String] = [:]
         try await self.forEach(.settings) { value in
+            if case .setting(let setting) = value { histories.add(setting) }
             guard case .setting(let mark) = value, mark.name.hasPrefix(ProvisionalSession.settingPrefix) else { return }
             marks[mark.name] = mark.value
         }
@@ -90,7 +92,8 @@ extension BrokerStorage {
             if !loading.wasProvisional {
                 session.state.provisional = session.state.provisional?.inheriting(session.state.log)
             }
-            if self.hasHadCopies || standsIn != nil {
+            session.state.history = histories.take(session: number, client: session.clientID)
+            if self.hasHadCopies || standsIn != nil || session.state.history != nil {
                 session.state.ledger = SessionLedger(restoring: session.state.log)
                 session.state.ledger?.addHome(
                     SessionHome(
@@ -113,9 +116,12 @@ extension BrokerStorage {
                 for message in session.state.log.storedMessages {
                     self.submit(.delete(.delivery(session: number, message: message)))
                 }
+                let rows: [JournalEntry] = session.state.history?.takeDeletions(session: number) ?? []
+                for row in rows { self.submit(row) }
                 self.submit(session.state.log.endOfSession(number))
             }
         }
+        for name in histories.unusedNames { self.submit(.delete(.setting(name))) }
         for name in marks.keys { self.submit(.delete(.setting(name))) }
         let servedGroups = Set(sessions.values.lazy.flatMap(\.session.servedGroups))
         for (shard, part) in zip(shards, parts) {
