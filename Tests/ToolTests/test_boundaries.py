@@ -1,5 +1,6 @@
 """Dependency rules that the compiler cannot enforce, because they apply to parts of a module."""
 
+import itertools
 import re
 from pathlib import Path
 
@@ -57,3 +58,17 @@ def test_cluster_core_performs_no_io() -> None:
     pattern = r"\w*EventLoop\w*|\w*Channel\w*|Logger|NIOPosix"
     assert uses(pattern, "Cluster"), "the search misses known uses"
     assert uses(pattern, "ClusterCore") == []
+
+
+def test_module_diagram_matches_the_package() -> None:
+    manifest = (SOURCES.parent / "Package.swift").read_text()
+    targets = dict(re.findall(r'\.(?:target|executableTarget)\(\s*name: "(\w+)",\s*dependencies: \[([^]]*)', manifest))
+    del targets["TestSupport"]
+    direct = {name: set(re.findall(r'"(\w+)"', text)) & set(targets) for name, text in targets.items()}
+
+    def indirect(name: str) -> set[str]:
+        return {lower for other in direct[name] for lower in direct[other] | indirect(other)}
+
+    lines = (SOURCES.parent / "ARCHITECTURE.md").read_text().splitlines()
+    drawn = {arrow for line in lines for arrow in itertools.pairwise(line.strip().split(" --> "))}
+    assert drawn == {(name, other) for name in direct for other in direct[name] - indirect(name)}
