@@ -1,3 +1,4 @@
+import DunlinClusterCore
 package import Logging
 package import NIOCore
 
@@ -21,6 +22,7 @@ package struct ClusterConfiguration: Sendable {
     /// `ClusterService.beginLinks`.
     package var lastBootEpoch: UInt64?
     package var logger: Logger
+    var paging: PagingSettings = PagingSettings()
 
     package init(name: String, bootEpoch: UInt64, logger: Logger) {
         self.name = name

@@ -185,6 +185,7 @@ package final class ClusterService: Sendable {
         let routes = RouteObserver(loop: loop, links: links)
         var settings = TakeoverCore.Settings()
         settings.ownerTimeout = configuration.verdictTimeout
+        settings.paging = configuration.paging
         settings.takesBack = configuration.replicas.withoutReplica == .degrade
         let takeover = TakeoverShell(
             name: configuration.name,

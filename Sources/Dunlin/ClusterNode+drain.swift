@@ -8,12 +8,14 @@ import Synchronization
 
 /// A node that stops first sends its clients to other nodes.
 extension ClusterNode {
-    /// How long it may take until other nodes have the sessions of absent clients.
+    /// How long it may take until other nodes have the sessions of absent clients. Paged transfers extend it.
     private static let sessionsTime = TimeAmount.seconds(15)
     /// How much of that may be spent on adopting the sessions of a node that has just failed.
     private static let failoverTime: TimeAmount = .seconds(8)
 
     /// How long a stop may take behind its notice, except for the last writes to the disk. Whoever stops a node must not kill it before.
+    ///
+    /// Moving deep queues takes additional time. If the node is killed meanwhile, they remain in its storage and replica.
     package static func stopTimeMax(drainSeconds: Int) -> TimeAmount {
         let links = LinkConfiguration(name: "", epoch: 0).stopTimeout
         return .seconds(Int64(drainSeconds)) + Self.sessionsTime + links + GossipProfile.leaveTimeMax
@@ -55,7 +57,9 @@ extension ClusterNode {
         await cluster.finishFailovers(within: Self.failoverTime)
         // Leave out nodes that have begun to stop meanwhile.
         let others = Set(ClientServers.members(await ring.members()).filter { !$0.isLocal }.map(\.name))
-        let (all, left) = await cluster.giveSessionsAway(to: others, within: deadline - .now())
+        let remainder: TimeAmount = deadline - NIODeadline.now()
+        let timeout: TimeAmount = max(remainder, Self.sessionsTime - Self.failoverTime)
+        let (all, left) = await cluster.giveSessionsAway(to: others, within: timeout)
         guard all > 0 || left > 0 else { return }
         // When the whole cluster stops, no node is expected to accept the sessions.
         let remaining: [Member] = ClientServers.members(await ring.members()).filter { !$0.isLocal }

@@ -354,6 +354,7 @@ final class VirtualNode: @unchecked Sendable {
         configuration.links.compressionLevel = self.simulation.isCompressed ? 1 : nil
         // SUBACKs must wait for all peers here, also on a slow network: the rules rely on it.
         configuration.links.tableAppliedTimeout = .seconds(30)
+        configuration.paging = self.simulation.pagingSettings
         return configuration
     }
 
@@ -382,6 +383,7 @@ private struct StoryLog: LogHandler, @unchecked Sendable {
     }
 
     func log(event: LogEvent) {
+        self.simulation.checkPagingTimeout(at: self.node, event.metadata ?? [:])
         let name = event.metadata?["client"].map { "\($0)" }
         if let client = self.simulation.clients.first(where: { $0.name == name }) {
             let message = "\(event.message)"

@@ -14,6 +14,8 @@ extension ClusterService {
     }
 
     /// Adopts the sessions of unreachable nodes whose replicas are here, so that a drain hands them on.
+    ///
+    /// - Parameter timeout: is extended while queues are moving in pages.
     package func finishFailovers(within timeout: TimeAmount) async {
         guard !self.replicaTags.isEmpty else { return }
         let start: NIODeadline = self.loop.now
@@ -21,7 +23,13 @@ extension ClusterService {
             self.state.value.failover.succession?.prepareToLeave()
             self.state.value.failover.probePeers()
         }
-        await self.wait(atMost: timeout) { $0.failover.canLeave(probedAt: start) }
+        var remaining: TimeAmount? = timeout
+        while let time = remaining {
+            let deadline: NIODeadline = self.loop.now + time
+            await self.wait(atMost: time) { $0.failover.canLeave(probedAt: start) }
+            guard self.loop.now >= deadline else { return }
+            remaining = await self.pagingTimeLeft()
+        }
     }
 
     /// Treats an unreachable member as dead for good.

@@ -74,12 +74,19 @@ final class StandIn: Sendable {
     /// No member has such a name by accident. Where a network is broken two nodes may open copies of the same process, and
     /// their names differ. After a restart of the host it is the same again.
     static func name(of owner: NodeID, at host: String) -> String {
-        var host = host
-        let hash = UInt32(truncatingIfNeeded: host.withUTF8 { StableHash.hash(UnsafeRawBufferPointer($0)) })
-        let suffix = "~" + String(owner.epoch, radix: 36) + "~" + String(hash, radix: 36)
+        let suffix = "~" + String(owner.epoch, radix: 36) + Self.suffix(ofHost: host)
         var name = owner.name
         while name.utf8.count + suffix.utf8.count > 255 { name.removeLast() }
         return name + suffix
+    }
+
+    /// Whether the name is that of a promoted replica in the process of `host`.
+    static func isHosted(_ name: String, by host: String) -> Bool { name.hasSuffix(Self.suffix(ofHost: host)) }
+
+    private static func suffix(ofHost host: String) -> String {
+        var host = host
+        let hash = UInt32(truncatingIfNeeded: host.withUTF8 { StableHash.hash(UnsafeRawBufferPointer($0)) })
+        return "~" + String(hash, radix: 36)
     }
 
     /// Begins to take part. Until `serve`, other nodes' claims for its clients wait.

@@ -1,3 +1,4 @@
+import DunlinClusterCore
 import LocalBroker
 package import NIOCore
 
@@ -9,13 +10,15 @@ extension ClusterService {
     private static let stillMax = TimeAmount.seconds(2)
     /// How often a session is offered. A busy node may miss its time to claim it.
     private static let offersMax = 3
+    /// How far each page of a queue extends a deadline.
+    private static let timePerPage: TimeAmount = .seconds(15)
 
     /// Gives away the sessions of clients that are not connected, and waits for those that are on their way. Ends when
     /// the task is cancelled.
     ///
     /// - Parameters:
     ///   - peers: names of the nodes to have them. Those without a link get none.
-    ///   - timeout: after this, the sessions that are left stay here.
+    ///   - timeout: after this, the sessions that are left stay here, unless queues are still moving in pages.
     /// - Returns: how many were offered, and how many sessions are left.
     package func giveSessionsAway(to peers: Set<String>, within timeout: TimeAmount) async -> (all: Int, left: Int) {
         // Sessions that stay here may outlive this process both on its disk and in its replica.
@@ -24,7 +27,8 @@ extension ClusterService {
         var offers = [OfferedSession: Int](minimumCapacity: self.broker.sessionCount)
         var count = self.broker.sessionCount
         var changedAt = self.broker.linkLoop.now
-        while self.broker.sessionCount > 0, self.broker.linkLoop.now < end, !Task.isCancelled {
+        while self.broker.sessionCount > 0, !Task.isCancelled {
+            if self.broker.linkLoop.now >= end, await self.pagingTimeLeft() == nil { break }
             let sessions = await self.broker.sessionsAway().filter { offers[$0, default: 0] < Self.offersMax }
             if !sessions.isEmpty {
                 for session in sessions { offers[session, default: 0] += 1 }
@@ -38,9 +42,32 @@ extension ClusterService {
                 count = self.broker.sessionCount
                 changedAt = self.broker.linkLoop.now
             }
-            if self.broker.linkLoop.now - changedAt > Self.stillMax { break }
+            guard self.broker.linkLoop.now - changedAt > Self.stillMax else { continue }
+            let isPaging: Bool? = await self.run { self.state.value.takeover?.core.isPaging == true }
+            guard isPaging == true else { break }
+            changedAt = self.broker.linkLoop.now
         }
         return (offers.count, self.broker.sessionCount)
+    }
+
+    /// How much longer to wait because a page has moved recently; nil if none has.
+    func pagingTimeLeft() async -> TimeAmount? {
+        let deadline: NIODeadline = await self.run { self.pagingDeadline } ?? NIODeadline.distantPast
+        let now: NIODeadline = self.loop.now
+        return deadline > now ? deadline - now : nil
+    }
+
+    /// On the link loop.
+    private var pagingDeadline: NIODeadline {
+        guard let last = self.state.value.takeover?.pagingLog.lastPageAt else { return .distantPast }
+        return last + Self.timePerPage
+    }
+
+    private func succeed(_ promise: EventLoopPromise<Void>, unlessPagingAt deadline: NIODeadline) {
+        self.loop.scheduleTask(deadline: deadline) { () -> Void in
+            guard self.pagingDeadline > self.loop.now else { return promise.succeed() }
+            self.succeed(promise, unlessPagingAt: self.pagingDeadline)
+        }
     }
 
     private func offer(_ sessions: [OfferedSession], to peers: Set<String>, until end: NIODeadline) async {
@@ -48,7 +75,7 @@ extension ClusterService {
         let over = self.broker.linkLoop.makePromise(of: Void.self)
         self.broker.linkLoop.submit {
             guard let takeover = self.state.value.takeover else { return over.succeed() }
-            self.broker.linkLoop.scheduleTask(deadline: end) { over.succeed() }
+            self.succeed(over, unlessPagingAt: end)
             takeover.giveAway(sessions, to: peers).cascade(to: over)
         }.whenFailure { over.fail($0) }
         await withTaskCancellationHandler {

@@ -24,8 +24,10 @@ extension TakeoverShell {
         guard self.queue[session.clientID]?.asks(peer) != true else { return }
         let name = self.hub.configuration.name
         let bound = NIOLoopBound(self, eventLoop: self.loop)
+        // After an interrupted transfer, a host may have the start of a queue and its promoted replica the remainder.
+        let winsTie: Bool = StandIn.isHosted(peer, by: name) || (name > peer && !StandIn.isHosted(name, by: peer))
         self.broker.unite(session) { epoch in
-            (epoch, name) > (session.epoch, peer)
+            epoch == session.epoch ? winsTie : epoch > session.epoch
         } done: { union in
             switch union {
             case .claim(let claim):
@@ -39,8 +41,9 @@ extension TakeoverShell {
             case .older(let own): bound.value.hub.send(control: TakeoverMessage.owned([own]).encode(), to: peer)
             case .later:
                 guard tries > 0 else { return }
+                let awaitsPages: Bool = bound.value.core.isPaging || bound.value.core.wasHeldByPaging(session.clientID)
                 bound.eventLoop.scheduleTask(in: .milliseconds(10)) {
-                    bound.value.compare(session, peer, tries: tries - 1)
+                    bound.value.compare(session, peer, tries: awaitsPages ? tries : tries - 1)
                 }
             }
         }

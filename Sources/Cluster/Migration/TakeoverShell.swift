@@ -37,6 +37,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     private var cuts: [String: [Cut]] = [:]
     var claims: [UInt64: SessionClaim] = [:]
     var queue: ClaimQueue<PendingClaim>
+    var pagingLog: PagingLog
     private(set) var departing: [ClaimKey: DepartingSession] = [:]
     private var arriving: [MoveKey: ArrivingSession] = [:]
     /// Messages that old owners pass on for stragglers, as far as they have come.
@@ -71,6 +72,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     ) {
         self.core = TakeoverCore(name: name, epoch: hub.configuration.epoch, settings: settings)
         self.queue = ClaimQueue(stallMax: settings.ownerTimeout)
+        self.pagingLog = PagingLog(logger: logger)
         self.broker = broker
         self.loop = broker.linkLoop
         self.hub = hub
@@ -151,13 +153,16 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     func carryOut(_ actions: [TakeoverCore.Action]) {
         for action in actions { self.carryOut(action) }
         for action in self.core.passBarriers() { self.carryOut(action) }
+        for action in self.core.pullPages(now: self.loop.now) { self.carryOut(action) }
         self.setTimer()
     }
 
     private func carryOut(_ action: TakeoverCore.Action) {
+        self.notePagingEnd(action)
         switch action {
         case .send(.copy, let peer) where !self.failover.knowsStandIns(peer): break
         case .send(.givenAway, let peer) where !self.failover.knowsStandIns(peer): break
+        case .send(.paging(_, .progress), let peer) where !self.hub.hasIdentities(peer): break
         case .send(.claim(var claim), let peer)
         where !claim.isMerge && self.core.claims[claim.number]?.isNew == false && self.hub.hasIdentities(peer):
             claim.isMerge = true
@@ -170,6 +175,8 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
             self.hub.send(control: message.encode(), to: peer, isLasting: message.isLasting, flushes: !self.core.isBusy)
         case .observe(let epoch):
             self.broker.observeEpoch(epoch)
+        case .paging(let step):
+            self.perform(step)
         case .fence(let key, let claim):
             self.fence(key, claim)
         case .retry(let claim, let peer):
@@ -301,8 +308,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
                 )
             }
             self.afterWill(of: claim, from: key.newOwner, fenced, releasedBefore: releasedWills) { [weak self] in
-                guard let self else { return }
-                self.carryOut(self.core.onFenced(key, fenced, now: self.loop.now))
+                self?.respond(to: key, fenced)
             }
         }
     }

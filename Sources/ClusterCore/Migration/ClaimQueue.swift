@@ -52,6 +52,11 @@ package struct ClaimQueue<Claim> {
         self.owners[name, default: Owner(progressAt: now)].running += 1
     }
 
+    /// A page has arrived for a running claim.
+    package mutating func onProgress(_ number: UInt64, now: NIODeadline) {
+        if let name = self.running[number] { self.owners[name]?.progressAt = now }
+    }
+
     /// - Returns: the old owner if claims wait for it. Then call `next` until it returns nil.
     package mutating func onFinished(_ number: UInt64, hasSession: Bool, now: NIODeadline) -> String? {
         guard let name = self.running.removeValue(forKey: number) else { return nil }

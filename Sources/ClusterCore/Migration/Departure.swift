@@ -2,24 +2,32 @@ import NIOCore
 
 /// The state of one session migration at the old owner.
 ///
-/// A migration passes through four phases:
+/// A migration passes through these phases:
 ///
 /// 1. `fencing`: the broker looks for the session and closes its connection.
-/// 2. `offered`: the subscriptions have been sent to the new owner, and this node waits for the markers.
-/// 3. `capturing`: the broker encodes the session, with the messages that precede the markers.
-/// 4. `sent`: this node keeps the session until the new owner confirms that it is stored.
+/// 2. `paging`: the new owner copies the queue in pages. A session with a short queue skips this phase.
+/// 3. `offered`: the subscriptions have been sent to the new owner, and this node waits for the markers.
+/// 4. `capturing`: the broker encodes the session, with the messages that precede the markers.
+/// 5. `sent`: this node keeps the session until the new owner confirms that it is stored.
 ///
 /// A confirmed or cancelled migration is removed. An event that does not apply to the current phase has no effect.
 package struct Departure: Sendable {
     enum Phase: Sendable {
         /// A cancellation or a marker request takes effect only when the broker has responded.
         case fencing(isCancelled: Bool, markerDeadline: NIODeadline?)
+        case paging(Paging)
         case offered(Session, MarkerWait)
         case capturing(Session, Snapshot)
         case sent(Session, Snapshot, ConfirmationWait)
     }
 
-    /// The data that exists once the broker has found the session.
+    struct Paging: Sendable {
+        let epoch: UInt64
+        /// Pages that have been requested and not yet sent.
+        var pendingReads: Int = 0
+    }
+
+    /// The data that exists once the subscriptions have been sent.
     struct Session: Sendable {
         let epoch: UInt64
         /// The migration that brought the session here, if it still has stragglers.
@@ -61,6 +69,8 @@ package struct Departure: Sendable {
     var hasMetStandIn: Bool = false
     /// The process that claimed the session is certainly dead.
     var isNewOwnerLost: Bool = false
+    /// The part of `PagingSettings.inlineBytesMax` that this migration uses.
+    var inlineBytes: Int = 0
     private(set) var phase: Phase = .fencing(isCancelled: false, markerDeadline: nil)
 
     init(claim: TakeoverMessage.Claim, deadline: NIODeadline) {
@@ -72,7 +82,7 @@ package struct Departure: Sendable {
 
     var session: Session? {
         switch self.phase {
-        case .fencing: nil
+        case .fencing, .paging: nil
         case .offered(let session, _), .capturing(let session, _), .sent(let session, _, _): session
         }
     }
@@ -84,12 +94,21 @@ package struct Departure: Sendable {
 
     var snapshot: Snapshot? {
         switch self.phase {
-        case .fencing, .offered: nil
+        case .fencing, .paging, .offered: nil
         case .capturing(_, let snapshot), .sent(_, let snapshot, _): snapshot
         }
     }
 
-    var isFencing: Bool { self.session == nil }
+    var paging: Paging? {
+        guard case .paging(let paging) = self.phase else { return nil }
+        return paging
+    }
+
+    var sessionEpoch: UInt64? { self.session?.epoch ?? self.paging?.epoch }
+    var isFencing: Bool { self.sessionEpoch == nil }
+
+    /// Whether a later connection of the same user is waiting to discard the session.
+    var holdsCleanStart: Bool { self.held.contains { $0.claim.discards && $0.claim.userName == self.claim.userName } }
 
     var isCancelled: Bool {
         guard case .fencing(let isCancelled, _) = self.phase else { return false }
@@ -113,8 +132,17 @@ package struct Departure: Sendable {
 
     // MARK: Phase transitions
 
+    mutating func beginPaging(epoch: UInt64) {
+        if self.isFencing { self.phase = .paging(Paging(epoch: epoch)) }
+    }
+
     mutating func onFound(_ session: Session, awaitedMarkers: Set<String>, deferred: Set<NodeID>) {
-        guard case .fencing(_, let deadline) = self.phase else { return }
+        let deadline: NIODeadline?
+        switch self.phase {
+        case .fencing(_, let markerDeadline): deadline = markerDeadline
+        case .paging: deadline = nil
+        case .offered, .capturing, .sent: return
+        }
         self.phase = .offered(session, MarkerWait(awaited: awaitedMarkers, deferred: deferred, deadline: deadline))
     }
 
@@ -133,6 +161,12 @@ package struct Departure: Sendable {
     mutating func cancelAfterFencing() {
         guard case .fencing(_, let deadline) = self.phase else { return }
         self.phase = .fencing(isCancelled: true, markerDeadline: deadline)
+    }
+
+    mutating func addPendingReads(_ count: Int) {
+        guard var paging = self.paging else { return }
+        paging.pendingReads += count
+        self.phase = .paging(paging)
     }
 
     mutating func onMarkersRequested(until deadline: NIODeadline) {
@@ -167,7 +201,7 @@ package struct Departure: Sendable {
 
     mutating func onNodeStarted(_ node: NodeID) {
         switch self.phase {
-        case .fencing, .offered:
+        case .fencing, .paging, .offered:
             break
         case .capturing(let session, var snapshot):
             snapshot.late.insert(node)
@@ -200,7 +234,7 @@ package struct Departure: Sendable {
         guard var session = self.session else { return }
         change(&session)
         switch self.phase {
-        case .fencing: break
+        case .fencing, .paging: break
         case .offered(_, let wait): self.phase = .offered(session, wait)
         case .capturing(_, let snapshot): self.phase = .capturing(session, snapshot)
         case .sent(_, let snapshot, let wait): self.phase = .sent(session, snapshot, wait)

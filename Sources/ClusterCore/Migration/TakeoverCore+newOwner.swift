@@ -94,6 +94,10 @@ extension TakeoverCore {
         self.onHeard(peer)
         self.noteAnswer(number, of: peer)
         self.onLateAnswer(number, from: peer)
+        if self.awaitsPagedSession(number, from: peer) {
+            if verdict == .refused { self.refuse(number, .superseded) }
+            return self.decline(number, peer, .takenBack, now: now) + self.finishIfDone(number, now: now)
+        }
         let arrival = self.claims[number]?.arrivals[peer]
         if arrival?.isReceived == false || verdict == .none && epoch > 0 && arrival?.isPartial != false {
             return self.onTakenBack(number, peer, now: now)
@@ -128,7 +132,7 @@ extension TakeoverCore {
         return late.clientID
     }
 
-    private mutating func refuse(_ number: UInt64, _ refusal: Refusal) {
+    mutating func refuse(_ number: UInt64, _ refusal: Refusal) {
         if self.claims[number]?.refusal == nil { self.claims[number]?.refusal = refusal }
         // The client is refused, so no silent node need be waited for.
         self.claims[number]?.owners = [:]
@@ -148,6 +152,9 @@ extension TakeoverCore {
         now: NIODeadline
     ) -> [Action] {
         self.onHeard(peer)
+        guard self.acceptsSubscriptions(number, from: peer) else {
+            return self.decline(number, peer, .outOfSequence, now: now) + self.finishIfDone(number, now: now)
+        }
         // It may have been taken for dead for a moment, and its copy be waited for in its place.
         let isMissed = self.id(of: peer).map { self.claims[number]?.copies[$0] != nil } ?? false
         if isMissed { self.claims[number]?.asked.insert(peer) }
@@ -182,7 +189,9 @@ extension TakeoverCore {
         }
         arrival.deadline = now + self.settings.partTimeout
         self.claims[number]?.arrivals[peer] = arrival
-        return dropped + (part.isLast ? [.install(number, oldOwner: peer, subscriptions)] : [])
+        let declined: [Action] = self.choosePageSource(number, now: now)
+        guard part.isLast, self.claims[number]?.arrivals[peer] != nil else { return dropped + declined }
+        return dropped + declined + [Action.install(number, oldOwner: peer, subscriptions)]
     }
 
     /// An arriving session's routes are installed.
@@ -244,7 +253,7 @@ extension TakeoverCore {
         }
     }
 
-    private mutating func end(_ message: TakeoverMessage, to oldOwner: String, now: NIODeadline) -> Action {
+    mutating func end(_ message: TakeoverMessage, to oldOwner: String, now: NIODeadline) -> Action {
         self.endings.note(message, to: oldOwner, until: now + self.settings.giveTimeout)
         return .send(message, to: oldOwner)
     }
@@ -258,7 +267,9 @@ extension TakeoverCore {
 
     mutating func drop(_ number: UInt64, _ oldOwner: String) -> [Action] {
         self.claims[number]?.arrivals[oldOwner] = nil
-        return [.abandon(number, oldOwner: oldOwner)]
+        let isPaged: Bool = self.claims[number]?.paging.source == oldOwner
+        let pages: [Action] = isPaged ? self.exclude(number, oldOwner, .stateMissing) : []
+        return pages + [.abandon(number, oldOwner: oldOwner)]
     }
 
     mutating func onTime(_ number: UInt64, _ now: NIODeadline) -> [Action] {
@@ -277,6 +288,13 @@ extension TakeoverCore {
     }
 
     mutating func finishIfDone(_ number: UInt64, now: NIODeadline) -> [Action] {
+        let actions: [Action] = self.choosePageSource(number, now: now)
+        let peers: [String] = self.claims[number]?.paging.peers ?? []
+        if peers.contains(where: { self.awaitsPagedSession(number, from: $0) }) { return actions }
+        return actions + self.finishIfArrived(number, now: now)
+    }
+
+    private mutating func finishIfArrived(_ number: UInt64, now: NIODeadline) -> [Action] {
         guard var claim = self.claims[number], claim.isAnswered, claim.arrivals.values.allSatisfy(\.isDone) else {
             return []
         }

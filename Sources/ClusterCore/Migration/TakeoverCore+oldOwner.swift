@@ -28,6 +28,9 @@ extension TakeoverCore {
                 return [.send(.answer(claim: claim.number, .refused, epoch: departure.claim.epoch), to: peer)]
             }
             self.departures[key]?.held.append((peer, claim))
+            if departure.paging != nil, self.departures[key]?.holdsCleanStart == true {
+                return self.preempt(key, now: now)
+            }
             // The new owner took this node for dead, has dropped what had come, and asks again.
             return key == ClaimKey(newOwner: peer, number: claim.number) ? self.cancel(key, now: now) : []
         }
@@ -153,7 +156,7 @@ extension TakeoverCore {
     /// Takes the session back. The new owner may have begun another session for the client by now, or a third node that did not
     /// know of this one. So all are told of it, to unite the two.
     private mutating func takeBack(_ key: ClaimKey, now: NIODeadline) -> [Action] {
-        guard let departure = self.departures[key], let epoch = departure.session?.epoch else { return [] }
+        guard let departure = self.departures[key], let epoch = departure.sessionEpoch else { return [] }
         let session = HeldSession(clientID: departure.claim.clientID, epoch: epoch)
         // A node that is gone hears of all sessions when it is back.
         let isThere = self.linked.contains(key.newOwner) || self.downSince[key.newOwner] != nil

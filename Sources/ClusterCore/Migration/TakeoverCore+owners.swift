@@ -47,6 +47,7 @@ extension TakeoverCore {
         for node in silent {
             let isOver = claim.owners[node].map { $0 <= now } == true
             if isOver { self.claims[number]?.owners[node] = nil }
+            if claim.paging.wasHeld, !isOver { continue }
             let isNews = isOver ? self.notedSilent.remove(node) != nil : self.notedSilent.insert(node).inserted
             if isNews { actions.append(.noteSilence(of: node, isOver: isOver)) }
         }
@@ -75,6 +76,8 @@ extension TakeoverCore {
     /// meanwhile will not: it keeps the session.
     private func isClaimed(_ clientID: String, from peer: String) -> Bool {
         guard let claim = self.claimsByClient[clientID].flatMap({ self.claims[$0] }) else { return false }
+        // The peer has taken its paged session back, and a claim for a merge does not start again.
+        if !claim.isNew, claim.paging.involves(peer) { return false }
         return claim.awaited.contains(peer) || claim.arrivals[peer].map { !$0.isOldOwnerGone } == true
     }
 }

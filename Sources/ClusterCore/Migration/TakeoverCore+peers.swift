@@ -94,6 +94,7 @@ extension TakeoverCore {
         }
         for number in self.late.keys { self.onLateAnswer(number, from: peer) }
         for number in self.claims.keys.sorted() {
+            actions += self.onPageSourceGone(number, peer, hasCopies: hasCopies, now: now)
             if self.claims[number]?.awaited.remove(peer) != nil, hasCopies {
                 self.awaitCopy(of: peer, for: number, now: now)
             }

@@ -46,6 +46,7 @@ package struct TakeoverCore: Sendable {
         package var standInTimeout = TimeAmount.seconds(5)
         /// How long a node that is about to end waits for a peer to claim the next of the sessions it was offered.
         package var offerTimeout = TimeAmount.seconds(3)
+        package var paging: PagingSettings = PagingSettings()
 
         package init() {}
     }
@@ -76,6 +77,7 @@ package struct TakeoverCore: Sendable {
         case send(TakeoverMessage, to: String)
         /// Have this node's next epochs be above a peer's.
         case observe(epoch: UInt64)
+        case paging(PageAction)
         // At the old owner.
         /// Find the session and end its connection; `onFenced` follows.
         case fence(ClaimKey, TakeoverMessage.Claim)
@@ -156,6 +158,7 @@ package struct TakeoverCore: Sendable {
         /// The session may have moved to a node that had answered already.
         var isOvertaken = false
         var arrivals: [String: Arrival] = [:]
+        var paging: PagedClaim = PagedClaim()
         var refusal: Refusal?
         /// Other nodes' claims with a higher epoch. They have their turn when this one is over.
         var held: [(from: String, claim: TakeoverMessage.Claim)] = []
@@ -215,6 +218,9 @@ package struct TakeoverCore: Sendable {
     var offers: Offers?
     /// Who has taken them, by client, until the client's next claim.
     var givenAway: [String: NodeID] = [:]
+    var puller: PagePuller
+    /// When paged transfers are next checked and reported; nil if there are none.
+    var pagingTimer: NIODeadline?
 
     /// Claims that came while their clients were connecting here, and are about to be tried again.
     var retries: [ClaimKey: Retry] = [:]
@@ -235,6 +241,7 @@ package struct TakeoverCore: Sendable {
     package init(name: String, epoch: UInt64, settings: Settings = Settings()) {
         self.name = name
         self.settings = settings
+        self.puller = PagePuller(settings.paging)
         self.lastNumber = epoch << 16
     }
 
@@ -259,7 +266,10 @@ package struct TakeoverCore: Sendable {
             self.endings.onAskedAgain(ClaimKey(newOwner: peer, number: claim.number))
             self.directory.note(claim.clientID, at: peer, epoch: claim.epoch)
             self.offers?.onClaim(of: claim.clientID, from: peer, until: now + self.settings.offerTimeout)
-            return [.observe(epoch: claim.epoch)] + self.onClaim(claim, from: peer, now: now)
+            let actions: [Action] = [.observe(epoch: claim.epoch)] + self.onClaim(claim, from: peer, now: now)
+            return actions + self.reportProgressIfPaging(claim.clientID, now: now)
+        case .paging(let number, let content):
+            return self.onPageMessage(content, number, from: peer, now: now)
         case .answer(let number, let verdict, let epoch):
             return [.observe(epoch: epoch)] + self.onAnswer(number, verdict, epoch: epoch, from: peer, now: now)
         case .subscriptions(let number, let epoch, let isLast, let stragglers, let part):
@@ -274,6 +284,7 @@ package struct TakeoverCore: Sendable {
             return self.onMarker(key, oldOwner: oldOwner, origin: peer, now: now)
         case .state(let number, let isLast, let stragglers, let part):
             guard self.claims[number]?.arrivals[peer]?.transfer != nil else { return [] }
+            guard self.claims[number]?.paging.excluded.contains(peer) == false else { return [] }
             self.claims[number]?.arrivals[peer]?.addStragglers(stragglers)
             self.claims[number]?.arrivals[peer]?.deadline = now + self.settings.partTimeout
             return [.absorb(number, oldOwner: peer, part, isLast: isLast)]
@@ -334,7 +345,7 @@ package struct TakeoverCore: Sendable {
     ) -> [Action] {
         var actions: [Action] = []
         let node: NodeID? = self.id(of: origin)
-        if oldOwner == self.name, self.departures[key]?.isFencing == false {
+        if oldOwner == self.name, self.departures[key]?.session != nil {
             actions.append(.markerForDeparting(key, origin: origin))
             self.departures[key]?.onMarker(from: origin, node: node)
             actions += self.captureIfMarked(key) + self.takeEarlyRests(key)
@@ -373,6 +384,7 @@ package struct TakeoverCore: Sendable {
         self.stragglings.nextDeadline.map(note)
         self.orphans.nextCheck.map(note)
         self.offers?.nextDeadline.map(note)
+        self.pagingTimer.map(note)
         return first
     }
 
@@ -393,6 +405,7 @@ package struct TakeoverCore: Sendable {
         // Only claims that are due: many clients may wait for one node.
         let due = self.claims.filter { $0.value.nextDeadline.map { $0 <= now } == true }
         for number in due.keys.sorted() { actions += self.onTime(number, now) }
+        actions += self.onPagingTime(now)
         return actions + self.onStragglerTime(now) + self.onOrphanTime(now) + self.onOfferTime(now)
     }
 }

@@ -112,6 +112,8 @@ package enum TakeoverMessage: Hashable, Sendable {
     /// Comes before the answer to a claim: the sender has offered the session, and that node has taken it.
     case givenAway(claim: UInt64, owner: NodeID)
     // From link version 3.
+    /// Copies a deep queue before the subscriptions are sent.
+    case paging(claim: UInt64, PageMessage)
     /// The primaries whose replicas the sender would promote, or has promoted.
     case heldReplicas([NodeID])
     /// Sessions that have ended at the sender, as `Broker.endedSessions` encodes them.
@@ -138,6 +140,7 @@ extension TakeoverMessage {
     /// About how many bytes of a session go into one message.
     package static let partBytes = 128 << 10
 
+    /// `PageMessage.Kind` has the values from 32.
     private enum Kind: UInt8 {
         case claim = 1
         case answer = 2
@@ -250,6 +253,9 @@ extension TakeoverMessage {
         case .backups(let nodes):
             body.write(Kind.backups.rawValue, 0)
             body.writeNodes(nodes)
+        case .paging(let claim, let message):
+            body.write(message.kind.rawValue, claim)
+            message.encode(into: &body)
         case .heldReplicas(let nodes):
             body.write(Kind.heldReplicas.rawValue, 0)
             body.writeNodes(nodes)
@@ -323,7 +329,14 @@ extension TakeoverMessage {
 
     package static func decode(_ body: ByteBuffer) throws(LinkError) -> TakeoverMessage {
         var reader = BodyReader(body)
-        guard let kind = Kind(rawValue: try reader.integer()) else {
+        let code: UInt8 = try reader.integer(as: UInt8.self)
+        if let kind = PageMessage.Kind(rawValue: code) {
+            let number: UInt64 = try reader.linkInteger()
+            let content: PageMessage = try PageMessage.decode(kind, &reader)
+            try reader.end()
+            return .paging(claim: number, content)
+        }
+        guard let kind = Kind(rawValue: code) else {
             throw LinkError(.malformed, "unknown control message type")
         }
         let claim = try reader.linkInteger()

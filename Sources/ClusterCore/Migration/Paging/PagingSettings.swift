@@ -1,0 +1,14 @@
+/// The sizes that determine which queues move in pages, and how large the pages are.
+package struct PagingSettings: Hashable, Sendable {
+    /// A smaller queue always moves *inline*, as part of the session state.
+    package var queueBytesMin: Int = 4 << 10
+    /// Larger queues move inline while the total in transit to one peer stays below this.
+    package var inlineBytesMax: Int = 256 << 10
+    /// From this size, a promoted replica deletes the pages that its host has stored.
+    package var releaseBytesMin: Int = (64 << 20) + 1
+    package var firstPageBytes: Int = 8 << 10
+    package var pageBytesMin: Int = 2 << 10
+    package var pageBytesMax: Int = 512 << 10
+
+    package init() {}
+}

@@ -1,0 +1,91 @@
+package import NIOCore
+
+/// The source's side of a paged transfer, which is the `paging` phase of a `Departure`.
+extension TakeoverCore {
+    /// Decides whether a fenced session's queue moves inline, and if so counts it until the migration ends.
+    package mutating func admitsInline(_ key: ClaimKey, queuedBytes: Int) -> Bool {
+        guard queuedBytes >= self.settings.paging.queueBytesMin else { return true }
+        var total: Int = queuedBytes
+        for (other, departure) in self.departures where other.newOwner == key.newOwner {
+            total += departure.inlineBytes
+        }
+        guard total < self.settings.paging.inlineBytesMax else { return false }
+        self.departures[key]?.inlineBytes = queuedBytes
+        return true
+    }
+
+    /// Whether a queue is so large that a promoted replica and its host should not both store all of it.
+    package func releasesPages(queuedBytes: Int) -> Bool { queuedBytes >= self.settings.paging.releaseBytesMin }
+
+    /// The broker has found the session, and its queue moves in pages.
+    package mutating func onFencedForPaging(_ key: ClaimKey, epoch: UInt64, now: NIODeadline) -> [Action] {
+        guard let departure = self.departures[key], departure.isFencing else { return [] }
+        self.offers?.withdraw(departure.claim.clientID, now: now)
+        self.departures[key]?.beginPaging(epoch: epoch)
+        guard !departure.isCancelled else { return self.cancel(key, now: now) }
+        guard !departure.holdsCleanStart else { return self.preempt(key, now: now) }
+        self.departures[key]?.deadline = now + self.settings.giveTimeout
+        self.startPagingTimer(now: now)
+        // The empty first part makes the destination wait while the head is read from storage.
+        let first: TakeoverMessage = .paging(claim: key.number, .head(epoch: epoch, isLast: false, ByteBuffer()))
+        let actions: [Action] = [.send(first, to: key.newOwner), .paging(.readHead(key))]
+        return actions + self.reportProgress(of: departure.claim.clientID, now: now)
+    }
+
+    package func onHeadRead(_ key: ClaimKey, _ head: ByteBuffer) -> [Action] {
+        guard let epoch = self.departures[key]?.paging?.epoch else { return [] }
+        return Self.sendParts(of: head, key) { .head(epoch: epoch, isLast: $1, $0) }
+    }
+
+    package mutating func onPageRead(_ key: ClaimKey, _ page: ByteBuffer, through: UInt64, isCaughtUp: Bool) -> [Action]
+    {
+        guard self.departures[key]?.paging != nil else { return [] }
+        self.departures[key]?.addPendingReads(-1)
+        return Self.sendParts(of: page, key) { .page(through: through, isLast: $1, isCaughtUp: isCaughtUp, $0) }
+    }
+
+    /// The client has connected here. It is served at once, since a client that tries each node in turn would otherwise
+    /// never catch up with its queue. A merge continues, because it would only start again in the other direction.
+    package mutating func onWantedHere(_ key: ClaimKey, now: NIODeadline) -> [Action] {
+        self.departures[key]?.claim.isMerge == false ? self.preempt(key, now: now) : []
+    }
+
+    /// Cancels paging in favor of a later connection.
+    mutating func preempt(_ key: ClaimKey, now: NIODeadline) -> [Action] {
+        guard let departure = self.departures[key], departure.paging != nil else { return [] }
+        let refusal: TakeoverMessage = .answer(claim: key.number, .refused, epoch: departure.claim.epoch)
+        return [Action.send(refusal, to: key.newOwner)] + self.cancel(key, now: now)
+    }
+
+    mutating func onPull(_ key: ClaimKey, bytes: Int, safeThrough: UInt64, now: NIODeadline) -> [Action] {
+        guard let paging = self.departures[key]?.paging else { return [Self.takenBack(key)] }
+        // The session state omits every page that was read, so none may be pending at the end.
+        let pendingMax: Int = bytes == 0 ? 0 : PagePuller.pullsPerSourceMax - 1
+        guard paging.pendingReads <= pendingMax else { return [Self.takenBack(key)] + self.cancel(key, now: now) }
+        self.departures[key]?.deadline = now + self.settings.giveTimeout
+        guard bytes > 0 else { return [.paging(.resume(key))] }
+        self.departures[key]?.addPendingReads(1)
+        return [.paging(.readPage(key, bytes: bytes, safeThrough: safeThrough))]
+    }
+
+    mutating func onKeepAlive(_ key: ClaimKey, now: NIODeadline) -> [Action] {
+        guard let departure = self.departures[key] else { return [Self.takenBack(key)] }
+        if departure.paging != nil { self.departures[key]?.deadline = now + self.settings.giveTimeout }
+        return []
+    }
+
+    private static func takenBack(_ key: ClaimKey) -> Action {
+        .send(.answer(claim: key.number, .none, epoch: 1), to: key.newOwner)
+    }
+
+    private static func sendParts(
+        of bytes: ByteBuffer,
+        _ key: ClaimKey,
+        message: (_ part: ByteBuffer, _ isLast: Bool) -> PageMessage
+    ) -> [Action] {
+        let parts: [ByteBuffer] = TakeoverMessage.parts(of: bytes)
+        return parts.indices.map { (index: Int) -> Action in
+            .send(.paging(claim: key.number, message(parts[index], index == parts.count - 1)), to: key.newOwner)
+        }
+    }
+}

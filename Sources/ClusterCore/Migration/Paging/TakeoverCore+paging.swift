@@ -1,0 +1,135 @@
+import NIOCore
+
+/// Copying a deep queue in pages, between the fence and the subscriptions.
+///
+/// No markers exist yet, so new messages join the stored queue at the source. When the copy has caught up, the
+/// migration continues as usual, and the session state contains only the messages that no page has carried.
+///
+/// Only lack of progress times out. The destination detects it; until then, both ends renew once a second the deadlines
+/// of every node that waits for the session.
+extension TakeoverCore {
+    private static let progressInterval: TimeAmount = .seconds(1)
+
+    /// Whether a paged transfer to or from this node is running, or was within the last second.
+    package var isPaging: Bool { self.pagingTimer != nil }
+
+    /// Whether this node's claim for the client has waited behind a paged transfer between other nodes.
+    package func wasHeldByPaging(_ clientID: String) -> Bool { self.ownClaim(of: clientID)?.paging.wasHeld == true }
+
+    mutating func onPageMessage(
+        _ message: PageMessage,
+        _ number: UInt64,
+        from peer: String,
+        now: NIODeadline
+    ) -> [Action] {
+        switch message {
+        case .head(let epoch, let isLast, let part):
+            self.onHeard(peer)
+            return [Action.observe(epoch: epoch)]
+                + self.onHead(number, epoch: epoch, part, isLast: isLast, from: peer, now: now)
+        case .pull(let bytes, let safeThrough):
+            return self.onPull(
+                ClaimKey(newOwner: peer, number: number),
+                bytes: bytes,
+                safeThrough: safeThrough,
+                now: now
+            )
+        case .page(let through, let isLast, let isCaughtUp, let part):
+            // The page may have crossed the cancellation.
+            guard self.claims[number]?.paging.source == peer else { return [] }
+            self.onHeard(peer)
+            guard self.puller.onPart(number, part, now: now) else {
+                return self.failPaging(number, peer, .outOfSequence, now: now)
+            }
+            guard isLast, let page = self.puller.takePage(number, isCaughtUp: isCaughtUp, now: now) else { return [] }
+            return [.paging(.store(number, source: peer, page: page, through: through))]
+        case .progress:
+            self.onHeard(peer)
+            return self.onProgress(number, from: peer, now: now)
+        case .keepAlive:
+            return self.onKeepAlive(ClaimKey(newOwner: peer, number: number), now: now)
+        }
+    }
+
+    // MARK: Waiting claims
+
+    /// A claim that has just arrived would stop waiting before the next periodic report.
+    mutating func reportProgressIfPaging(_ clientID: String, now: NIODeadline) -> [Action] {
+        let own: PagedClaim? = self.ownClaim(of: clientID)?.paging
+        let isLeaving: Bool = self.departuresByClient[clientID].flatMap { self.departures[$0]?.paging } != nil
+        guard isLeaving || own?.isActive == true || own?.wasHeld == true else { return [] }
+        return self.reportProgress(of: clientID, now: now)
+    }
+
+    /// Renews the other nodes' claims that wait here for a client's session.
+    ///
+    /// - Parameter epoch: if not nil, only later claims are renewed, so that a forwarded report cannot circulate.
+    mutating func reportProgress(of clientID: String, after epoch: UInt64? = nil, now: NIODeadline) -> [Action] {
+        var held: [(from: String, claim: TakeoverMessage.Claim)] = self.ownClaim(of: clientID)?.held ?? []
+        if let key = self.departuresByClient[clientID], let departure = self.departures[key] {
+            held += departure.held
+            if departure.isFencing, !departure.isCancelled {
+                self.departures[key]?.deadline = now + self.settings.giveTimeout
+                held.append((from: key.newOwner, claim: departure.claim))
+            }
+        }
+        var keys: [ClaimKey] = []
+        if let epoch {
+            held = held.filter { ($0.claim.epoch, $0.from) > (epoch, self.name) }
+        } else {
+            keys = self.retries.filter { $0.value.clientID == clientID }.keys.sorted(by: ClaimKey.order)
+        }
+        keys += held.map { ClaimKey(newOwner: $0.from, number: $0.claim.number) }
+        return keys.map { Action.send(.paging(claim: $0.number, .progress), to: $0.newOwner) }
+    }
+
+    private mutating func onProgress(_ number: UInt64, from peer: String, now: NIODeadline) -> [Action] {
+        // A session that is arriving inline cannot wait, because its source would take it back.
+        guard let claim = self.claims[number], claim.awaited.contains(peer), claim.refusal == nil,
+            claim.paging.source == nil, claim.arrivals.values.allSatisfy(\.isPartial)
+        else { return [] }
+        self.claims[number]?.owners[peer] = now + max(self.settings.ownerTimeout, self.settings.partTimeout)
+        self.claims[number]?.paging.wasHeld = true
+        return self.reportProgress(of: claim.message.clientID, after: claim.message.epoch, now: now)
+    }
+
+    private func ownClaim(of clientID: String) -> Claim? {
+        guard let number = self.claimsByClient[clientID] ?? self.transfersByClient[clientID] else { return nil }
+        return self.claims[number]
+    }
+
+    // MARK: Time
+
+    mutating func startPagingTimer(now: NIODeadline) {
+        if self.pagingTimer == nil { self.pagingTimer = now + Self.progressInterval }
+    }
+
+    mutating func onPagingTime(_ now: NIODeadline) -> [Action] {
+        guard let due = self.pagingTimer, due <= now else { return [] }
+        self.pagingTimer = nil
+        let stalled: [String: PageAction.Failure] = self.puller.stalledSources(
+            timeout: self.settings.partTimeout,
+            now: now
+        )
+        var clients: Set<String> = []
+        var actions: [Action] = []
+        let numbers: [UInt64] = self.claims.filter { $0.value.paging.isActive }.keys.sorted()
+        for number in numbers {
+            guard let claim = self.claims[number] else { continue }
+            if let source = claim.paging.source, claim.arrivals[source] == nil, let failure = stalled[source] {
+                actions += self.failPaging(number, source, failure, now: now)
+                continue
+            }
+            clients.insert(claim.message.clientID)
+            for peer in claim.paging.peers where claim.arrivals[peer] == nil {
+                actions.append(.send(.paging(claim: number, .keepAlive), to: peer))
+            }
+        }
+        for departure in self.departures.values where departure.paging != nil {
+            clients.insert(departure.claim.clientID)
+        }
+        for clientID in clients.sorted() { actions += self.reportProgress(of: clientID, now: now) }
+        if !clients.isEmpty { self.startPagingTimer(now: now) }
+        return actions
+    }
+}

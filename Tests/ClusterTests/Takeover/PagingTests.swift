@@ -1,0 +1,216 @@
+import NIOCore
+import Testing
+
+@testable import DunlinClusterCore
+
+/// Node "n" and its peers "a" and "b". Its first claim has number 1.
+private struct PagingNode {
+    var core = TakeoverCore(name: "n", epoch: 0)
+    var now = NIODeadline.uptimeNanoseconds(1_000_000_000)
+    var actions: [TakeoverCore.Action] = []
+
+    init() {
+        for peer in ["a", "b"] {
+            self.run { $0.onKnown(peer, epoch: 1, now: $1) }
+            self.run { $0.onLinkUp(peer, now: $1) }
+        }
+    }
+
+    mutating func run(_ event: (inout TakeoverCore, NIODeadline) -> [TakeoverCore.Action]) {
+        self.actions += event(&self.core, self.now)
+        self.actions += self.core.pullPages(now: self.now)
+    }
+
+    mutating func receive(_ message: TakeoverMessage, from peer: String = "a") {
+        self.run { $0.onMessage(message, from: peer, now: $1) }
+    }
+
+    mutating func wait(_ seconds: Int) {
+        for _ in 0..<seconds {
+            self.now = self.now + TimeAmount.seconds(1)
+            self.run { $0.onTime($1) }
+        }
+    }
+
+    mutating func connect() {
+        self.run { $0.onConnect(clientID: "s", userName: nil, discards: false, epoch: 9, now: $1).actions }
+    }
+
+    mutating func storePage(isCaughtUp: Bool) {
+        self.receive(.paging(claim: 1, .page(through: 1, isLast: true, isCaughtUp: isCaughtUp, ByteBuffer())))
+        self.run { $0.onPageStored(1, source: "a", safeThrough: 0, now: $1) }
+    }
+
+    mutating func receiveSubscriptions(epoch: UInt64 = 5, from peer: String = "a") {
+        self.receive(.subscriptions(claim: 1, epoch: epoch, isLast: true, stragglers: [], ByteBuffer()), from: peer)
+    }
+
+    /// Plays some of the steps of a paged migration from "a".
+    mutating func play(_ steps: ClosedRange<Int>) {
+        for step in steps {
+            switch step {
+            case 0:
+                self.connect()
+                self.receive(.paging(claim: 1, .head(epoch: 5, isLast: true, ByteBuffer())))
+            case 1: self.receive(.answer(claim: 1, .none, epoch: 0), from: "b")
+            case 2: self.run { $0.onPagesOpened(1, source: "a", isAccepted: true, now: $1) }
+            case 3...6: self.storePage(isCaughtUp: true)
+            case 7: self.receiveSubscriptions()
+            case 8: self.run { $0.onInstalled(1, oldOwner: "a", tableSequence: 1, now: $1) }
+            default: self.run { $0.onWhole(1, oldOwner: "a", isReadable: true, now: $1) }
+            }
+        }
+    }
+
+    mutating func receiveClaim(epoch: UInt64, discards: Bool = false, from peer: String) {
+        let claim = TakeoverMessage.Claim(number: 1, epoch: epoch, discards: discards, clientID: "s", userName: nil)
+        self.receive(.claim(claim), from: peer)
+    }
+
+    func expect(_ action: TakeoverCore.Action, times: Int = 1, at location: SourceLocation = #_sourceLocation) {
+        let count = self.actions.count(where: { $0 == action })
+        #expect(count == times, sourceLocation: location)
+    }
+}
+
+@Suite("Paged queue transfers")
+struct PagingTests {
+    private let key = ClaimKey(newOwner: "a", number: 1)
+
+    private func source() -> PagingNode {
+        var node = PagingNode()
+        node.receiveClaim(epoch: 8, from: "a")
+        node.run { $0.onFencedForPaging(self.key, epoch: 5, now: $1) }
+        return node
+    }
+
+    @Test("messages have fixed encodings, and truncated or invalid ones are rejected")
+    func encoding() throws {
+        let messages: [(PageMessage, String)] = [
+            (.head(epoch: 5, isLast: true, ByteBuffer()), "20 03 00 00 00 00 00 00 00 05 01"),
+            (.pull(bytes: 300, safeThrough: 7), "21 03 ac 02 07"),
+            (.page(through: 7, isLast: false, isCaughtUp: true, ByteBuffer()), "22 03 07 02"),
+            (.progress, "23 03"),
+            (.keepAlive, "24 03"),
+        ]
+        var invalid = ["21 03 ff ff ff 7f 00", "22 03 07 04", "23 03 00"]
+        for (content, bytes) in messages {
+            let message = TakeoverMessage.paging(claim: 3, content)
+            let decoded = try TakeoverMessage.decode(ByteBuffer(hexadecimal: bytes))
+            #expect(message.encode().hexadecimal == bytes)
+            #expect(decoded == message)
+            invalid.append(String(bytes.dropLast(3)))
+        }
+        for bytes in invalid {
+            #expect(throws: LinkError.self) { try TakeoverMessage.decode(ByteBuffer(hexadecimal: bytes)) }
+        }
+    }
+
+    @Test("the window fills a link without delaying it for long", arguments: [25, 250, 2_500])
+    func window(bytesPerMillisecond: Int) {
+        var window = PageWindow(PagingSettings())
+        var milliseconds = 0
+        for round in 0..<200 {
+            let bytes = window.pageBytes
+            let inFlight: Int = min(round + 1, PagePuller.pullsPerSourceMax)
+            milliseconds = inFlight * bytes / bytesPerMillisecond
+            window.onStored(bytes: bytes, requested: bytes, after: .milliseconds(Int64(milliseconds + 20)))
+        }
+        #expect((200...800).contains(milliseconds))
+    }
+
+    @Test("a slow transfer completes, and asks for the state only when all pages are stored")
+    func slowTransfer() {
+        var node = PagingNode()
+        node.play(0...2)
+        node.expect(.send(.paging(claim: 1, .pull(bytes: 8_192, safeThrough: 0)), to: "a"), times: 4)
+        for _ in 0..<10 {
+            node.wait(9)
+            node.storePage(isCaughtUp: false)
+        }
+        let end = TakeoverCore.Action.send(.paging(claim: 1, .pull(bytes: 0, safeThrough: 0)), to: "a")
+        node.play(3...5)
+        node.expect(end, times: 0)
+        node.play(6...9)
+        node.expect(end)
+        node.wait(5)
+        node.expect(.finish(1, oldOwners: ["a"], nil))
+    }
+
+    @Test("a stalled or withdrawn transfer never gives the client an empty session", arguments: 1...8)
+    func interruption(step: Int) {
+        var stalled = PagingNode()
+        stalled.play(0...step)
+        var withdrawn = stalled
+        stalled.wait(step == 1 ? 60 : 10)
+        stalled.expect(.send(.cancelled(claim: 1), to: "a"))
+        stalled.expect(.finish(1, oldOwners: [], .unavailable))
+        withdrawn.receive(.answer(claim: 1, .none, epoch: 1))
+        withdrawn.expect(.paging(.drop(1, source: "a", .takenBack)))
+        withdrawn.expect(.finish(1, oldOwners: [], .interrupted))
+    }
+
+    @Test("once a dead source's pages are dropped, its late state is declined", arguments: 1...8)
+    func death(step: Int) {
+        var node = PagingNode()
+        node.play(0...step)
+        node.run { $0.onPeerGone("a", hasCopies: true, now: $1) }
+        node.expect(.paging(.drop(1, source: "a", .sourceGone)))
+        #expect(node.core.movingCount == 1)
+        node.receiveSubscriptions()
+        node.expect(.finish(1, oldOwners: [], .interrupted))
+    }
+
+    @Test("of a paged and an inline session, only the newer one moves", arguments: [true, false])
+    func twoHolders(isPagedNewer: Bool) {
+        var node = PagingNode()
+        node.play(0...0)
+        node.receiveSubscriptions(epoch: isPagedNewer ? 4 : 6, from: "b")
+        node.expect(.send(.cancelled(claim: 1), to: isPagedNewer ? "b" : "a"))
+        node.expect(.paging(.open(1, source: "a", head: ByteBuffer())), times: isPagedNewer ? 1 : 0)
+    }
+
+    @Test("the source and a held claim wait for as long as the transfer is alive")
+    func heldClaim() {
+        var source = self.source()
+        var third = PagingNode()
+        source.receiveClaim(epoch: 9, from: "b")
+        third.connect()
+        for _ in 0..<60 {
+            source.receive(.paging(claim: 1, .keepAlive))
+            third.receive(.paging(claim: 1, .progress))
+            source.wait(1)
+            third.wait(1)
+        }
+        source.expect(.send(.paging(claim: 1, .progress), to: "b"), times: 61)
+        source.expect(.takeBack(self.key), times: 0)
+        #expect(third.core.movingCount == 1)
+        source.wait(15)
+        source.expect(.takeBack(self.key))
+    }
+
+    @Test("the source keeps the session if paging is cancelled", arguments: 0...4)
+    func cancellation(cause: Int) {
+        var node = self.source()
+        node.receive(.paging(claim: 1, .pull(bytes: 1, safeThrough: 0)))
+        switch cause {
+        case 0: node.receive(.cancelled(claim: 1))
+        case 1: node.run { $0.onPeerGone("a", hasCopies: true, now: $1) }
+        case 2: node.run { $0.onWantedHere(self.key, now: $1) }
+        case 3: node.receiveClaim(epoch: 9, discards: true, from: "b")
+        default: node.receive(.paging(claim: 1, .pull(bytes: 0, safeThrough: 0)))
+        }
+        node.expect(.takeBack(self.key))
+    }
+
+    @Test("inline queues share one budget per peer")
+    func inlineBudget() {
+        var node = PagingNode()
+        node.receiveClaim(epoch: 8, from: "a")
+        let next = ClaimKey(newOwner: "a", number: 2)
+        var admitted = [node.core.admitsInline(self.key, queuedBytes: 262_000)]
+        admitted.append(node.core.admitsInline(next, queuedBytes: 5_000))
+        admitted.append(node.core.admitsInline(next, queuedBytes: 4_000))
+        #expect(admitted == [true, false, true])
+    }
+}
