@@ -45,6 +45,8 @@ package final class ArrivingSession {
     /// - Returns: false if they cannot be read.
     package func complete(shift: Int64 = 0) -> Bool {
         let early = self.session.state
+        let isPaged: Bool = self.image.readableBytesView.first == SessionImage.afterPages
+        if isPaged { self.image.moveReaderIndex(forwardBy: 1) }
         guard
             let state = SessionImage.decode(
                 self.image,
@@ -60,7 +62,7 @@ package final class ArrivingSession {
         self.movedCount = self.session.state.log.waitingCount
         self.session.lacksEarlier(self.shard.shared)
         var later: OutboundLog = early.log.withoutRepeated(state.former)
-        if !state.log.isEmpty {
+        if isPaged || !state.log.isEmpty {
             let horizon: UInt64 = self.shard.wills.horizon(of: self.session, self.crossing)
             later = self.shard.wills.withoutSuperseded(later, asOf: horizon)
         }

@@ -7,6 +7,8 @@ package final class DepartingSession {
     private let shard: Shard
     private let session: Session
     private let crossing: Crossing
+    /// Nil unless its queue is sent in pages.
+    private var pages: PageSource?
     /// What it is subscribed to.
     package let subscriptions: ByteBuffer
     package var epoch: UInt64 { self.session.state.epoch }
@@ -32,7 +34,7 @@ package final class DepartingSession {
         self.crossing.forgetMarker(from: origin)
     }
 
-    /// Encodes the session, once it has all messages from before the markers.
+    /// Encodes the session, once it has all messages from before the markers. Those sent in pages are omitted.
     ///
     /// - Parameters:
     ///   - shift: how far the new owner's clock for message expiry is ahead of this node's.
@@ -44,6 +46,7 @@ package final class DepartingSession {
     ) {
         self.shard.delivery.afterFanOuts {
             self.crossing.isCaptured = true
+            if let pages = self.pages { return self.captureRemainder(of: pages, shift: shift, done) }
             self.shard.readWholeTail(of: self.session) {
                 self.shard.whenReceiptsAreSafe(of: self.session) {
                     // The session may have been taken back meanwhile.
@@ -106,7 +109,84 @@ package final class DepartingSession {
 
     /// The new owner is dead or does not want the session: it stays here, with all that has come for it meanwhile.
     package func takeBack() {
+        self.session.onWanted = nil
+        self.pages?.cancel()
         self.shard.migration.takeBack(self.session, self.crossing)
+    }
+}
+
+/// Sending the queue in pages, before any marker. Callbacks are never synchronous, and none runs after `takeBack`.
+extension DepartingSession {
+    package var canPage: Bool { self.session.state.storedNumber != 0 }
+
+    /// The size of the queue; 0 if it cannot be sent in pages.
+    package var queuedBytes: Int { self.canPage ? self.session.state.log.byteCount : 0 }
+
+    /// Starts paging, and encodes a `QueueHead`.
+    ///
+    /// - Parameters:
+    ///   - shift: as for `capture`.
+    ///   - releases: whether to delete messages as soon as they are durable at the destination.
+    package func head(shift: Int64, releases: Bool, _ done: @escaping (ByteBuffer) -> Void) {
+        let pages: PageSource = PageSource(self.session, self.crossing, shard: self.shard, releases: releases)
+        self.pages = pages
+        pages.later {
+            done(
+                QueueHead.encode(
+                    self.session.state,
+                    subscriptions: self.subscriptions,
+                    releases: pages.releases,
+                    nowMilliseconds: self.shard.nowMilliseconds,
+                    shift: shift
+                )
+            )
+        }
+    }
+
+    /// Encodes about `bytes` of the next messages. Calls may overlap, and are answered in order.
+    package func page(
+        bytes: Int,
+        shift: Int64,
+        _ done: @escaping (_ page: ByteBuffer, _ through: UInt64, _ isCaughtUp: Bool) -> Void
+    ) {
+        guard let pages = self.pages else { return }
+        pages.read(bytes: bytes) { messages, isCaughtUp in
+            done(SessionImage.encode(messages: messages, shift: shift), pages.cursor, isCaughtUp)
+        }
+    }
+
+    /// Deletes the messages that the destination has reported as durable, if the head offered that.
+    package func release(through number: UInt64) {
+        self.pages?.release(through: number)
+    }
+
+    /// Calls `body` at most once, when a client of this node is waiting for the session.
+    package func whenWanted(_ body: @escaping () -> Void) {
+        // The session must not retain itself through the callback.
+        let notify: () -> Void = { [weak self] in
+            guard let self else { return }
+            self.afterAdded {
+                if self.session.crossing === self.crossing { body() }
+            }
+        }
+        guard !self.session.heldHandOvers.contains(where: { $0.isForLocalClient }) else { return notify() }
+        self.session.onWanted = notify
+    }
+
+    private func captureRemainder(of pages: PageSource, shift: Int64, _ done: @escaping (ByteBuffer) -> Void) {
+        guard self.session.crossing === self.crossing else { return }
+        self.session.onWanted = nil
+        pages.readRemainder { messages in
+            self.shard.whenReceiptsAreSafe(of: self.session) {
+                guard self.session.crossing === self.crossing else { return }
+                let state: SessionState = self.session.state.replacingMessages(with: messages)
+                var image: ByteBuffer = ByteBuffer(integer: SessionImage.afterPages)
+                image.writeImmutableBuffer(
+                    SessionImage.encode(state, nowMilliseconds: self.shard.nowMilliseconds, shift: shift)
+                )
+                done(image)
+            }
+        }
     }
 }
 

@@ -24,8 +24,10 @@ import Protocol
 /// ```
 ///
 /// The version is that of the link. Version 1 ends before `former`, and version 2 before the merge epoch.
+/// A state whose earlier messages were sent in pages is preceded by `afterPages`.
 enum SessionImage {
     private static let version: UInt8 = 3
+    static let afterPages: UInt8 = 0
 
     /// More than a session can take with these limits. There is room to spare, as the other node's limits may be
     /// higher.
@@ -183,6 +185,16 @@ enum SessionImage {
         nowMilliseconds: UInt64,
         shift: Int64 = 0
     ) -> SessionState? {
+        self.decodeWithShares(bytes, subscribed: subscribed, nowMilliseconds: nowMilliseconds, shift: shift)?.state
+    }
+
+    /// Like `decode`, but also returns this node's number for each of the other node's shared subscriptions.
+    static func decodeWithShares(
+        _ bytes: ByteBuffer,
+        subscribed: SessionState,
+        nowMilliseconds: UInt64,
+        shift: Int64
+    ) -> (state: SessionState, shares: [UInt16: UInt16])? {
         var bytes = bytes
         var state = SessionState()
         state.subscriptions = subscribed.subscriptions
@@ -202,14 +214,14 @@ enum SessionImage {
             version < 3 || self.decodeReconciliation(&bytes, into: &state)
         else { return nil }
         state.log.lastPacketID = lastPacketID
-        return bytes.readableBytes == 0 ? state : nil
+        return bytes.readableBytes == 0 ? (state: state, shares: shares) : nil
     }
 
     /// - Returns: nil if the bytes are not what `encode(messages:)` writes.
-    static func decodeMessages(_ bytes: ByteBuffer, shift: Int64 = 0) -> OutboundLog? {
+    static func decodeMessages(_ bytes: ByteBuffer, shift: Int64 = 0, shares: [UInt16: UInt16] = [:]) -> OutboundLog? {
         var bytes = bytes
         var state = SessionState()
-        guard self.decodeLog(&bytes, [:], shift, into: &state), bytes.readableBytes == 0 else { return nil }
+        guard self.decodeLog(&bytes, shares, shift, into: &state), bytes.readableBytes == 0 else { return nil }
         return state.log
     }
 

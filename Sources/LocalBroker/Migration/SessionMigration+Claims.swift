@@ -35,6 +35,8 @@ extension SessionMigration {
             (session: session, connection: connection, request: request),
             eventLoop: self.shard.eventLoop
         )
+        // A claim can wait behind pages, which need the journal. A stored session has journalled its early messages.
+        if session.state.storedNumber != 0 { self.shard.onArrivalStored(session) }
         claims.claim(
             SessionClaim(
                 clientID: session.clientID.text,
@@ -44,14 +46,22 @@ extension SessionMigration {
                 target: session.subscriberID,
                 filters: session.state.settledFilters,
                 lineage: self.shard.reconciler.lineage(of: session),
+                connection: NIOLoopBound(connection, eventLoop: self.shard.eventLoop),
                 isNew: !isPresent
             ) { shard, reply in
                 let (session, connection, request) = bound.value
-                shard.reconciler.readTail(of: session, for: reply) { tail in
+                shard.migration.prepare(reply, for: session) { reply, tail in
                     shard.migration.onClaimed(session, connection, request, isPresent: isPresent, reply, tail: tail)
                 }
             }
         )
+    }
+
+    /// Calls `body` with the reply including any pages that preceded it, and the deliveries in the session's tail.
+    private func prepare(_ reply: ClaimReply, for session: Session, _ body: @escaping (ClaimReply, NumberRuns) -> Void)
+    {
+        if let sink = session.sink { return sink.finish(reply, body) }
+        self.shard.reconciler.readTail(of: session, for: reply) { body(reply, $0) }
     }
 
     private func onClaimed(
@@ -113,7 +123,11 @@ extension SessionMigration {
             target: session.subscriberID,
             filters: [],
             isNew: true
-        ) { shard, reply in shard.migration.onAdopted(bound.value, userName, epoch: offered.epoch, reply) }
+        ) { shard, reply in
+            shard.migration.prepare(reply, for: bound.value) { reply, _ in
+                shard.migration.onAdopted(bound.value, userName, epoch: offered.epoch, reply)
+            }
+        }
     }
 
     private func onAdopted(_ session: Session, _ userName: UserName?, epoch: UInt64, _ reply: ClaimReply) {
@@ -136,6 +150,7 @@ extension SessionMigration {
         self.keepAway(session)
         self.shard.storeEarly(session)
         self.shard.shrinkQueue(of: session)
+        self.shard.evictQueue(of: session)
         self.shard.onArrivalStored(session)
         self.shard.whenStored(session, reply.onTaken)
         self.shard.reconciler.review(session)
@@ -170,8 +185,8 @@ extension SessionMigration {
             lineage: self.shard.reconciler.lineage(of: session),
             isNew: false
         ) { shard, reply in
-            shard.reconciler.readTail(of: bound.value, for: reply) {
-                shard.migration.onUnited(bound.value, reply, tail: $0)
+            shard.migration.prepare(reply, for: bound.value) { reply, tail in
+                shard.migration.onUnited(bound.value, reply, tail: tail)
             }
         }
         return .claim(claim)
@@ -201,7 +216,10 @@ extension SessionMigration {
             session.state.isAwayInGroups = true
             self.shard.setAwayInGroups(session, session.connection == nil)
             self.shard.storeEarly(session)
-            if session.connection == nil { self.shard.shrinkQueue(of: session) }
+            if session.connection == nil {
+                self.shard.shrinkQueue(of: session)
+                self.shard.evictQueue(of: session)
+            }
             // The other session may be from a time when the client had more rights.
             if session.connection == nil { session.readable = .unknown }
             session.connection?.reauthorizeTopics()

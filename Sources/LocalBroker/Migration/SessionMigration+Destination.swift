@@ -20,30 +20,11 @@ extension SessionMigration {
         let crossing: Crossing = Crossing(.arriving)
         session.crossing = crossing
         session.wasSubscribed = true
-        session.state.isAwayInGroups = true
-        var operations: [RouteOperation] = []
-        for (filter, held) in subscriptions {
-            let isNew: Bool = session.state.subscriptions.updateValue(held, forKey: FilterKey(filter)) == nil
-            if isNew { session.state.filterBytes += filter.count }
-            var route: Route = Route(
-                subscriber: session.subscriberID,
-                options: held.options,
-                subscriptionIdentifier: held.identifier
-            )
-            route.options.isStored = self.shard.shared.storage != nil
-            // How long it is kept is known only when the session is here. Until then no message may be dropped or
-            // acknowledged too early.
-            route.options.isKept = true
-            if filter.starts(with: "$share/".utf8),
-                let share = session.state.shares.assign(filter)
-            {
-                route.share = share
-                operations.append(.subscribe(filter: filter, route))
-                operations.append(.setAway(filter: filter, session.subscriberID, true))
-            } else {
-                operations.append(.subscribe(filter: filter, route))
-            }
-        }
+        let operations: [RouteOperation] = session.state.addMigrated(
+            subscriptions,
+            as: session.subscriberID,
+            isStored: self.shard.shared.storage != nil
+        )
         self.shard.shared.routes.apply(operations, published: published)
         return ArrivingSession(session, crossing, shard: self.shard)
     }

@@ -59,6 +59,10 @@ struct SessionLedger: Sendable {
         self.homes.append(home)
     }
 
+    mutating func forgetHomes() {
+        self.homes = []
+    }
+
     mutating func addUnsubscribed(_ filter: FilterKey) {
         if self.unsubscribed.count < Self.unsubscribedMax { self.unsubscribed.insert(filter) }
     }

@@ -89,7 +89,7 @@ final class SessionReconciler {
     /// that was queued at the first must be finished.
     func sweep(isHealthy: Bool) {
         for session in self.shard.sessions.values where session.state.ledger != nil {
-            if !isHealthy || session.phase != .present {
+            if !isHealthy || session.phase != .present || session.sink != nil {
                 session.state.ledger?.retiresAfter = nil
             } else if let last = session.state.ledger?.retiresAfter {
                 guard session.state.log.hasMessages(through: last) else {
@@ -109,12 +109,25 @@ final class SessionReconciler {
 
     /// Calls `body` with the session's deliveries that are only in storage, if other copies are to be merged into it.
     func readTail(of session: Session, for reply: ClaimReply, _ body: @escaping (NumberRuns) -> Void) {
+        if session.state.log.tail.count > 0,
+            reply.states.contains(where: { self.mayReplaceQueue(of: session, with: $0) })
+        {
+            return self.shard.readWholeTail(of: session) { body(NumberRuns()) }
+        }
         guard self.isEnabled, session.state.log.tail.count > 0, reply.states.contains(where: { !$0.log.isEmpty }) else {
             return body(NumberRuns())
         }
         // The journal submits no reads while it waits for an arriving session.
         self.shard.onArrivalStored(session)
-        TailScan(session, shard: self.shard, done: body).readPage(after: session.state.log.tail.after)
+        let scan: TailScan = TailScan(session, shard: self.shard)
+        scan.run { body(scan.found) }
+    }
+
+    /// Whether `prefer` can exchange the queues, once that of the provisional session has been read into memory.
+    func mayReplaceQueue(of session: Session, with original: SessionState) -> Bool {
+        session.phase == .arriving && session.state.provisional != nil && original.provisional == nil
+            && original.shares.isEmpty
+            && session.state.log.byteCount <= self.shard.shared.configuration.queueMemoryBytes
     }
 
     /// A client has connected to a provisional session, and the original has arrived from another node. The original
@@ -127,9 +140,8 @@ final class SessionReconciler {
         session.state.former = original.former
         // A full disk would delete the stored queue at once, and postpone writing its replacement.
         let bytes: Int = 4 * (session.state.log.byteCount + original.log.byteCount)
-        guard session.state.log.tail.count == 0, self.shard.shared.storage?.space?.fits(bytes: bytes) != false else {
-            return
-        }
+        let fits: Bool = original.storedNumber != 0 || self.shard.shared.storage?.space?.fits(bytes: bytes) != false
+        guard session.state.log.tail.count == 0, session.sink?.isMerging != true, fits else { return }
         self.shard.forgetStored(session, hasEnded: false)
         session.state.exchangeQueue(with: &original)
     }

@@ -1,46 +1,68 @@
 import NIOCore
 
-/// Collects the identities of a session's deliveries that are only in storage, one page at a time.
+/// Collects the identities of a session's deliveries that are only in storage, one page at a time. A further run covers
+/// the deliveries that have been stored since.
 ///
 /// Owned by the shard's event loop.
 final class TailScan {
-    private let shard: Shard
-    private let number: UInt64
-    private let shares: ShareNumbers
-    private let lastMessage: UInt64
-    private let done: (NumberRuns) -> Void
-    private var found: NumberRuns = NumberRuns()
+    /// 4 MiB of identities. The ledger removes the duplicates that a merge misses beyond that.
+    static let weightMax: Int = 256 * 1_024
 
-    init(_ session: Session, shard: Shard, done: @escaping (NumberRuns) -> Void) {
+    private let shard: Shard
+    private let session: Session
+    private let unidentifiedThrough: UInt64
+    private var cursor: UInt64
+    private(set) var found: NumberRuns = NumberRuns()
+
+    /// - Parameter unidentifiedThrough: messages without identities are ignored above this number.
+    init(_ session: Session, shard: Shard, unidentifiedThrough: UInt64 = .max) {
         self.shard = shard
-        self.number = session.state.storedNumber
-        self.shares = session.state.shares
-        self.lastMessage = session.state.log.lastMessage
-        self.done = done
+        self.session = session
+        self.unidentifiedThrough = unidentifiedThrough
+        self.cursor = session.state.log.tail.count > 0 ? session.state.log.tail.after : session.state.log.lastMessage
     }
 
-    func readPage(after message: UInt64) {
+    /// Reads up to the current end of the queue. `done` may be called at once.
+    func run(until deadline: NIODeadline = .distantFuture, _ done: @escaping () -> Void) {
+        self.readPage(last: self.session.state.log.lastMessage, deadline: deadline, done)
+    }
+
+    /// Skips the messages above a number, if all others have been read.
+    func skipAppended(after number: UInt64) {
+        if self.cursor >= number { self.cursor = self.session.state.log.lastMessage }
+    }
+
+    private func readPage(last: UInt64, deadline: NIODeadline, _ done: @escaping () -> Void) {
+        let number: UInt64 = self.session.state.storedNumber
+        guard number != 0, self.cursor < last, self.found.weight < Self.weightMax, self.shard.now < deadline else {
+            return done()
+        }
         let mailbox: ShardMailbox = self.shard.shared.mailboxes[self.shard.index]
-        let scan: NIOLoopBound<TailScan> = NIOLoopBound(self, eventLoop: self.shard.eventLoop)
+        let bound = NIOLoopBound((scan: self, done: done), eventLoop: self.shard.eventLoop)
         self.shard.read(
-            TailRead(session: self.number, after: message, countMax: 1_000, bytesMax: 1 << 20, includesPostponed: true)
-            { page in
-                mailbox.post(.command { _ in scan.value.onPage(page) })
+            TailRead(session: number, after: self.cursor, countMax: 1_000, bytesMax: 1 << 20, includesPostponed: true) {
+                page in
+                mailbox.post(
+                    .command { _ in
+                        let (scan, done) = bound.value
+                        scan.onPage(page, last: last)
+                        scan.readPage(last: last, deadline: deadline, done)
+                    }
+                )
             }
         )
     }
 
-    private func onPage(_ page: [StoredMessage]) {
+    private func onPage(_ page: [StoredMessage], last: UInt64) {
         for stored in page {
             stored.record.withUnsafeBytes { record in
-                guard let message = MessageRecord.read(record), let entry = OutboundLog.Entry(stored.delivery) else {
-                    return
-                }
-                self.found.insert(MessageID(of: message, entry, shares: self.shares))
+                guard let message = MessageRecord.read(record), let entry = OutboundLog.Entry(stored.delivery),
+                    message.id.isPresent || entry.message <= self.unidentifiedThrough
+                else { return }
+                self.found.insert(MessageID(of: message, entry, shares: self.session.state.shares))
             }
         }
-        guard let last = page.last?.delivery.message, last < self.lastMessage else { return self.done(self.found) }
-        self.readPage(after: last)
+        self.cursor = page.last?.delivery.message ?? last
     }
 }
 

@@ -227,6 +227,10 @@ final class Session {
     private(set) lazy var publisherHash = Array(self.clientID.text.utf8).withUnsafeBytes { StableHash.hash($0) }
     /// Decides which messages it takes while it moves between nodes.
     var crossing: Crossing?
+    /// Receives a queue in pages while its claim is open.
+    var sink: PageSink?
+    /// Called once if a client of this node asks for it while it migrates to another node.
+    var onWanted: (() -> Void)?
     /// It came from another node and is not stored here yet.
     var isUnstored = false
     /// Until then its client's QoS 2 messages wait, as the backup may not have the session yet.
@@ -282,4 +286,9 @@ struct HandOver: Sendable {
     var isTransfer: Bool = false
     /// Called on the session's shard with its state; nil if nothing is kept.
     var reply: @Sendable (SessionState?) -> Void
+
+    var isForLocalClient: Bool {
+        if case .client = self.newcomer { return true }
+        return false
+    }
 }

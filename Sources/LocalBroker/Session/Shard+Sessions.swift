@@ -241,6 +241,7 @@ extension Shard {
         }
         guard session.phase == .present, !session.isUniting else {
             session.heldHandOvers.append(request)
+            if request.isForLocalClient, let onWanted = session.onWanted.take() { onWanted() }
             return
         }
         var request = request

@@ -13,6 +13,8 @@ extension Shard {
     private static let connectedFactor = 256
     /// How many times `queueMemoryBytes` a page for a connected client may take.
     private static let pageFactor = 4
+    /// A queue up to this size is not worth a read when its client returns.
+    private static let residentBytesMax: Int = 4 * 1024
 
     /// Whether the next message for a stored session belongs to its tail.
     @inline(never)
@@ -27,6 +29,15 @@ extension Shard {
     func shrinkQueue(of session: Session) {
         guard session.state.storedNumber != 0, session.state.shares.isEmpty else { return }
         session.state.log.moveToTail(memory: self.shared.configuration.queueMemoryBytes)
+    }
+
+    /// Frees the memory of an offline session's queue once it is stored. Thousands can arrive from another node at once.
+    func evictQueue(of session: Session) {
+        guard session.state.storedNumber != 0, session.state.log.waitingMemory > Self.residentBytesMax else { return }
+        self.whenStored {
+            guard session.phase == .present, session.connection == nil, session.state.shares.isEmpty else { return }
+            session.state.log.moveToTail(memory: 0)
+        }
     }
 
     /// Stores a message for a session without keeping it in memory.
@@ -103,7 +114,7 @@ extension Shard {
         self.readTail(of: session)
     }
 
-    /// Reads the whole tail into memory, as the session moves to another node.
+    /// Reads the whole tail into memory, as the session moves to another node or its queue is replaced.
     func readWholeTail(of session: Session, _ done: @escaping () -> Void) {
         guard session.state.log.tail.count > 0 else { return done() }
         let mailbox = self.shared.mailboxes[self.index]

@@ -1,0 +1,83 @@
+package import NIOCore
+
+extension SessionClaim {
+    /// Whether a CONNECT caused the claim, rather than an adoption or a merge.
+    package var hasClient: Bool { self.connection != nil }
+}
+
+/// Receiving a queue in pages, before the rest of its session migrates.
+///
+/// For the link loop only. Calls take effect in order, and each callback runs exactly once, later, on the link loop. If
+/// pages are open at `finish`, the first arrived session must be the one that they belong to.
+extension Broker {
+    /// - Parameters:
+    ///   - head: as `DepartingSession.head` makes it.
+    ///   - shift: how far this node's clock for message expiry is ahead of the source's.
+    ///   - requiresClient: whether to fail if the claim's client has closed its connection.
+    ///   - done: gets false if the head is malformed or the queue is no longer wanted.
+    package func openPages(
+        _ claim: SessionClaim,
+        head: ByteBuffer,
+        shift: Int64,
+        requiresClient: Bool = false,
+        done: @escaping (Bool) -> Void
+    ) {
+        let answer: @Sendable (Bool) -> Void = self.returningToLinkLoop(done)
+        self.withTarget(of: claim) { shard, session in
+            let isAbandoned: Bool = requiresClient && claim.connection?.value.isOpen == false
+            guard let session, session.acceptsPages, session.sink == nil, !isAbandoned,
+                let decoded = QueueHead.decode(
+                    head,
+                    for: claim.target,
+                    nowMilliseconds: shard.nowMilliseconds,
+                    shift: shift
+                )
+            else { return answer(false) }
+            // The journal submits nothing while it waits for an arriving session.
+            shard.onArrivalStored(session)
+            session.sink = PageSink(decoded, for: session, claim: claim, shard: shard)
+            answer(true)
+        }
+    }
+
+    /// - Parameter done: called when the page is stored and replicated, with the argument for
+    ///   `DepartingSession.release`. It gets nil if the transfer has failed; the migration must then be cancelled.
+    package func addPage(
+        _ claim: SessionClaim,
+        page: ByteBuffer,
+        through: UInt64,
+        shift: Int64,
+        done: @escaping (_ safeThrough: UInt64?) -> Void
+    ) {
+        let answer: @Sendable (UInt64?) -> Void = self.returningToLinkLoop(done)
+        self.withTarget(of: claim) { _, session in
+            guard let sink = session?.sink else { return answer(nil) }
+            sink.add(page, through: through, shift: shift, done: answer)
+        }
+    }
+
+    /// Ends an interrupted transfer, if there is one. The claim can then open another, unless the source has released
+    /// messages to a new session. In that case `finish` keeps the pages as an offline session and refuses the client.
+    package func dropPages(_ claim: SessionClaim) {
+        self.withTarget(of: claim) { _, session in session?.sink?.drop() }
+    }
+
+    /// Calls `body` on the claiming shard. The session is nil if it has ended.
+    private func withTarget(of claim: SessionClaim, _ body: @escaping @Sendable (Shard, Session?) -> Void) {
+        let run: @Sendable (Shard) -> Void = { shard in
+            let session: Session? = shard.delivery.slots[Int(claim.target.slot)]
+            body(shard, session?.clientID == ClientID(text: claim.clientID) ? session : nil)
+        }
+        let index: Int = Int(claim.target.shard)
+        // `finish` reaches the link shard without its mailbox, and must not overtake this call.
+        guard index == Shard.linkShard else { return self.shared.mailboxes[index].post(.command(run)) }
+        self.linkShard.beginTick()
+        run(self.linkShard)
+    }
+
+    private func returningToLinkLoop<Value: Sendable>(_ done: @escaping (Value) -> Void) -> @Sendable (Value) -> Void {
+        let bound: NIOLoopBound<(Value) -> Void> = NIOLoopBound(done, eventLoop: self.linkLoop)
+        let mailbox: ShardMailbox = self.shared.mailboxes[Shard.linkShard]
+        return { value in mailbox.post(.command { _ in bound.value(value) }) }
+    }
+}

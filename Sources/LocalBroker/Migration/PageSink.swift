@@ -1,0 +1,149 @@
+import NIOCore
+import Protocol
+
+/// Receives the pages of a claimed session's queue, and reports in order when each is stored and replicated.
+///
+/// Owned by the event loop of the claiming shard. It is `Session.sink` until it is dropped or the claim is answered.
+final class PageSink {
+    private enum Target {
+        /// The queue becomes that of a new session, or replaces the short queue of a provisional one.
+        case staged(StagedQueue)
+        case merged(PagedMerge)
+    }
+
+    private static let syncBytesMax: Int = 8 << 20
+
+    private let shard: Shard
+    private let session: Session
+    private let target: Target
+    private let shares: [UInt16: UInt16]
+    /// Ends a migration that cannot catch up with the publishers.
+    private let bytesMax: Int
+    /// How much is stored between two releases; nil if nothing is released.
+    private let syncBytes: Int?
+    private var bytes: Int = 0
+    private var syncedBytes: Int = 0
+    /// The source may delete its messages up to this number.
+    private var safeThrough: UInt64 = 0
+    private var unanswered: [(UInt64?) -> Void] = []
+    private var answeredCount: Int = 0
+    private var isDropped: Bool = false
+
+    init(_ head: QueueHead, for session: Session, claim: SessionClaim, shard: Shard) {
+        let hasStorage: Bool = shard.shared.storage != nil
+        let mayRelease: Bool
+        if claim.isNew || shard.reconciler.mayReplaceQueue(of: session, with: head.state) {
+            self.target = .staged(StagedQueue(head, for: session, claim: claim, shard: shard))
+            mayRelease = claim.isNew && hasStorage && head.state.expirySeconds > 0
+        } else {
+            self.target = .merged(PagedMerge(head.state, into: session, claim: claim, shard: shard))
+            mayRelease = session.state.storedNumber != 0 && session.state.expirySeconds > 0
+        }
+        self.shard = shard
+        self.session = session
+        self.shares = head.shares
+        self.bytesMax = max(SessionImage.bytesMax(shard.shared.configuration), hasStorage ? 2 * head.queuedBytes : 0)
+        self.syncBytes = head.releases && mayRelease ? min(Self.syncBytesMax, head.queuedBytes / 8) : nil
+    }
+
+    /// Whether the pages go directly into the session's own queue.
+    var isMerging: Bool {
+        if case .merged = self.target { return true }
+        return false
+    }
+
+    /// - Parameter done: called once, with the number up to which the source may delete messages, or nil on failure.
+    func add(_ encoded: ByteBuffer, through: UInt64, shift: Int64, done: @escaping (UInt64?) -> Void) {
+        self.unanswered.append(done)
+        guard !self.isDropped, self.session.acceptsPages,
+            let page = SessionImage.decodeMessages(encoded, shift: shift, shares: self.shares),
+            self.bytes + page.byteCount <= self.bytesMax
+        else { return self.drop() }
+        self.bytes += page.byteCount
+        let count: Int = self.answeredCount + self.unanswered.count
+        switch self.target {
+        case .staged(let queue):
+            queue.append(page)
+            self.onAppended(count: count, through: through)
+        case .merged(let merge):
+            merge.add(page) { isMerged in
+                if isMerged { self.onAppended(count: count, through: through) } else { self.drop() }
+            }
+        }
+    }
+
+    /// Ends an interrupted transfer. Merged messages stay, and so does a queue of which the source has deleted a part.
+    func drop() {
+        for done in exchange(&self.unanswered, with: []) { done(nil) }
+        guard !self.isDropped else { return }
+        self.isDropped = true
+        switch self.target {
+        case .staged(let queue):
+            guard self.safeThrough == 0 else { return }
+            queue.discard()
+        case .merged(let merge): merge.cancel()
+        }
+        self.session.sink = nil
+    }
+
+    /// Combines the pages with the reply to the claim, whose first state has the remainder of the queue.
+    ///
+    /// - Parameter body: applies the combined reply. It also gets the deliveries that are known to be in the tail.
+    func finish(_ reply: ClaimReply, _ body: @escaping (ClaimReply, NumberRuns) -> Void) {
+        var reply: ClaimReply = reply
+        if reply.states.isEmpty { self.drop() }
+        guard self.session.sink === self else { return body(reply, NumberRuns()) }
+        switch self.target {
+        case .staged(let queue):
+            // A provisional session can exchange its queue only in memory. A new session has no tail.
+            self.shard.readWholeTail(of: self.session) {
+                if self.isDropped {
+                    reply.states.insert(queue.keep(), at: 0)
+                    if reply.refusal == nil { reply.refusal = .serverUnavailable }
+                } else {
+                    reply.states[0] = queue.complete(reply.states[0])
+                }
+                // Nothing may be acknowledged for the session until its row is written too.
+                if self.shard.shared.storage != nil { self.shard.journal.arriving.insert(self.session.slot) }
+                self.session.sink = nil
+                body(reply, queue.identities ?? NumberRuns())
+            }
+        case .merged(let merge):
+            let remainder: OutboundLog = exchange(&reply.states[0].log, with: OutboundLog())
+            merge.add(remainder, isLast: true) { _ in
+                body(reply, reply.states.count > 1 ? merge.known : NumberRuns())
+                self.session.sink = nil
+            }
+        }
+    }
+
+    /// - Parameter count: how many pages have been appended.
+    private func onAppended(count: Int, through: UInt64) {
+        guard self.shard.shared.storage != nil else { return self.answer(count: count) }
+        self.shard.whenStored { self.answer(count: count) }
+        guard let syncBytes = self.syncBytes, self.bytes - self.syncedBytes > syncBytes else { return }
+        self.syncedBytes = self.bytes
+        if case .staged(let queue) = self.target { queue.storeAsSession() }
+        self.shard.whenDurable { self.safeThrough = max(self.safeThrough, through) }
+    }
+
+    /// After a failed write, a later page can be reported first. The earlier ones are then stored too.
+    private func answer(count: Int) {
+        while self.answeredCount < count, !self.unanswered.isEmpty {
+            self.answeredCount += 1
+            let done: (UInt64?) -> Void = self.unanswered.removeFirst()
+            done(self.safeThrough)
+        }
+    }
+}
+
+@available(*, unavailable)
+extension PageSink: Sendable {}
+
+extension Session {
+    /// Whether it awaits the reply to a claim, and no request to discard it is waiting.
+    var acceptsPages: Bool {
+        let isClaiming: Bool = self.phase == .arriving || self.phase == .present && self.isUniting
+        return isClaiming && !self.heldHandOvers.contains { $0.discards }
+    }
+}

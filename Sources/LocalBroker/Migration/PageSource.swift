@@ -1,0 +1,169 @@
+import NIOCore
+import Protocol
+
+/// Reads the queue of a fenced, stored session in pages, while new messages still join its end.
+///
+/// The queue stays complete, so the session can be taken back at any time, unless the destination has released messages.
+/// Owned by the link loop.
+final class PageSource {
+    private struct Request {
+        let bytes: Int
+        let done: (_ page: OutboundLog, _ isCaughtUp: Bool) -> Void
+    }
+
+    private static let countMax: Int = 2_000
+    private static let remainderReadBytes: Int = 1 << 20
+    /// A destination that has released none of this many messages has declined to do so.
+    private static let unreleasedMax: Int = 400_000
+
+    private let shard: Shard
+    private let session: Session
+    private let crossing: Crossing
+    private(set) var releases: Bool
+    /// The number of the last waiting message that was read. An index would shift when the oldest ones are dropped.
+    private(set) var cursor: UInt64 = 0
+    /// How many entries in flight were read. These do not change while the session is fenced.
+    private var inFlightRead: Int = 0
+    /// Messages with higher numbers arrived after the session was captured.
+    private var end: UInt64 = .max
+    /// The first one is being served.
+    private var requests: CircularBuffer<Request> = CircularBuffer(initialCapacity: 4)
+    /// The start of the tail, as far as it was read.
+    private var unreleased: CircularBuffer<Stored.Delivery> = CircularBuffer(initialCapacity: 1)
+
+    init(_ session: Session, _ crossing: Crossing, shard: Shard, releases: Bool) {
+        self.shard = shard
+        self.session = session
+        self.crossing = crossing
+        // Only the tail is released, and a session with shared subscriptions has none.
+        self.releases = releases && session.state.shares.isEmpty && session.state.expirySeconds > 0
+        if self.releases { session.state.log.moveToTail(memory: 0) } else { shard.shrinkQueue(of: session) }
+    }
+
+    private var isActive: Bool { self.session.crossing === self.crossing && !self.crossing.isLeft }
+
+    /// Calls `body` from the mailbox, unless the session has been taken back by then.
+    func later(_ body: @escaping () -> Void) {
+        let bound = NIOLoopBound((source: self, body: body), eventLoop: self.shard.eventLoop)
+        self.shard.shared.mailboxes[self.shard.index].post(
+            .command { _ in
+                if bound.value.source.isActive { bound.value.body() }
+            }
+        )
+    }
+
+    /// Reads the next messages, which exceed `bytes` by less than one message. Requests are served in order.
+    func read(bytes: Int, _ done: @escaping (_ page: OutboundLog, _ isCaughtUp: Bool) -> Void) {
+        guard self.isActive else { return }
+        self.requests.append(Request(bytes: max(1, bytes), done: done))
+        if self.requests.count == 1 { self.later { self.serve() } }
+    }
+
+    /// Reads all messages that no page has carried. The session must accept no more.
+    func readRemainder(after earlier: OutboundLog = OutboundLog(), _ done: @escaping (OutboundLog) -> Void) {
+        self.end = min(self.end, self.session.state.log.lastMessage)
+        var messages: OutboundLog = earlier
+        self.read(bytes: Self.remainderReadBytes) { page, isCaughtUp in
+            page.forEachUnfinished { entry, record in _ = messages.add(moved: record, entry) }
+            if isCaughtUp { done(messages) } else { self.readRemainder(after: messages, done) }
+        }
+    }
+
+    /// Deletes messages that are durable at the destination.
+    func release(through number: UInt64) {
+        guard self.isActive, let first = self.unreleased.first, first.message <= number else { return }
+        if let provisional = self.session.state.provisional, provisional.inherited.count > 0 {
+            self.session.state.provisional = provisional.inheriting(OutboundLog())
+            self.shard.reconciler.storeMark(of: self.session)
+        }
+        self.session.state.log.hasGaps = true
+        while let delivery = self.unreleased.first, delivery.message <= number {
+            self.unreleased.removeFirst()
+            self.session.state.log.removeFromTail(delivery)
+            self.shard.store(.delete(.delivery(session: delivery.session, message: delivery.message)))
+        }
+    }
+
+    /// Discards the open requests, whose callbacks may refer to this object.
+    func cancel() {
+        self.requests.removeAll()
+    }
+
+    private func serve() {
+        guard let bytes = self.requests.first?.bytes else { return }
+        let (page, hasMore) = self.readMemory(bytes: bytes)
+        let tail: OutboundLog.Tail = self.session.state.log.tail
+        let last: UInt64 = min(self.end, self.session.state.log.lastMessage)
+        let hasTail: Bool = tail.count > 0 && self.cursor < last
+        guard page.isEmpty, hasTail else { return self.answer(page, isCaughtUp: !hasMore && !hasTail) }
+        let expected: Int = bytes / (tail.bytes / tail.count + OutboundLog.entryBytes) + 1
+        let mailbox: ShardMailbox = self.shard.shared.mailboxes[self.shard.index]
+        let source: NIOLoopBound<PageSource> = NIOLoopBound(self, eventLoop: self.shard.eventLoop)
+        self.shard.read(
+            TailRead(
+                session: self.session.state.storedNumber,
+                after: max(self.cursor, tail.after),
+                countMax: min(expected, tail.count, Self.countMax),
+                bytesMax: bytes,
+                includesPostponed: true
+            ) { messages in
+                mailbox.post(.command { _ in source.value.onRead(messages, bytes: bytes, last: last) })
+            }
+        )
+    }
+
+    private func readMemory(bytes: Int) -> (page: OutboundLog, hasMore: Bool) {
+        let log: OutboundLog = self.session.state.log
+        let waiting: Range<Int> = (log.inFlight + log.dropped)..<log.entries.count
+        var next: Int = SortedList<UInt64>.partition(waiting) { log.entry($0).message <= self.cursor }
+        var page: OutboundLog = OutboundLog()
+        while self.inFlightRead < log.inFlight || next < waiting.upperBound {
+            guard page.byteCount < bytes, page.entries.count < Self.countMax else { return (page, true) }
+            let isInFlight: Bool = self.inFlightRead < log.inFlight
+            let entry: OutboundLog.Entry = log.entry(isInFlight ? self.inFlightRead : next)
+            if isInFlight {
+                self.inFlightRead += 1
+            } else {
+                next += 1
+                self.cursor = entry.message
+            }
+            guard entry.state != .done, entry.qos != .atMostOnce else { continue }
+            log.withBytes(of: entry) { _ = page.add(moved: $0, entry) }
+        }
+        return (page, false)
+    }
+
+    /// - Parameter last: the highest message number when the read was issued.
+    private func onRead(_ messages: [StoredMessage], bytes: Int, last: UInt64) {
+        guard self.isActive else { return }
+        var page: OutboundLog = OutboundLog()
+        let wanted: ArraySlice<StoredMessage> = messages.prefix { $0.delivery.message <= last }
+        if wanted.isEmpty { self.cursor = last }
+        for message in wanted {
+            // Messages that wait for disk space are returned regardless of the limits.
+            guard page.byteCount < bytes else { break }
+            self.cursor = message.delivery.message
+            guard !self.crossing.storedBeside.contains(self.cursor) else { continue }
+            if self.releases { self.unreleased.append(message.delivery) }
+            guard var entry = OutboundLog.Entry(message.delivery), entry.qos != .atMostOnce else { continue }
+            entry.state = .waiting
+            entry.length = UInt32(message.record.count)
+            // The record is copied during the call. A corrupt one is skipped, as it would be before delivery.
+            message.record.withUnsafeBytes { _ = page.add(moved: $0, entry) }
+        }
+        if self.unreleased.count > Self.unreleasedMax {
+            self.releases = false
+            self.unreleased = CircularBuffer(initialCapacity: 1)
+        }
+        self.answer(page, isCaughtUp: self.cursor >= last)
+    }
+
+    private func answer(_ page: OutboundLog, isCaughtUp: Bool) {
+        guard let request = self.requests.popFirst() else { return }
+        if !self.requests.isEmpty { self.later { self.serve() } }
+        request.done(page, isCaughtUp)
+    }
+}
+
+@available(*, unavailable)
+extension PageSource: Sendable {}

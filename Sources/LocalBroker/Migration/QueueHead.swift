@@ -1,0 +1,60 @@
+import NIOCore
+
+/// A session without its messages, which precedes the pages of its queue.
+///
+/// ```
+/// releases u8, queued bytes u64, length u32, subscriptions, state without messages      see `SessionImage`
+/// ```
+struct QueueHead {
+    /// The source deletes messages once the destination reports them as durable.
+    let releases: Bool
+    let queuedBytes: Int
+    let state: SessionState
+    /// This node's number for each of the source's shared subscriptions.
+    let shares: [UInt16: UInt16]
+    /// The routes that the session needs if its migration is never completed.
+    let routes: [RouteOperation]
+
+    /// - Parameter subscriptions: exactly as the cut will send them, so that share groups get the same numbers twice.
+    static func encode(
+        _ state: SessionState,
+        subscriptions: ByteBuffer,
+        releases: Bool,
+        nowMilliseconds: UInt64,
+        shift: Int64
+    ) -> ByteBuffer {
+        var buffer: ByteBuffer = ByteBuffer()
+        let flags: UInt8 = releases ? 1 : 0
+        buffer.writeMultipleIntegers(flags, UInt64(clamping: state.log.byteCount), UInt32(subscriptions.readableBytes))
+        buffer.writeImmutableBuffer(subscriptions)
+        let empty: SessionState = state.replacingMessages(with: OutboundLog())
+        buffer.writeImmutableBuffer(SessionImage.encode(empty, nowMilliseconds: nowMilliseconds, shift: shift))
+        return buffer
+    }
+
+    /// Returns nil if the bytes are malformed.
+    static func decode(
+        _ bytes: ByteBuffer,
+        for target: SubscriberID,
+        nowMilliseconds: UInt64,
+        shift: Int64
+    ) -> QueueHead? {
+        var bytes: ByteBuffer = bytes
+        guard let (flags, queued, length) = bytes.readMultipleIntegers(as: (UInt8, UInt64, UInt32).self), flags <= 1,
+            queued <= UInt64(Int.max / 4), let encoded = bytes.readSlice(length: Int(length)),
+            let subscriptions = SessionImage.decodeSubscriptions(encoded)
+        else { return nil }
+        var subscribed: SessionState = SessionState()
+        let routes: [RouteOperation] = subscribed.addMigrated(subscriptions, as: target, isStored: true)
+        guard
+            let (state, shares) = SessionImage.decodeWithShares(
+                bytes,
+                subscribed: subscribed,
+                nowMilliseconds: nowMilliseconds,
+                shift: shift
+            ),
+            state.log.isEmpty
+        else { return nil }
+        return QueueHead(releases: flags == 1, queuedBytes: Int(queued), state: state, shares: shares, routes: routes)
+    }
+}

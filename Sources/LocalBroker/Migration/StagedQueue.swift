@@ -1,0 +1,108 @@
+import NIOCore
+import Protocol
+
+/// Stores the pages of a queue before its session has arrived.
+///
+/// The deliveries have no session row, so a restart deletes them. The exception is a queue whose source releases
+/// messages: it is stored as a session of its own, which can be merged with the source's remainder.
+///
+/// Owned by the event loop of the claiming shard.
+final class StagedQueue {
+    private let shard: Shard
+    private let head: QueueHead
+    /// Holds the queue for the shard's storage methods. It is in no slot and has no routes.
+    private let holder: Session
+    private var hasSessionRow: Bool = false
+    /// The deliveries so far; nil unless another queue will be merged into this one.
+    private(set) var identities: NumberRuns?
+
+    init(_ head: QueueHead, for session: Session, claim: SessionClaim, shard: Shard) {
+        let holder: Session = Session(clientID: session.clientID, slot: .max, owner: session.owner, phase: .arriving)
+        holder.state = head.state
+        holder.state.userName = claim.userName.map { UserName($0) }
+        holder.state.history = nil
+        // A part of a queue must not supersede the rest, or be superseded by it.
+        holder.state.ledger?.forgetHomes()
+        holder.state.provisional = head.state.provisional?.inheriting(OutboundLog())
+        if shard.shared.storage != nil { holder.state.storedNumber = shard.shared.makeSessionNumber() }
+        self.shard = shard
+        self.head = head
+        self.holder = holder
+        self.identities = claim.isNew ? nil : NumberRuns()
+    }
+
+    /// Appends messages with their packet identifiers and states.
+    func append(_ messages: OutboundLog) {
+        for entry in messages.entries where entry.state != .done {
+            messages.withBytes(of: entry) { self.append(entry, record: $0) }
+        }
+    }
+
+    /// Makes the messages so far, and all later ones, survive a restart.
+    func storeAsSession() {
+        guard !self.hasSessionRow else { return }
+        self.hasSessionRow = true
+        self.holder.isUnstored = true
+        self.shard.storeSession(self.holder, disconnectedAt: self.shard.nowMilliseconds)
+        self.shard.storeEarly(self.holder)
+        // A merge discards the will of the remainder.
+        guard let absence = self.head.state.absence, let will = absence.will else { return }
+        self.shard.storeWill(will, of: self.holder, dueAt: absence.willDueAt)
+    }
+
+    /// Puts the pages in front of the messages of the session that has arrived. The caller must store the result.
+    func complete(_ arrived: SessionState) -> SessionState {
+        self.holder.state.log.lastPacketID = arrived.log.lastPacketID
+        self.append(arrived.log)
+        if self.hasSessionRow { self.shard.reconciler.deleteMark(of: self.holder) }
+        self.shard.forgetWill(of: self.holder)
+        var state: SessionState = arrived
+        state.log = exchange(&self.holder.state.log, with: OutboundLog())
+        state.storedNumber = self.holder.state.storedNumber
+        state.isConfirmationStored = self.holder.state.isConfirmationStored
+        // A source that releases messages forgets which ones it had inherited.
+        state.provisional = self.head.state.provisional
+        return state
+    }
+
+    /// Turns the pages of an interrupted migration into a session with routes. The caller must store the result.
+    func keep() -> SessionState {
+        self.shard.forgetWill(of: self.holder)
+        self.shard.shared.routes.apply(self.head.routes)
+        self.holder.lacksEarlier(self.shard.shared)
+        var state: SessionState = self.holder.state
+        state.history = self.head.state.history
+        return state
+    }
+
+    func discard() {
+        self.shard.forgetWill(of: self.holder)
+        self.shard.forgetStored(self.holder, hasEnded: false)
+    }
+
+    /// The record points into a page, and is valid only during the call.
+    private func append(_ entry: OutboundLog.Entry, record: UnsafeRawBufferPointer) {
+        let holder: Session = self.holder
+        var entry: OutboundLog.Entry = entry
+        // Only a faulty peer sends a message in flight after a waiting one.
+        if holder.state.log.waitingCount > 0 { entry.state = .waiting }
+        if let weight = self.identities?.weight, weight < TailScan.weightMax, let message = MessageRecord.read(record) {
+            self.identities?.insert(MessageID(of: message, entry, shares: holder.state.shares))
+        }
+        if holder.state.storedNumber != 0 {
+            let number: UInt64 = self.shard.nextMessage(behind: holder.state.log.lastMessage)
+            let joinsTail: Bool = entry.state == .waiting && holder.state.shares.isEmpty
+            if joinsTail {
+                holder.state.log.appendToTail(&entry, storedAs: number)
+            } else {
+                holder.state.log.setNumber(number, of: &entry)
+            }
+            self.shard.store(.enqueue(Stored.Delivery(entry, holder), record: [UInt8](record)))
+            if joinsTail { return }
+        }
+        if holder.state.log.add(moved: record, entry), entry.qos == .atMostOnce { holder.state.log.atMostOnce += 1 }
+    }
+}
+
+@available(*, unavailable)
+extension StagedQueue: Sendable {}

@@ -1,0 +1,109 @@
+import NIOCore
+
+/// Merges the queue of another copy into a session one page at a time, while its client may be connected.
+///
+/// The other copy's subscriptions and homes are added only when its state arrives. With the homes, a retry after an
+/// interruption would regard the missing messages as superseded.
+///
+/// Owned by the shard's event loop.
+final class PagedMerge {
+    private struct Page {
+        let messages: OutboundLog
+        let isLast: Bool
+        let done: (_ isMerged: Bool) -> Void
+    }
+
+    /// How long a page waits for the scan of a deep tail. The ledger removes the duplicates that the scan did not reach.
+    private static let scanTimeMax: TimeAmount = .seconds(1)
+
+    private let shard: Shard
+    private let session: Session
+    private let scan: TailScan?
+    private var merge: QueueMerge
+    /// The first one is waiting for the scan.
+    private var pages: [Page] = []
+    /// Messages that must not be sent until all packet identifiers in flight at the other copy have been released.
+    private var withheld: OutboundLog = OutboundLog()
+
+    init(_ head: SessionState, into session: Session, claim: SessionClaim, shard: Shard) {
+        var other: SessionState = head
+        let obsolete: [FilterKey] = other.supersede(by: claim.lineage, settled: claim.filters)
+        for filter in claim.filters.union(obsolete) { other.subscriptions[filter] = nil }
+        shard.reconciler.histories.willMerge(other, into: session)
+        let mayShrink: Bool = shard.shared.configuration.queueFullPolicy == .dropOldest || shard.limits.queuesAtMostOnce
+        self.shard = shard
+        self.session = session
+        self.merge = QueueMerge(of: other, into: session.state, extent: .pages(mayHaveShrunk: mayShrink))
+        // Merged messages get new packet identifiers, so those without identities could be mistaken for later ones.
+        let comparable: UInt64 = other.provisional == nil ? 0 : session.state.log.lastMessage
+        let isScanned: Bool = session.state.ledger != nil && session.state.storedNumber != 0
+        self.scan = isScanned ? TailScan(session, shard: shard, unidentifiedThrough: comparable) : nil
+        for packetID in other.owedReleases.all { _ = session.state.owedReleases.insert(packetID) }
+        // A restored copy does not know which of its messages are in flight.
+        if other.ledger?.isRestored == true, session.connection != nil { session.state.ledger?.releasesFirst = true }
+        if other.provisional == nil, other.expirySeconds > 0 { session.state.mergeEpoch = shard.shared.makeEpoch() }
+        self.addHistory()
+    }
+
+    /// The deliveries that were found in the session's tail or added to its queue.
+    var known: NumberRuns {
+        var known: NumberRuns = self.merge.added
+        if let scan = self.scan { known.formUnion(scan.found) }
+        return known
+    }
+
+    /// - Parameter done: called in order, possibly at once. It gets false if the session has ended.
+    func add(_ messages: OutboundLog, isLast: Bool = false, done: @escaping (_ isMerged: Bool) -> Void) {
+        self.pages.append(Page(messages: messages, isLast: isLast, done: done))
+        if self.pages.count == 1 { self.scanAndMerge() }
+    }
+
+    /// Discards the pages that have not been merged, without calling back.
+    func cancel() {
+        self.pages = []
+    }
+
+    /// New messages reach both copies, so the scan continues before each page.
+    private func scanAndMerge() {
+        guard let scan = self.scan else { return self.mergeFirst() }
+        scan.run(until: self.shard.now + Self.scanTimeMax) { self.mergeFirst() }
+    }
+
+    private func mergeFirst() {
+        guard !self.pages.isEmpty else { return }
+        let page: Page = self.pages.removeFirst()
+        let exists: Bool = self.session.phase != .departing
+        if exists { self.append(page) }
+        page.done(exists)
+        if !self.pages.isEmpty { self.scanAndMerge() }
+    }
+
+    private func append(_ page: Page) {
+        let session: Session = self.session
+        let tail: NumberRuns = self.scan?.found ?? NumberRuns()
+        let missing: OutboundLog = self.merge.filter(page.messages, into: &session.state, tail: tail)
+        self.withheld.appendWaiting(of: missing)
+        if page.messages.inFlight > 0 { self.addHistory() }
+        guard page.isLast || page.messages.waitingCount > 0 else { return }
+        session.connection?.sendOwedReleases()
+        let messages: OutboundLog = exchange(&self.withheld, with: OutboundLog())
+        let hadTail: Bool = session.state.log.tail.count > 0
+        let previous: UInt64 = session.state.log.lastMessage
+        self.shard.appendAndStore(self.shard.wills.withoutSuperseded(messages), to: session)
+        self.scan?.skipAppended(after: previous)
+        // The other copy may be from a time when the client had more permissions.
+        session.connection?.judgeMessages()
+        session.connection?.pump()
+        if !hadTail { self.shard.shrinkQueue(of: session) }
+        if session.connection != nil { self.shard.readTail(of: session) }
+    }
+
+    private func addHistory() {
+        guard self.session.state.ledger != nil else { return }
+        self.merge.addHistory(to: &self.session.state)
+        if self.session.state.storedNumber != 0 { self.shard.reconciler.histories.update(self.session) }
+    }
+}
+
+@available(*, unavailable)
+extension PagedMerge: Sendable {}

@@ -1,0 +1,131 @@
+import NIOCore
+import Protocol
+
+/// Selects the messages of an older copy of a session that the newer one has neither queued nor delivered.
+struct QueueMerge {
+    /// How the older queue is passed to `filter`.
+    enum Extent {
+        case whole
+        /// In order. `mayHaveShrunk` is true if it can have lost messages without a client.
+        case pages(mayHaveShrunk: Bool)
+    }
+
+    /// How many queued messages may have been sent without storage knowing it.
+    private static let possiblySentMax: Int = 1_024
+    /// How many packet identifiers may be missing among inherited messages, as after acknowledgements out of order.
+    private static let gapsMax: Int = 4_096
+
+    private let extent: Extent
+    private let provisional: ProvisionalSession?
+    private let shares: ShareNumbers
+    private let filters: Set<FilterKey>
+    private var ledger: SessionLedger
+    private var history: NumberRuns
+    /// The newer copy's deliveries in memory when the merge began, with their packet identifiers.
+    private let queued: [MessageID: UInt16]
+    /// Its acknowledged deliveries without identities at that time. Later ones may stem from this merge.
+    private let unidentified: NumberRuns
+    /// The selected deliveries that have identities.
+    private(set) var added: NumberRuns = NumberRuns()
+    private var position: Int = 0
+    private var inFlight: Int = 0
+
+    /// - Parameter other: must have only the subscriptions that the merge adds.
+    init(of other: SessionState, into own: SessionState, extent: Extent) {
+        var queued: [MessageID: UInt16] = [:]
+        own.log.forEachUnfinished { entry, record in
+            guard let message = MessageRecord.read(record) else { return }
+            queued[MessageID(of: message, entry, shares: own.shares)] = entry.packetID
+        }
+        self.extent = extent
+        self.provisional = other.provisional
+        self.shares = other.shares
+        self.filters = Set(other.subscriptions.keys)
+        self.ledger = other.ledger ?? SessionLedger()
+        self.history = other.history?.all ?? NumberRuns()
+        self.queued = queued
+        self.unidentified = own.ledger?.unidentified ?? NumberRuns()
+    }
+
+    /// Returns the missing messages, and notes in `own` which packet identifiers must be released first.
+    ///
+    /// - Parameter tail: further deliveries of `own`.
+    mutating func filter(_ page: OutboundLog, into own: inout SessionState, tail: NumberRuns) -> OutboundLog {
+        let wanted: Set<FilterKey>? = self.wantedFilters(of: own)
+        var messages: OutboundLog = OutboundLog()
+        self.inFlight += page.inFlight
+        page.forEachUnfinished { entry, record in
+            guard let message = MessageRecord.read(record) else { return }
+            self.position += 1
+            guard !self.isObsolete(entry, in: page) else { return }
+            let id: MessageID = MessageID(of: message, entry, shares: self.shares)
+            let hasIdentity: Bool = message.id.isPresent
+            let isDelivered: Bool =
+                hasIdentity ? own.hasDelivered(id, hasIdentity: true) : self.unidentified.contains(id)
+            let isQueued: Bool = self.queued[id] != nil || tail.contains(id) || self.added.contains(id)
+            let isKnown: Bool = (hasIdentity || self.provisional != nil) && (isDelivered || isQueued)
+            if self.needsRelease(entry, id: id, isKnown: isKnown) { _ = own.owedReleases.insert(entry.packetID) }
+            guard entry.state != .awaitingComplete else {
+                if hasIdentity { self.history.insert(id) } else { self.ledger.unidentified.insert(id) }
+                return
+            }
+            guard !isKnown, !hasIdentity || !self.history.contains(id) else { return }
+            if let wanted, entry.share == 0, !Self.matches(message, wanted) { return }
+            if hasIdentity, self.added.weight < TailScan.weightMax { self.added.insert(id) }
+            var copy: OutboundLog.Entry = entry
+            copy.state = .waiting
+            copy.packetID = 0
+            copy.message = 0
+            copy.share = 0
+            if let group = self.shares.filter(entry.share) { copy.share = own.shares.assign(group) ?? 0 }
+            _ = messages.add(moved: record, copy)
+        }
+        return messages
+    }
+
+    /// Adds the deliveries that the client has acknowledged to the older copy, as far as they are known by now.
+    func addHistory(to own: inout SessionState) {
+        own.updateLedger { $0.unidentified.formUnion(self.ledger.unidentified) }
+        if own.history == nil, !self.history.isEmpty { own.history = DeliveryHistory() }
+        own.history?.formUnion(self.history)
+    }
+
+    /// Whether the current message came from a replica of a state that the newer copy descends from.
+    private func isObsolete(_ entry: OutboundLog.Entry, in page: OutboundLog) -> Bool {
+        guard self.ledger.isSuperseded, let provisional = self.provisional else { return false }
+        guard case .pages(let mayHaveShrunk) = self.extent else {
+            return self.position <= provisional.inheritedCount(in: page)
+        }
+        // The last inherited message is in a later page, so each one must have an identifier that fits its position.
+        let following: Int = Int(provisional.inherited.count) - self.position
+        guard following >= 0, entry.packetID != 0 else { return false }
+        let cycle: Int = Int(UInt16.max)
+        let distance: Int = (Int(provisional.inherited.lastPacketID) + cycle - Int(entry.packetID)) % cycle
+        let gaps: Int = distance - following
+        return gaps >= 0 && gaps <= (mayHaveShrunk ? 0 : Self.gapsMax)
+    }
+
+    private func needsRelease(_ entry: OutboundLog.Entry, id: MessageID, isKnown: Bool) -> Bool {
+        guard entry.qos == .exactlyOnce, entry.packetID != 0, self.position <= self.inFlight + Self.possiblySentMax
+        else { return false }
+        guard self.provisional == nil else { return !isKnown && self.ledger.mayHaveSent(entry.packetID) }
+        // A release of an identifier that the same message still has here would let the client accept it twice.
+        return !isKnown || self.queued[id] != entry.packetID
+    }
+
+    /// The filters of the merged session; nil if the client has unsubscribed from no others.
+    private func wantedFilters(of own: SessionState) -> Set<FilterKey>? {
+        let removed: Set<FilterKey> =
+            own.ledger?.unsubscribed.union(self.ledger.unsubscribed) ?? self.ledger.unsubscribed
+        guard removed.contains(where: { own.subscriptions[$0] == nil && !self.filters.contains($0) }) else {
+            return nil
+        }
+        return self.filters.union(own.subscriptions.keys)
+    }
+
+    private static func matches(_ message: MessageView, _ filters: Set<FilterKey>) -> Bool {
+        filters.contains { filter in
+            filter.bytes.withUnsafeBytes { TopicFilter.matches(filter: $0, topic: message.topic) }
+        }
+    }
+}

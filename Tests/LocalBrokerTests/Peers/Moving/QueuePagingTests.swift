@@ -1,0 +1,141 @@
+import NIOCore
+import Protocol
+import TestSupport
+import Testing
+
+@testable import DunlinStorage
+@testable import LocalBroker
+
+/// The test plays the cluster between two brokers.
+@Suite("Queues that migrate in pages")
+struct QueuePagingTests {
+    enum Interruption: CaseIterable, Sendable {
+        case never, beforeRelease, afterRelease
+    }
+
+    private typealias Departure = CrossingTests.Departure
+    private let crossing = CrossingTests()
+
+    private func call<Value: Sendable>(
+        _ node: TestBroker,
+        _ body: @escaping @Sendable (Broker, EventLoopPromise<Value>) -> Void
+    ) async throws -> Value {
+        let broker: Broker = node.broker
+        let promise = broker.linkLoop.makePromise(of: Value.self)
+        broker.linkLoop.execute { body(broker, promise) }
+        return try await promise.futureResult.get()
+    }
+
+    /// Claims the session for adoption, or for a merge if the node has one.
+    private func claim(at node: TestBroker) async throws -> SessionClaim {
+        let claim: SessionClaim? = try await self.call(node) {
+            (broker: Broker, result: EventLoopPromise<SessionClaim?>) in
+            guard broker.hasSession(of: "s") else {
+                return broker.adopt(OfferedSession(clientID: "s", userName: nil, epoch: 5)) { result.succeed($0) }
+            }
+            broker.unite(HeldSession(clientID: "s", epoch: 5)) { _ in
+                true
+            } done: { union in
+                guard case .claim(let made) = union else { return result.succeed(nil) }
+                result.succeed(made)
+            }
+        }
+        return try #require(claim)
+    }
+
+    private func copy(
+        pages: Int,
+        from source: TestBroker,
+        to target: TestBroker,
+        releases: Bool
+    ) async throws -> (Departure, SessionClaim) {
+        let claim: SessionClaim = try await self.claim(at: target)
+        let fenced: Departure? = try await self.crossing.fence("s", at: source)
+        let departure: Departure = try #require(fenced)
+        let head: ByteBuffer = try await self.call(source) { _, result in
+            departure.session.value.head(shift: 0, releases: releases) { result.succeed($0) }
+        }
+        for length in 0..<head.readableBytes {
+            let truncated = ByteBuffer(bytes: head.readableBytesView.prefix(length))
+            let isRejected: Bool = QueueHead.decode(truncated, for: claim.target, nowMilliseconds: 0, shift: 0) == nil
+            #expect(isRejected)
+        }
+        let isOpen: Bool = try await self.call(target) { broker, result in
+            broker.openPages(claim, head: head, shift: 0) { result.succeed($0) }
+        }
+        #expect(isOpen)
+        for _ in 0..<pages {
+            let page: (ByteBuffer, UInt64) = try await self.call(source) { _, result in
+                departure.session.value.page(bytes: 1, shift: 0) { bytes, through, _ in result.succeed((bytes, through))
+                }
+            }
+            let stored: UInt64? = try await self.call(target) { (broker: Broker, result: EventLoopPromise<UInt64?>) in
+                broker.addPage(claim, page: page.0, through: page.1, shift: 0) { result.succeed($0) }
+            }
+            let safeThrough: UInt64 = try #require(stored)
+            try await departure.run { $0.release(through: safeThrough) }
+        }
+        return (departure, claim)
+    }
+
+    private func count(_ storage: MemoryStorage) async throws -> Int {
+        try await storage.read(.deliveries, after: nil, limit: 1000).count
+    }
+
+    @Test("every message arrives once and in order, and no row is left", arguments: Interruption.allCases)
+    func moves(interruption: Interruption) async throws {
+        let disks: [MemoryStorage] = [MemoryStorage(), MemoryStorage()]
+        var first = BrokerConfiguration.test()
+        first.queueMemoryBytes = 1024
+        var second: BrokerConfiguration = first
+        first.storage = .custom(disks[0])
+        second.storage = .custom(disks[1])
+        try await TestBroker.run(first) { source async throws in
+            try await TestBroker.run(second) { target async throws in
+                try await self.move(from: source, to: target, interruption, sourceDisk: disks[0])
+                for disk in disks { try await eventually("no delivery is left") { try await self.count(disk) == 0 } }
+            }
+        }
+    }
+
+    private func move(
+        from source: TestBroker,
+        to target: TestBroker,
+        _ interruption: Interruption,
+        sourceDisk: MemoryStorage
+    ) async throws {
+        for node in [source, target] { node.broker.enableReconciliation() }
+        let client = try await source.connect("s", keeps: true)
+        try await client.subscribe("t")
+        let publisher = try await source.connect("p")
+        for number in 0..<2 {
+            try await publisher.publish("t", "\(number)")
+            try await client.expectMessage("t", "\(number)", acknowledges: false)
+        }
+        try await client.disconnect()
+        for number in 2..<60 { try await publisher.publish("t", "\(number)") }
+        let releases: Bool = interruption == .afterRelease
+        if interruption != .never {
+            let (departure, claim) = try await self.copy(pages: 30, from: source, to: target, releases: releases)
+            try await departure.run { $0.takeBack() }
+            try await self.crossing.answer(claim, at: target, refusal: .serverBusy)
+            try await eventually("only a released prefix is kept") { target.broker.hasSession(of: "s") == releases }
+            let remaining: Int = try await self.count(sourceDisk)
+            let hasShrunk: Bool = remaining < 60
+            #expect(hasShrunk == releases)
+        }
+        let (departure, claim) = try await self.copy(pages: 25, from: source, to: target, releases: releases)
+        try await publisher.publish("t", "60")
+        let arriving = try await self.crossing.receive(["t": 1], "s", at: target)
+        let image: ByteBuffer = try await departure.capture()
+        let isWhole: Bool = try await self.call(target) { broker, result in
+            let isDecoded: Bool = arriving.value.add(image) && arriving.value.complete()
+            broker.finish(claim, arrived: [arriving.value], refusal: nil) { result.succeed(isDecoded) }
+        }
+        #expect(isWhole)
+        try await departure.run { $0.leave(keepsRoutes: false) }
+        let again = try await target.reconnect("s")
+        for number in 0...60 { try await again.expectMessage("t", "\(number)", dup: number < 2) }
+        try await again.expectNothing()
+    }
+}
