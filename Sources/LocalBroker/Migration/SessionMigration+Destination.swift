@@ -99,6 +99,7 @@ extension SessionMigration {
             session.clientID == clientID
         else { return false }
         self.shard.beginTick()
+        let holdsJournal: Bool = self.shard.journal.arriving.contains(session.slot)
         rest.forEachWaiting { entry, record in
             guard let message = MessageRecord.read(record), self.shard.mayRead(message.topic, session) else { return }
             if self.shard.wills.drops(message.id) { return }
@@ -124,6 +125,8 @@ extension SessionMigration {
             )
             session.crossing = crossing
         }
+        // A session that was found by its client may be waiting for pages, which need the journal.
+        if place == nil, !holdsJournal { self.shard.onArrivalStored(session) }
         self.shard.flushOverdue()
         // The publisher is at another node, so there is nobody to slow down here.
         self.shard.delivery.stallRequest = nil
