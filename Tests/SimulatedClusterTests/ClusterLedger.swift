@@ -144,6 +144,10 @@ struct ClusterLedger {
     var areNodesSound = true
     /// No fault excuses reordering. In a script, no cause excuses any other finding either.
     var reportsAllAnomalies = false
+    /// Exempts the order of messages from `reportsAllAnomalies`.
+    var allowsReordering = false
+    /// The pairs of nodes that have been without a working link at some time.
+    var separatedPairs: Set<Set<Int>> = []
     /// Clients that are owed messages from every node, even one that was never linked with their own.
     var owedByAllNodes: Set<Int> = []
 
@@ -210,9 +214,17 @@ struct ClusterLedger {
         self.clients[client].visits.count == 1 && self.clients[client].departures.isEmpty
     }
 
-    /// A node that lives seemed dead, so a copy of the client's session may have been open besides the session itself. Who has
-    /// changed nodes by then may get messages of both.
+    /// Whether the client has used nodes on both sides of a partition, or a node that failed without proof.
     func mayHaveTwoSessions(_ client: Int) -> Bool {
+        guard self.mayHaveMovedInPartition(client) else { return false }
+        let visits = self.clients[client].visits
+        let nodes = Set(visits.map(\.node))
+        if visits.contains(where: { self.deaths[$0.epoch] != nil }) { return true }
+        return self.separatedPairs.contains { $0.isSubset(of: nodes) }
+    }
+
+    /// Whether the client has changed nodes in a run in which running nodes can be unreachable.
+    func mayHaveMovedInPartition(_ client: Int) -> Bool {
         self.hasCopies && !self.areDeathsCertain && Set(self.clients[client].visits.map(\.node)).count > 1
     }
 

@@ -20,6 +20,7 @@ extension ClusterSimulation {
                 let isKnown: Bool = own.hub.peers[target.name]?.epoch == other.epoch
                 let isMutual: Bool = isKnown && other.hub.peers[observer.name]?.epoch == own.epoch
                 if isMutual, self.hasWorkingLink(observer, target), self.hasWorkingLink(target, observer) { continue }
+                self.ledger.separatedPairs.insert([observer.index, target.index])
                 self.faults.noteSeparation(of: observer.index, from: target.index, isDeclared: !isMutual, at: now)
             }
         }

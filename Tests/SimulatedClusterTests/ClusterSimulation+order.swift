@@ -5,6 +5,7 @@ import Protocol
 extension ClusterSimulation {
     /// Checks the client's latest receipt, which is its first of an ordinary message.
     func checkOrder(_ receipt: ClusterLedger.Receipt, of client: Int) {
+        guard !self.ledger.allowsReordering else { return }
         guard self.ledger.reportsAllAnomalies || !self.ledger.mayBeReordered(receipt.message, for: client),
             let later = self.ledger.overtaker(client, receipt.message)
         else { return }
@@ -64,7 +65,7 @@ extension ClusterLedger {
     fileprivate func mayBeReordered(_ number: Int, for client: Int) -> Bool {
         let message = self.messages[number]
         if self.isUnsure || self.hasSecondDeath || self.isLostWithNode(number, for: client) { return true }
-        if self.isExcusedBySplit(client) || self.mayHaveTwoSessions(client) { return true }
+        if self.isExcusedBySplit(client) || self.mayHaveMovedInPartition(client) { return true }
         return self.clients[message.publisher].isSplit
             || (message.isResent && self.mayHaveTwoSessions(message.publisher))
     }

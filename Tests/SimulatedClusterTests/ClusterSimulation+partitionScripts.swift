@@ -122,7 +122,7 @@ extension ClusterSimulation {
         self.runWhileSound(milliseconds: 8_000)
     }
 
-    private func publishSteadily(by publishers: [VirtualClient], seconds: Int) {
+    func publishSteadily(by publishers: [VirtualClient], seconds: Int) {
         for _ in 0..<(2 * seconds) {
             self.runWhileSound(milliseconds: 500)
             for publisher in publishers { self.send(1, by: publisher) }
@@ -152,7 +152,7 @@ extension ClusterSimulation {
         self.runWhileSound(milliseconds: 2_000)
     }
 
-    private func expectNothing(on topic: String, at clients: [VirtualClient], _ reason: String) {
+    func expectNothing(on topic: String, at clients: [VirtualClient], _ reason: String) {
         for client in clients {
             let received = self.ledger.clients[client.index].received.map(\.message)
             guard let number = received.first(where: { self.ledger.messages[$0].topic == topic }) else { continue }

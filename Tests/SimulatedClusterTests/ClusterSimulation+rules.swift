@@ -155,6 +155,7 @@ extension ClusterSimulation {
             if process.shard.shared.directory.count > 0 {
                 self.breaks("\(node.name) still has clients in its directory")
             }
+            if process.links.takeover?.remnants.isEmpty == false { self.breaks("\(node.name) still has remnants") }
             if !(process.links.takeover?.isIdle ?? false) { self.breaks("\(node.name) still moves sessions") }
             self.judgeDisk(of: node, process)
         }
@@ -165,6 +166,12 @@ extension ClusterSimulation {
     private func judgeDisk(of node: VirtualNode, _ process: VirtualNode.Process) {
         guard let disk = node.disk else { return }
         Task(executorPreference: process.executor) {
+            for value in try await disk.read(.settings, after: nil, limit: 1_000) {
+                guard case .setting(let name) = value.key, name.hasPrefix(ProvisionalSession.settingPrefix) else {
+                    continue
+                }
+                self.breaks("\(node.name) still has stored \(name)")
+            }
             for table in StorageTable.allCases where ![.settings, .retained].contains(table) {
                 let values = try await disk.read(table, after: nil, limit: 10)
                 if !values.isEmpty { self.breaks("\(node.name) still has stored \(values.map(\.key))") }

@@ -93,6 +93,28 @@ extension ClusterSimulation {
         case willsAfterUnreplicatedRestart
         /// The link that carries a will to a third node is delayed during a takeover.
         case willOnDelayedLink
+        /// Two sessions change places while an isolated node has a backlog for them.
+        case backlogAfterMigration
+        /// A session migrates within 500 ms of the end of a partition.
+        case migrationAroundHeal
+        /// A forwarded backlog takes longer than the destination waits for it.
+        case delayedForwarding
+        /// A session migrates 40 times during a partition.
+        case manyRemnants
+        /// The source of a migration fails after it has received a backlog for the session.
+        case remnantFailover
+        /// As `remnantFailover`, but the source restarts at once.
+        case remnantRestart
+        /// As `remnantFailover`, after the session has returned to the source.
+        case remnantBesideSession
+        /// As `remnantFailover`, after Clean Start has ended the session.
+        case remnantAfterCleanStart
+        /// As `remnantFailover`, but the source stops gracefully.
+        case remnantAtStop
+        /// The destination fails before it has stored a forwarded backlog.
+        case unconfirmedBacklog
+        /// A session has migrated twice, and the node in between fails while it forwards a backlog.
+        case brokenChain
 
         /// Whether it simulates minutes, which needs the optimized build.
         var isLong: Bool {
@@ -133,6 +155,9 @@ extension ClusterSimulation {
             case .drainDuringStall, .willsAfterStall: .pauses
             case .failureAfterDrain, .joinDuringLongOutage, .orderlyRestarts, .slowOrderlyRestarts: .all
             case .willsAfterRestart, .willsAfterUnreplicatedRestart: .all
+            case .backlogAfterMigration, .migrationAroundHeal, .delayedForwarding, .manyRemnants: .partitions
+            case .remnantFailover, .remnantRestart, .remnantBesideSession, .remnantAfterCleanStart: .all
+            case .remnantAtStop, .unconfirmedBacklog, .brokenChain: .all
             case .healthyPair: .links
             }
         }
@@ -193,6 +218,17 @@ extension ClusterSimulation {
         case .willsBehindPartition: self.publishWillsBehindPartition(roles)
         case .willsAfterRestart, .willsAfterUnreplicatedRestart: self.restartWithWills(roles)
         case .willOnDelayedLink: self.delayWillDuringTakeover(roles)
+        case .backlogAfterMigration: self.migrateBothWays(roles)
+        case .migrationAroundHeal: self.migrateAroundHeal(roles)
+        case .delayedForwarding: self.delayForwarding(roles)
+        case .manyRemnants: self.migrateBeyondRemnantLimit(roles)
+        case .remnantFailover: self.failWithRemnant(roles, path: [backup])
+        case .remnantRestart: self.failWithRemnant(roles, path: [backup], restarts: true)
+        case .remnantBesideSession: self.failWithRemnant(roles, path: [backup, owner])
+        case .remnantAfterCleanStart: self.cleanStartWithRemnant(roles)
+        case .remnantAtStop: self.stopWithRemnant(roles)
+        case .unconfirmedBacklog: self.failWhileForwarding(roles, path: [backup], forwarder: owner)
+        case .brokenChain: self.failWhileForwarding(roles, path: [backup, owner], forwarder: backup)
         }
         self.runWhileSound(milliseconds: 3_000)
         for client in self.clients {

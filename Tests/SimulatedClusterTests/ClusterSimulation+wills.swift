@@ -63,7 +63,7 @@ extension ClusterSimulation {
             let receivers = self.clients.indices.filter { self.ledger.received(by: $0).contains(will.message) }
             // What a node has not stored, or had stored before a restart, may still be published. So may what is in a copy
             // that is open beside the session.
-            let isOver = self.ledger.deaths.isEmpty && !self.ledger.mayHaveTwoSessions(will.client)
+            let isOver = self.ledger.deaths.isEmpty && !self.ledger.mayHaveMovedInPartition(will.client)
             if will.end == .left, !receivers.isEmpty, isOver {
                 return self.breaks("\(words) with a goodbye, comes to c\(receivers)")
             }

@@ -36,6 +36,8 @@ final class FailoverCoordinator {
     /// This node's own replication; nil until it has begun.
     var replication: () -> ReplicaStatus? = { nil }
     var isMerging: () -> Bool = { false }
+    /// Whether a backlog is still on its way to a migrated session.
+    var isForwarding: () -> Bool = { false }
     private var nextSweep: NIODeadline
     /// The boot epochs of processes that are proven dead, and when their postponed wills are released.
     private var provenDeaths: [UInt64: NIODeadline] = [:]
@@ -153,7 +155,8 @@ final class FailoverCoordinator {
         self.checkReplication(now: now)
         let broken: [LinkPeer] = self.hub.peers.values.filter { $0.outgoing.connects > 0 && $0.outgoing.phase != .up }
         self.core.onBrokenLinks(Set(broken.map(\.name)), now: now)
-        self.core.onTime(now, isSettled: self.hub.peers.values.allSatisfy(\.isInStep) && !self.isMerging())
+        let isBusy: Bool = self.isMerging() || self.isForwarding()
+        self.core.onTime(now, isSettled: self.hub.peers.values.allSatisfy(\.isInStep) && !isBusy)
         let isHealthy: Bool = self.core.isHealthy(at: now)
         self.updateCondition()
         guard now >= self.nextSweep else { return }

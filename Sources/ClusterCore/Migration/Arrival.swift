@@ -24,8 +24,6 @@ struct Arrival: Sendable {
     struct Transfer: Sendable {
         /// The change of this node's subscription table that contains the routes.
         let tableSequence: UInt64
-        /// False if the installation was that of an abandoned attempt and finished in the `subscribing` phase.
-        let hasAllSubscriptions: Bool
         var awaitedMarkers: Set<String>
         /// Nodes that were asked for their markers.
         var asked: Set<NodeID>
@@ -89,11 +87,11 @@ struct Arrival: Sendable {
     var awaitsState: Bool {
         switch self.phase {
         case .subscribing, .received: false
-        case .installing: true
-        case .transferring(let transfer): transfer.hasAllSubscriptions
+        case .installing, .transferring: true
         }
     }
 
+    var isInstalling: Bool { self.awaitsState && self.transfer == nil }
     var isReceived: Bool { self.receipt != nil }
     var isOldOwnerGone: Bool { self.isPartial || self.receipt?.outcome == .completeBeforeFailure }
     var isReplaceableByReplica: Bool { self.receipt?.outcome == .partial(hasReplica: true) }
@@ -134,16 +132,11 @@ struct Arrival: Sendable {
         return subscriptions
     }
 
-    /// Applies to every phase, because the broker also reports installations that an abandoned attempt had started.
     mutating func onInstalled(tableSequence: UInt64, awaitedMarkers: Set<String>, asked: Set<NodeID>) {
-        let transfer: Transfer = Transfer(
-            tableSequence: tableSequence,
-            hasAllSubscriptions: self.transfer?.hasAllSubscriptions ?? self.awaitsState,
-            awaitedMarkers: awaitedMarkers,
-            asked: asked,
-            stragglers: self.transfer?.stragglers ?? []
+        guard case .installing = self.phase else { return }
+        self.phase = .transferring(
+            Transfer(tableSequence: tableSequence, awaitedMarkers: awaitedMarkers, asked: asked, stragglers: [])
         )
-        self.enterOrUpdate(transfer)
     }
 
     /// The last part of the session state has arrived.
@@ -220,17 +213,14 @@ struct Arrival: Sendable {
         self.updateReceipt { $0.awaitedBacklogs?.removeAll() }
     }
 
-    private mutating func enterOrUpdate(_ transfer: Transfer) {
-        switch self.phase {
-        case .subscribing, .installing, .transferring: self.phase = .transferring(transfer)
-        case .received(_, let receipt): self.phase = .received(transfer, receipt)
-        }
-    }
-
     private mutating func updateTransfer(_ change: (inout Transfer) -> Void) {
         guard var transfer = self.transfer else { return }
         change(&transfer)
-        self.enterOrUpdate(transfer)
+        if let receipt = self.receipt {
+            self.phase = .received(transfer, receipt)
+        } else {
+            self.phase = .transferring(transfer)
+        }
     }
 
     private mutating func updateReceipt(_ change: (inout Receipt) -> Void) {

@@ -4,9 +4,9 @@ package import NIOCore
 /// The routes that a node keeps for sessions that have left. Stragglers do not know yet that these sessions have moved,
 /// and still send their messages here.
 extension TakeoverCore {
-    /// How many are kept in all, and of one client, which may move all the time. Beyond that, stragglers' messages are
-    /// lost.
-    private static let leftoversMax = 10_000
+    /// How many are kept in all. Beyond that, stragglers' messages are lost.
+    private static let leftoversMax = 100_000
+    /// How many are kept for one client, not counting orphans. Beyond that, a backlog is redirected to the session.
     private static let leftoversOfClientMax = 16
 
     /// A session that has left and whose routes are still here.
@@ -24,6 +24,13 @@ extension TakeoverCore {
         var unsettled: Set<NodeID>
         /// The destination has stopped or failed; see `OrphanedRoutes`.
         var isOrphaned: Bool = false
+    }
+
+    package var isAtLeftoverLimit: Bool { self.leftovers.count >= Self.leftoversMax }
+
+    /// Whether a node that this one knows may still send messages here for a session that has left.
+    package func awaitsBacklog(_ key: ClaimKey) -> Bool {
+        self.leftovers[key]?.nodes.contains { self.isKnown($0) } ?? false
     }
 
     /// Nodes whose markers have not come, or must not come yet.
@@ -54,7 +61,7 @@ extension TakeoverCore {
             } ?? []
         let nodes = Set(stragglers).subtracting(wait.earlyBacklogs ?? [])
         let isKept =
-            !nodes.isEmpty && self.leftovers.count < Self.leftoversMax
+            !nodes.isEmpty && !self.isAtLeftoverLimit
             && self.leftoversOfClient[clientID, default: 0] < Self.leftoversOfClientMax
         actions.append(.leave(key, keepsRoutes: isKept))
         guard isKept else { return actions + self.restsOfNothing(key, nodes.sorted()) + self.end(key, now: now) }
@@ -134,10 +141,14 @@ extension TakeoverCore {
     mutating func endLeftover(_ key: ClaimKey) -> Action {
         if let leftover = self.leftovers.removeValue(forKey: key) {
             if let earlier = leftover.earlier { self.leftoversByMove[earlier] = nil }
-            let count = self.leftoversOfClient[leftover.clientID, default: 0] - 1
-            self.leftoversOfClient[leftover.clientID] = count > 0 ? count : nil
+            if !leftover.isOrphaned { self.uncountLeftover(of: leftover.clientID) }
         }
         return .forget(key)
+    }
+
+    mutating func uncountLeftover(of clientID: String) {
+        let count: Int = self.leftoversOfClient[clientID, default: 0] - 1
+        self.leftoversOfClient[clientID] = count > 0 ? count : nil
     }
 
     /// Everything that a straggler had sent to where the session was before has come here.

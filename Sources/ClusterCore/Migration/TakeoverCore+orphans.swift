@@ -16,7 +16,8 @@ struct OrphanedRoutes: Sendable {
 
 extension TakeoverCore {
     mutating func orphanRoutes(of key: ClaimKey, now: NIODeadline) {
-        guard self.leftovers[key]?.isOrphaned == false else { return }
+        guard let leftover = self.leftovers[key], !leftover.isOrphaned else { return }
+        self.uncountLeftover(of: leftover.clientID)
         self.leftovers[key]?.isOrphaned = true
         let number: UInt64 = self.nextNumber()
         self.orphans.migrations[number] = key

@@ -36,11 +36,11 @@ extension TakeoverCore {
 
     // MARK: Who is there
 
-    func id(of name: String) -> NodeID? { self.known[name].map { NodeID(name: name, epoch: $0) } }
+    package func id(of name: String) -> NodeID? { self.known[name].map { NodeID(name: name, epoch: $0) } }
 
     func isAmong(_ nodes: Set<NodeID>, _ name: String) -> Bool { self.id(of: name).map(nodes.contains) ?? false }
 
-    func isKnown(_ node: NodeID) -> Bool { self.known[node.name] == node.epoch }
+    package func isKnown(_ node: NodeID) -> Bool { self.known[node.name] == node.epoch }
 
     var knownNodes: Set<NodeID> { Set(self.known.map { NodeID(name: $0.key, epoch: $0.value) }) }
 
@@ -143,6 +143,9 @@ extension TakeoverCore {
             nodes: nodes
         )
         self.stragglings.insert(migration, for: key, rejectsMessages: isLeftOut)
+        if self.keepsRemnants, let source = self.id(of: oldOwner) {
+            self.moves.postpone(claim.message.clientID, from: source, move: number)
+        }
         for node in missing where self.linked.contains(node.name) {
             self.stragglings.setDeadline(now + self.settings.stragglerTimeout, of: node, key)
         }
@@ -228,8 +231,12 @@ extension TakeoverCore {
             actions.append(.takeFrom(key.number, node: node.name))
             if self.stragglings.accept(node, key) { actions.append(.release(node.name)) }
         }
-        if found.isGiven {
+        if found.isGiven, let clientID = self.stragglings[key]?.clientID {
             let wasLast: Bool = self.stragglings.remove(node, from: key)
+            // An old owner that is no longer known has died without forwarding everything.
+            if wasLast, let session = self.moves.takePostponed(clientID, key), let source = self.id(of: key.oldOwner) {
+                self.moves.note(session, from: source, now: now)
+            }
             actions += self.onSettled(key.number, node)
             if wasLast { actions.append(.endMove(key.number, oldOwner: key.oldOwner)) }
         }
@@ -284,7 +291,7 @@ extension TakeoverCore {
         let due: [(key: MoveKey, node: NodeID)] = self.stragglings.due(at: now)
         var actions: [Action] = []
         for (key, node) in due {
-            let wasHeld = self.stragglings[key]?.nodes[node]?.isMarked == true
+            let wasHeld = self.stragglings[key]?.nodes[node].map { $0.isMarked && $0.isLeftOut } == true
             actions += self.takeFrom(key, node, now: now)
             guard wasHeld else { continue }
             // The old owner does not answer. Do not have the node's messages wait as long again for its other sessions.

@@ -54,8 +54,10 @@ extension Delivery {
             return outcome
         }
         if let name = self.stragglerAtHand {
+            // A redirected message may not reach the old owner, and the session's ledger removes it if it does.
+            let mayRefuse: Bool = scope == .clients && !(message.id.isPresent && message.isRedirected)
             // Read this after the match: a session's slot is listed before any route names it.
-            self.placesWithoutNodeAtHand = scope == .clients ? self.shared.stragglers.places(without: name) : []
+            self.placesWithoutNodeAtHand = mayRefuse ? self.shared.stragglers.places(without: name) : []
         }
         self.publishSerial &+= 1
         self.beginMessage()

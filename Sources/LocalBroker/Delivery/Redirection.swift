@@ -37,3 +37,7 @@ extension Redirection {
         self.init(formerNode: earlier.node, restartedNode: origin.node, client: origin.publisher)
     }
 }
+
+extension MessageView {
+    var isRedirected: Bool { self.isSentAgain && MessageOrigin(self.origin).flatMap(Redirection.init) != nil }
+}

@@ -23,6 +23,8 @@ final class Crossing {
     var earlyRest = OutboundLog()
     /// The numbers of messages that are stored for the session although it does not take them. They are for its copy at a backup.
     var storedBeside: Set<UInt64> = []
+    /// Protects `rest` against failures, if the cluster replicates sessions.
+    weak var remnant: Remnant?
     /// If set, every message after this one is taken, even from nodes without a marker. Messages to leave out are
     /// filtered earlier.
     var takesUnmarkedAfter: UInt64?
@@ -44,8 +46,15 @@ final class Crossing {
     }
 
     /// The messages that are kept beside the session, and their bytes. They have the limits of a queue.
-    var keptCount: Int { self.copies.waitingCount + self.rest.waitingCount + self.earlyRest.waitingCount }
-    var keptBytes: Int { self.copies.byteCount + self.rest.byteCount + self.earlyRest.byteCount }
+    var keptCount: Int {
+        let forwarded: Int = self.isLeft ? self.remnant?.chunkMessages ?? 0 : self.earlyRest.waitingCount
+        return self.copies.waitingCount + self.rest.waitingCount + forwarded
+    }
+
+    var keptBytes: Int {
+        let forwarded: Int = self.isLeft ? self.remnant?.chunkBytes ?? 0 : self.earlyRest.byteCount
+        return self.copies.byteCount + self.rest.byteCount + forwarded
+    }
 
     func onMarker(from origin: PeerSlot, lastFanOut: UInt64) {
         if self.markers[origin] == nil { self.markers[origin] = lastFanOut }

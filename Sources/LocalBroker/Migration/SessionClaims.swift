@@ -183,6 +183,8 @@ extension Broker {
 
     /// Ends a stand-in's copy of a session that had moved to another node before the owner died.
     package func discardMoved(clientID: String, userName: String?) {
+        // A remnant has messages that did not move with the session, so it must be merged.
+        guard !self.shared.reconciliation.loadedRemnants.withLock({ $0.contains(clientID) }) else { return }
         let userName = userName.map { UserName($0) }
         self.linkShard.migration.fence(ClientID(text: clientID), userName, discards: true, by: .earlier) { _ in }
     }
@@ -262,21 +264,31 @@ extension Broker {
     ///   - image: as `DepartingSession.takeRest` makes it.
     ///   - shift: how far this node's clock for message expiry is ahead of the old owner's.
     ///   - redirects: whether to redirect the messages if the session has left this node.
+    ///   - done: called later on the link loop, with whether the old owner may delete its copy of the messages.
     /// - Returns: false if it cannot be read.
     package func addRest(
         _ image: ByteBuffer,
         move: UInt64,
         clientID: String,
         shift: Int64 = 0,
-        redirects: Bool = false
+        redirects: Bool = false,
+        done: (@Sendable (Bool) -> Void)? = nil
     ) -> Bool {
-        guard let rest = SessionImage.decodeMessages(image, shift: shift) else { return false }
+        guard let rest = SessionImage.decodeMessages(image, shift: shift) else {
+            self.reportRest(isStored: false, to: done)
+            return false
+        }
         let client: ClientID = ClientID(text: clientID)
-        if redirects, self.shared.stragglers.place(of: move) == nil, self.shared.directory.owner(of: client) == nil {
+        if rest.isEmpty {
+            self.reportRest(isStored: true, to: done)
+        } else if redirects, self.shared.stragglers.place(of: move) == nil,
+            self.shared.directory.owner(of: client) == nil
+        {
             self.linkShard.beginTick()
             self.linkShard.delivery.redirect(rest, of: client)
+            self.reportRest(isStored: false, to: done)
         } else {
-            self.add(rest, move, client, tries: Self.placesMax)
+            self.add(rest, move, client, tries: Self.placesMax, done)
         }
         return true
     }
@@ -285,17 +297,33 @@ extension Broker {
     private static let placesMax = 16
 
     /// On any loop.
-    private func add(_ rest: OutboundLog, _ move: UInt64, _ clientID: ClientID, tries: Int) {
+    private func add(
+        _ rest: OutboundLog,
+        _ move: UInt64,
+        _ clientID: ClientID,
+        tries: Int,
+        _ done: (@Sendable (Bool) -> Void)?
+    ) {
         let place = self.shared.stragglers.place(of: move)
         // Only sessions that refuse stragglers are tracked. Others are found by their client, unless they have ended.
         let owner = self.shared.stragglers.has(move) ? nil : self.shared.directory.owner(of: clientID)?.shard
-        guard tries > 0, let shard = place.map({ Int($0.shard) }) ?? owner else { return }
+        guard tries > 0, let shard = place.map({ Int($0.shard) }) ?? owner else {
+            return self.reportRest(isStored: false, to: done)
+        }
         self.shared.mailboxes[shard].post(
             .command { shard in
-                if !shard.migration.add(rest, ofMove: move, clientID, at: place) {
-                    self.add(rest, move, clientID, tries: tries - 1)
+                guard let session = shard.migration.add(rest, ofMove: move, clientID, at: place) else {
+                    return self.add(rest, move, clientID, tries: tries - 1, done)
                 }
+                guard done != nil else { return }
+                shard.migration.confirmRest(in: session) { self.reportRest(isStored: $0, to: done) }
             }
         )
+    }
+
+    /// On any loop.
+    private func reportRest(isStored: Bool, to done: (@Sendable (Bool) -> Void)?) {
+        guard let done else { return }
+        self.shared.mailboxes[Shard.linkShard].post(.command { _ in done(isStored) })
     }
 }

@@ -123,6 +123,7 @@ extension SessionMigration {
         self.shard.beginTick()
         crossing.isLeft = true
         crossing.earlyRest = OutboundLog()
+        crossing.remnant?.onLeaving(session)
         self.forgetStoredBeside(session, crossing)
         self.shard.forgetStored(session, hasEnded: false)
         self.shard.shared.directory.release(session.clientID, owner: session.owner)
@@ -136,7 +137,7 @@ extension SessionMigration {
             crossing.copies = OutboundLog()
             self.shard.delivery.redistribute(session)
             session.state.log = OutboundLog()
-            if !keepsRoutes { self.shard.forget(session) }
+            if !keepsRoutes { self.onRoutesRemoved(session) }
         }
     }
 
@@ -153,12 +154,18 @@ extension SessionMigration {
         self.shard.beginTick()
         let from: SubscriberID = session.subscriberID
         let filters: [FilterKey] = session.state.subscriptions.keys.filter { !$0.isShared }
-        self.shard.retire(session, filters.map { .unsubscribe(filter: $0.bytes, from) }) { self.shard.forget($0) }
+        self.shard.retire(session, filters.map { .unsubscribe(filter: $0.bytes, from) }) { self.onRoutesRemoved($0) }
+    }
+
+    private func onRoutesRemoved(_ session: Session) {
+        self.shard.forget(session)
+        session.crossing?.remnant?.onRoutesRemoved()
     }
 
     /// Rolls back a migration. The session stays on this node, offline.
     func takeBack(_ session: Session, _ crossing: Crossing) {
         self.shard.beginTick()
+        crossing.remnant?.cancel()
         session.crossing = nil
         session.phase = .present
         session.lacksEarlier(self.shard.shared)
@@ -179,15 +186,15 @@ extension SessionMigration {
     ///
     /// The sender discards the message once this node acknowledges it. Without it the replica would have a gap, which
     /// the destination could not fill in order.
-    private func storeBeside(
+    func storeBeside(
         _ message: MessageView,
         _ entry: OutboundLog.Entry,
         _ session: Session,
         _ crossing: Crossing
     ) {
-        guard entry.share == 0, entry.qos != .atMostOnce, session.state.storedNumber != 0,
-            self.shard.shared.storage?.hasCopies == true
-        else { return }
+        guard entry.share == 0, entry.qos != .atMostOnce else { return }
+        if crossing.isLeft, let remnant = crossing.remnant { return remnant.store(message, entry) }
+        guard session.state.storedNumber != 0, self.shard.shared.storage?.hasCopies == true else { return }
         var entry: OutboundLog.Entry = entry
         session.state.log.setNumber(self.shard.delivery.storedNumber(for: session), of: &entry)
         crossing.storedBeside.insert(entry.message)

@@ -14,17 +14,21 @@ final class ProvisionalSession: Sendable {
     let expiryPostponedSeconds: UInt32
     /// How many queued messages came from the replica, and the packet identifier of the last of them.
     let inherited: (count: UInt16, lastPacketID: UInt16)
+    /// It is the stored form of a `Remnant`. Loading turns it into an ordinary provisional session.
+    let isRemnant: Bool
 
     init(
         original: SessionHome,
         willPostponedSeconds: UInt32 = 0,
         expiryPostponedSeconds: UInt32 = 0,
-        inherited: (count: UInt16, lastPacketID: UInt16) = (0, 0)
+        inherited: (count: UInt16, lastPacketID: UInt16) = (0, 0),
+        isRemnant: Bool = false
     ) {
         self.original = original
         self.willPostponedSeconds = willPostponedSeconds
         self.expiryPostponedSeconds = expiryPostponedSeconds
         self.inherited = inherited
+        self.isRemnant = isRemnant
     }
 
     /// Notes the queue that the replica had.
@@ -50,11 +54,12 @@ final class ProvisionalSession: Sendable {
 
     /// The value names the client, because an earlier release ignores the setting and may reuse the session number.
     func setting(ofSession number: UInt64, client: ClientID) -> Stored.Setting {
-        let fields: [UInt64] = [
+        var fields: [UInt64] = [
             self.original.node, self.original.number, UInt64(self.willPostponedSeconds),
             UInt64(self.expiryPostponedSeconds), client.withBytes { StableHash.hash($0) },
             self.original.batch, UInt64(self.inherited.count), UInt64(self.inherited.lastPacketID),
         ]
+        if self.isRemnant { fields.append(1) }
         let value: String = fields.map { String($0) }.joined(separator: " ")
         return Stored.Setting(name: Self.settingName(ofSession: number), value: value)
     }
@@ -62,12 +67,14 @@ final class ProvisionalSession: Sendable {
     /// Fails if the value is malformed or belongs to another client.
     convenience init?(settingValue: String, client: ClientID) {
         let fields: [UInt64] = settingValue.split(separator: " ").compactMap { UInt64($0) }
-        guard fields.count == 8, fields[4] == client.withBytes({ StableHash.hash($0) }) else { return nil }
+        let isRemnant: Bool = fields.count == 9 && fields[8] == 1
+        guard fields.count == 8 || isRemnant, fields[4] == client.withBytes({ StableHash.hash($0) }) else { return nil }
         self.init(
             original: SessionHome(node: fields[0], number: fields[1], batch: fields[5]),
             willPostponedSeconds: UInt32(clamping: fields[2]),
             expiryPostponedSeconds: UInt32(clamping: fields[3]),
-            inherited: (UInt16(clamping: fields[6]), UInt16(clamping: fields[7]))
+            inherited: (UInt16(clamping: fields[6]), UInt16(clamping: fields[7])),
+            isRemnant: isRemnant
         )
     }
 

@@ -1,5 +1,7 @@
+import Logging
 import NIOCore
 import Protocol
+import Support
 import Synchronization
 
 /// Loads the sessions of an earlier process.
@@ -18,6 +20,8 @@ extension BrokerStorage {
         init(_ session: LoadedSession) {
             self.session = session
         }
+
+        var isRemnant: Bool { self.session.state.provisional?.isRemnant == true }
     }
 
     /// Gives every stored session to a shard. When this returns, messages reach them.
@@ -86,15 +90,27 @@ extension BrokerStorage {
         var parts = [[(LoadedSession, SessionDirectory.Owner)]](repeating: [], count: shards.count)
         for shard in parts.indices { parts[shard].reserveCapacity(sessions.count / shards.count + 1) }
         shared.directory.reserveCapacity(sessions.count)
+        var remnants: [[LoadedSession]] = Array(repeating: [], count: shards.count)
         // If a client has two sessions, the later one counts: the end of the earlier one was not stored in time.
-        for (number, loading) in sessions.sorted(by: { $0.key > $1.key }) {
+        // Remnants come last, and add their messages to the session that counts.
+        let ordered: [(key: UInt64, value: Loading)] = sessions.sorted { $0.key > $1.key }
+        for (number, loading) in ordered.filter({ !$0.value.isRemnant }) + ordered.filter({ $0.value.isRemnant }) {
             var session = loading.session
-            if !loading.wasProvisional {
-                session.state.provisional = session.state.provisional?.inheriting(session.state.log)
+            let existing: SessionDirectory.Owner? = shared.directory.owner(of: session.clientID)
+            if loading.isRemnant { Self.noteRemnant(session, shared) }
+            if loading.isRemnant, let existing {
+                remnants[existing.shard].append(session)
+                marks[ProvisionalSession.settingName(ofSession: number)] = nil
+                continue
+            }
+            // Neither the client nor the original session has had a remnant's messages.
+            let known: OutboundLog = loading.isRemnant ? OutboundLog() : session.state.log
+            if !loading.wasProvisional || loading.isRemnant {
+                session.state.provisional = session.state.provisional?.inheriting(known)
             }
             session.state.history = histories.take(session: number, client: session.clientID)
             if self.hasHadCopies || standsIn != nil || session.state.history != nil {
-                session.state.ledger = SessionLedger(restoring: session.state.log)
+                session.state.ledger = SessionLedger(restoring: known)
                 session.state.ledger?.addHome(
                     SessionHome(
                         node: standsIn?.former.node ?? self.lastBootEpoch,
@@ -104,8 +120,9 @@ extension BrokerStorage {
                 )
             }
             let shard = Int(number % UInt64(shards.count))
-            let claim = shared.directory.claim(session.clientID, shard: shard, userName: session.state.userName)
-            if let claim, claim.previous == nil {
+            if existing == nil,
+                let claim = shared.directory.claim(session.clientID, shard: shard, userName: session.state.userName)
+            {
                 parts[shard].append((session, claim.owner))
                 if let mark = session.state.provisional?.setting(ofSession: number, client: session.clientID),
                     marks.removeValue(forKey: mark.name) != mark.value
@@ -137,8 +154,9 @@ extension BrokerStorage {
             }
         }
         // A will that is due must not be published before the routes of all shards exist.
-        for shard in shards {
+        for (shard, folded) in zip(shards, remnants) {
             try await shard.eventLoop.submit {
+                for remnant in folded.reversed() { shard.value.migration.fold(remnant) }
                 for session in shard.value.sessions.values { shard.value.scheduleTimer(of: session) }
             }.get()
         }
@@ -147,6 +165,15 @@ extension BrokerStorage {
         }
         self.noteUse()
         return goneCount
+    }
+
+    private static func noteRemnant(_ remnant: LoadedSession, _ shared: BrokerShared) {
+        let clientID: String = remnant.clientID.text
+        shared.reconciliation.loadedRemnants.withLock { _ = $0.insert(clientID) }
+        shared.configuration.logger.debug(
+            "session remnant loaded",
+            metadata: ["client": "\(clientID.logged)", "count": "\(remnant.state.log.waitingCount)"]
+        )
     }
 
     /// Gives delayed wills to their sessions. If a client was connected until the end, the delay begins now.
@@ -204,6 +231,8 @@ extension BrokerStorage {
         try await self.forEachDelivery { delivery in
             counts.add(delivery.message)
             last = max(last, delivery.message)
+            // A remnant's messages may have to move to another session.
+            if owner(of: delivery)?.isRemnant == true { return true }
             let hasRoom: Bool = loadedCount < Self.loadedCountMax && loadedBytes < Self.loadedBytesMax
             let memory = hasRoom ? self.queueMemoryBytes : 0
             guard owner(of: delivery)?.session.takes(delivery, memory: memory) == true else { return false }

@@ -1,0 +1,45 @@
+import NIOCore
+
+/// Passes the messages of a `Remnant` to their session, on that session's shard.
+extension SessionMigration {
+    private static let arrivalPatience: TimeAmount = .seconds(15)
+    private static let arrivalPollInterval: TimeAmount = .milliseconds(10)
+
+    /// Reports whether the messages just added to a session have become as safe as the session itself. A false negative
+    /// is harmless: the source sends them again, and the session's ledger removes the duplicates.
+    func confirmRest(in session: Session, until deadline: NIODeadline? = nil, _ done: @escaping (Bool) -> Void) {
+        if session.state.storedNumber != 0 || session.crossing?.remnant?.isStored == true {
+            return self.shard.whenStored { done(true) }
+        }
+        guard session.phase == .arriving else { return done(session.phase != .departing) }
+        let end: NIODeadline = deadline ?? self.shard.eventLoop.now + Self.arrivalPatience
+        guard self.shard.eventLoop.now < end, !self.shard.isStopping else { return done(false) }
+        self.shard.eventLoop.assumeIsolated().scheduleTask(in: Self.arrivalPollInterval) {
+            self.confirmRest(in: session, until: end, done)
+        }
+    }
+
+    /// Moves the messages of a loaded remnant to the client's loaded session, and deletes the remnant in the same write.
+    func fold(_ remnant: LoadedSession) {
+        // The remnant of another user belongs to a session that has ended.
+        if let session = self.shard.sessions[remnant.clientID], session.state.userName == remnant.state.userName {
+            var messages: OutboundLog = OutboundLog()
+            remnant.state.log.forEachUnfinished { entry, record in
+                var copy: OutboundLog.Entry = entry
+                copy.state = .waiting
+                copy.packetID = 0
+                copy.message = 0
+                _ = messages.add(moved: record, copy)
+            }
+            self.shard.reconciler.histories.startLedger(of: session)
+            self.shard.appendAndStore(messages, to: session)
+            self.shard.shrinkQueue(of: session)
+        }
+        let number: UInt64 = remnant.state.storedNumber
+        for message in remnant.state.log.storedMessages {
+            self.shard.store(.delete(.delivery(session: number, message: message)))
+        }
+        self.shard.store(.delete(.setting(ProvisionalSession.settingName(ofSession: number))))
+        self.shard.store(remnant.state.log.endOfSession(number))
+    }
+}
