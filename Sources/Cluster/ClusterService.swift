@@ -201,6 +201,7 @@ package final class ClusterService: Sendable {
         failover.observer = takeover
         failover.broker = broker
         failover.onStart(of: broker)
+        failover.isForwarding = { [weak takeover] in takeover?.isForwarding ?? false }
         failover.isMerging = { [weak takeover] in takeover?.isMerging ?? false }
         host.onFirstPeer = { [unowned hub] in
             hub.ownTableChanged(broker.observe(routes).map(TableChange.init))

@@ -75,6 +75,7 @@ extension ClusterSimulation {
             self.wholeSince = nil
         }
         self.watchSessions()
+        self.checkPageWindows()
         self.sampleSeparations()
         self.time.plan(inMilliseconds: 100) { [unowned self] in self.watch() }
     }

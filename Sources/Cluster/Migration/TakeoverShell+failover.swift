@@ -12,6 +12,7 @@ extension TakeoverShell {
             "received session control message",
             metadata: ["peer": "\(peer.nodeDisplayName)", "message": "\(message)"]
         )
+        self.core.keepsRemnants = self.keepsRemnants
         switch message {
         case .claim(let claim):
             if self.isInCopy(claim.clientID), self.heldClaims?.append((message, peer)) != nil { return }
@@ -31,6 +32,10 @@ extension TakeoverShell {
         case .flushed(let number): self.willFlush.onFlushed(number, at: peer)
         case .barrierPassed(let number, let wasStraggler):
             (self.willBarrier ?? self.adoptedWillBarrier).onPassed(number, wasStraggler: wasStraggler, at: peer)
+        case .rest(let claim, let straggler, _, let isLast, let part) where isLast && part.readableBytes > 0:
+            return self.onLastRestPart(message, claim: claim, straggler: straggler, from: peer)
+        case .restStored(let claim, let straggler, let isStored):
+            self.remnants.onAnswer(ClaimKey(newOwner: peer, number: claim), straggler: straggler, isStored: isStored)
         case .absences(let members): self.failover.onAbsences(members)
         case .heldReplicas(let owners): self.failover.core.heldReplicas[peer] = owners
         case .owned(let sessions) where sessions.contains(where: \.isProvisional): self.endedSessions.notify(peer)
@@ -59,6 +64,9 @@ extension TakeoverShell {
         let done: () -> Void = { [weak self] in
             guard let self else { return }
             self.carryOut(self.core.onRestRedirected(key, node: node))
+        }
+        guard self.remnants.remnant(of: key) == nil else {
+            return self.remnants.takeRest(key, of: node, isOrphaned: true) { _ in done() }
         }
         // Older releases would deliver redirected messages to every subscriber.
         guard self.failover.core.adoptsEarly, let session = self.departing[key] else { return done() }

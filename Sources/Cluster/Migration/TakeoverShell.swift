@@ -42,6 +42,14 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     private var arriving: [MoveKey: ArrivingSession] = [:]
     /// Messages that old owners pass on for stragglers, as far as they have come.
     private var rests: [MoveKey: ByteBuffer] = [:]
+    /// The backlog whose last part is being processed.
+    var restAtHand: ReceivedRest?
+    /// The backlogs in sessions that are not stored yet, by claim number.
+    var earlyRests: [UInt64: [ReceivedRest]] = [:]
+    private(set) lazy var remnants: RemnantKeeper = RemnantKeeper(self)
+    /// Numbers the unfinished installations of routes, because a migration can restart under the same key.
+    private var installs: [MoveKey: UInt64] = [:]
+    private var lastInstall: UInt64 = 0
     /// Fulfilled when no offered session will be claimed any more.
     private var onOffersOver: EventLoopPromise<Void>?
     private var isTimerArmed = false
@@ -83,7 +91,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
 
     /// Whether no session is on its way to this node or from it.
     var isIdle: Bool {
-        self.core.movingCount == 0 && self.core.stragglingCount == 0 && self.claims.isEmpty
+        self.core.movingCount == 0 && !self.isForwarding && self.claims.isEmpty
             && self.departing.isEmpty && self.arriving.isEmpty && self.cuts.isEmpty && self.queue.isEmpty
     }
 
@@ -164,7 +172,8 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
         case .send(.givenAway, let peer) where !self.failover.knowsStandIns(peer): break
         case .send(.paging(_, .progress), let peer) where !self.hub.hasIdentities(peer): break
         case .send(.claim(var claim), let peer)
-        where !claim.isMerge && self.core.claims[claim.number]?.isNew == false && self.hub.hasIdentities(peer):
+        where !claim.isMerge && self.hub.hasIdentities(peer)
+            && (self.core.claims[claim.number]?.isNew == false || self.remnants.hasRemnant(of: claim.clientID)):
             claim.isMerge = true
             self.carryOut(.send(.claim(claim), to: peer))
         case .send(let message, let peer):
@@ -193,21 +202,16 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
                 self.carryOut(self.core.onCaptured(key, image, sendsEarlyRests: sendsEarlyRests, now: self.loop.now))
             }
         case .leave(let key, let keepsRoutes):
+            self.remnants.willLeave(key, keepsRoutes: keepsRoutes)
             self.departing[key]?.leave(keepsRoutes: keepsRoutes)
             if !keepsRoutes { self.departing[key] = nil }
         case .takeRest(let key, let node):
-            self.departing[key]?.takeRest(
-                shift: self.hub.expiryShift(to: key.newOwner),
-                version: self.hub.version(of: key.newOwner)
-            ) { [weak self] image in
+            self.remnants.takeRest(key, of: node) { [weak self] image in
                 guard let self else { return }
                 self.carryOut(self.core.onRestTaken(key, node: node, image))
             }
         case .takeEarlyRest(let key, let node):
-            self.departing[key]?.takeRest(
-                shift: self.hub.expiryShift(to: key.newOwner),
-                version: self.hub.version(of: key.newOwner)
-            ) { [weak self] image in
+            self.remnants.takeRest(key, of: node) { [weak self] image in
                 guard let self else { return }
                 self.carryOut(self.core.onEarlyRestTaken(key, node: node, image))
             }
@@ -232,6 +236,8 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
         case .absorb(let number, let oldOwner, let part, let isLast):
             self.absorb(MoveKey(number: number, oldOwner: oldOwner), part, isLast: isLast)
         case .abandon(let number, let oldOwner):
+            self.installs[MoveKey(number: number, oldOwner: oldOwner)] = nil
+            self.dropEarlyRests(of: number, from: oldOwner)
             self.rests[MoveKey(number: number, oldOwner: oldOwner)] = nil
             self.arriving.removeValue(forKey: MoveKey(number: number, oldOwner: oldOwner))?.abandon()
         case .leaveOut(let number, let oldOwner, let nodes):
@@ -350,8 +356,11 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
         let bound = NIOLoopBound(self, eventLoop: self.loop)
         let loop = self.loop
         let routes = self.routes
+        self.lastInstall += 1
+        let attempt: UInt64 = self.lastInstall
+        self.installs[move] = attempt
         self.arriving[move] = self.broker.receive(clientID: clientID, subscriptions: subscriptions) {
-            loop.execute { routes.whenNoted { bound.value.onInstalled(move) } }
+            loop.execute { routes.whenNoted { bound.value.onInstalled(move, attempt: attempt) } }
         }
         if self.arriving[move] == nil {
             self.carryOut(
@@ -361,7 +370,9 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     }
 
     /// On the link loop.
-    private func onInstalled(_ move: MoveKey) {
+    private func onInstalled(_ move: MoveKey, attempt: UInt64) {
+        guard self.installs[move] == attempt else { return }
+        self.installs[move] = nil
         let sequence = self.hub.ownTable.sequence
         self.carryOut(
             self.core.onInstalled(move.number, oldOwner: move.oldOwner, tableSequence: sequence, now: self.loop.now)
@@ -398,8 +409,10 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
                 move: move.number,
                 clientID: clientID,
                 shift: shift,
-                redirects: self.failover.core.adoptsEarly
+                redirects: self.failover.core.adoptsEarly,
+                done: self.takeRestAnswer()
             )
+        if isAdded, self.arriving[move] != nil { self.noteEarlyRest() }
         guard !isAdded else { return }
         self.logger.error(
             "cannot decode the messages of a migrated session",
@@ -442,6 +455,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     }
 
     private func onStored(_ number: UInt64) {
+        self.confirmEarlyRests(of: number)
         self.carryOut(self.core.onStored(number, now: self.loop.now))
     }
 

@@ -11,6 +11,8 @@ struct RecentMoves: Sendable {
 
     private var recent: [NodeID: [String: OfferedSession]] = [:]
     private var older: [NodeID: [String: OfferedSession]] = [:]
+    /// By source and client, the sessions for which the source's replica may still have an unreachable peer's backlog.
+    private var postponed: [String: [String: (move: UInt64, session: OfferedSession)]] = [:]
     private var since = NIODeadline.uptimeNanoseconds(0)
 
     mutating func note(_ session: OfferedSession, from owner: NodeID, now: NIODeadline) {
@@ -26,6 +28,22 @@ struct RecentMoves: Sendable {
     mutating func forget(_ clientID: String, from owner: NodeID) {
         self.recent[owner]?[clientID] = nil
         self.older[owner]?[clientID] = nil
+        self.postponed[owner.name]?[clientID] = nil
+        if self.postponed[owner.name]?.isEmpty == true { self.postponed[owner.name] = nil }
+    }
+
+    /// Withdraws a session that was just noted, until its source has forwarded all backlogs.
+    mutating func postpone(_ clientID: String, from owner: NodeID, move: UInt64) {
+        let session: OfferedSession? = self.recent[owner]?[clientID]
+        self.forget(clientID, from: owner)
+        if let session { self.postponed[owner.name, default: [:]][clientID] = (move: move, session: session) }
+    }
+
+    mutating func takePostponed(_ clientID: String, _ key: TakeoverCore.MoveKey) -> OfferedSession? {
+        guard let entry = self.postponed[key.oldOwner]?[clientID], entry.move == key.number else { return nil }
+        self.postponed[key.oldOwner]?[clientID] = nil
+        if self.postponed[key.oldOwner]?.isEmpty == true { self.postponed[key.oldOwner] = nil }
+        return entry.session
     }
 
     func sessions(from owner: NodeID) -> [OfferedSession] {

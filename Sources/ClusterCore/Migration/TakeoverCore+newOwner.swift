@@ -204,7 +204,7 @@ extension TakeoverCore {
         tableSequence: UInt64?,
         now: NIODeadline
     ) -> [Action] {
-        guard var arrival = self.claims[number]?.arrivals[oldOwner] else { return [] }
+        guard var arrival = self.claims[number]?.arrivals[oldOwner], arrival.isInstalling else { return [] }
         guard let tableSequence else { return self.fail(number, oldOwner, now: now) }
         let key = ClaimKey(newOwner: self.name, number: number)
         let peers = self.reachable(now).filter { !self.isAmong(arrival.unsettled, $0) }.union([oldOwner])

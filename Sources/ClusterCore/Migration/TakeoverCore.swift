@@ -214,6 +214,8 @@ package struct TakeoverCore: Sendable {
     /// By the stand-ins that have asked.
     var barriers: [String: Barrier] = [:]
     var moves = RecentMoves()
+    /// Old owners store the backlogs of stragglers, and their replicas can be merged without duplicates.
+    package var keepsRemnants: Bool = false
     /// Sessions that this node gives away; nil unless it is about to end.
     var offers: Offers?
     /// Who has taken them, by client, until the client's next claim.
@@ -314,7 +316,7 @@ package struct TakeoverCore: Sendable {
             return sessions.filter { self.departuresByClient[$0.clientID] == nil }.map { .discard($0) }
         case .flush(let number):
             return [.send(.flushed(number), to: peer)]
-        case .flushed:
+        case .flushed, .restStored:
             return []
         case .barrier(let number):
             self.onBarrier(number, from: peer)

@@ -26,7 +26,7 @@ package enum TakeoverMessage: Hashable, Sendable {
         package var userName: String?
         /// No client has connected: the sender adopts the session, or merges it with its own copy.
         package var isTransfer: Bool
-        /// The sender already has a session for the client, so finding one there later proves nothing about this claim.
+        /// The sender has a session or remnant of the client, so finding one there later proves nothing about this claim.
         package var isMerge: Bool = false
 
         package init(
@@ -124,13 +124,15 @@ package enum TakeoverMessage: Hashable, Sendable {
     case flush(UInt64)
     /// The response, with the number of the request.
     case flushed(UInt64)
+    /// The response to the last part of a `rest`. The old owner redirects the messages unless they are stored.
+    case restStored(claim: UInt64, straggler: NodeID, isStored: Bool)
 }
 
 extension TakeoverMessage {
     /// Whether it still counts if the receiver is declared dead before it arrives, and comes back.
     package var isLasting: Bool {
         switch self {
-        case .marker, .rest: true
+        case .marker, .rest, .restStored: true
         // The receiver may not have taken the sender for dead. Then it does not ask again, and its client waits.
         case .answer(_, let verdict, let epoch): verdict != .none || epoch == 0
         default: false
@@ -170,6 +172,7 @@ extension TakeoverMessage {
         case absences = 26
         case flush = 27
         case flushed = 28
+        case restStored = 29
     }
 
     // MARK: Writing
@@ -220,6 +223,10 @@ extension TakeoverMessage {
             body.writeNode(straggler)
             body.writeInteger((isLast ? 1 : 0) | (isMarked ? 2 : 0) as UInt8)
             body.writeImmutableBuffer(part)
+        case .restStored(let claim, let straggler, let isStored):
+            body.write(Kind.restStored.rawValue, claim)
+            body.writeNode(straggler)
+            body.writeInteger(isStored ? 1 : 0 as UInt8)
         case .owned(let sessions):
             body.write(Kind.owned.rawValue, UInt64(sessions.count))
             for session in sessions {
@@ -398,6 +405,8 @@ extension TakeoverMessage {
             guard flags <= 3 else { throw LinkError(.malformed, "reserved flags of a session backlog are set") }
             let (isMarked, isLast) = (flags & 2 == 2, flags & 1 == 1)
             return .rest(claim: claim, straggler: straggler, isMarked: isMarked, isLast: isLast, reader.rest())
+        case .restStored:
+            return .restStored(claim: claim, straggler: try reader.node(), isStored: try reader.flag())
         case .owned:
             guard claim <= UInt64(reader.remaining / 9) else {
                 throw LinkError(.malformed, "session count exceeds the message length")

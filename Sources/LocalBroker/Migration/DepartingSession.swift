@@ -73,16 +73,30 @@ package final class DepartingSession {
         self.shard.migration.leaveDeparted(self.session, self.crossing, keepsRoutes: keepsRoutes)
     }
 
+    /// Whether stragglers have sent messages that `takeRest` has not handed out.
+    package var hasRest: Bool { !self.crossing.rest.isEmpty }
+
+    package var remnant: Remnant? { self.crossing.remnant }
+
+    /// The caller must retain the result until it ends.
+    package func makeRemnant() -> Remnant { Remnant(of: self.session, self.crossing, shard: self.shard) }
+
     /// Hands out what stragglers have sent since the session was encoded. A copy stays until the session has left.
     ///
-    /// The parameters are those of `capture`.
-    package func takeRest(shift: Int64 = 0, version: UInt8 = .max, _ done: @escaping (ByteBuffer) -> Void) {
+    /// The remnant, if any, keeps the messages as `chunk`. The other parameters are those of `capture`.
+    package func takeRest(
+        shift: Int64 = 0,
+        version: UInt8 = .max,
+        chunk: Int = 1,
+        _ done: @escaping (ByteBuffer) -> Void
+    ) {
         self.afterAdded {
             // The session may have been taken back meanwhile.
             guard self.session.crossing === self.crossing else { return }
             let rest = self.crossing.rest
             if !self.crossing.isLeft { self.crossing.earlyRest.appendWaiting(of: rest) }
             self.crossing.rest = OutboundLog()
+            self.crossing.remnant?.keep(rest, as: chunk)
             done(SessionImage.encode(messages: rest, shift: shift, version: version))
         }
     }

@@ -21,6 +21,8 @@ package struct SessionClaim: Sendable {
     let filters: Set<FilterKey>
     /// The stored states that the session in that slot descends from.
     var lineage: [SessionHome] = []
+    /// The connection that waits for the session, on the target's shard.
+    var connection: NIOLoopBound<Connection>?
     /// The client has no session here yet.
     package let isNew: Bool
     /// Called on the target's shard.

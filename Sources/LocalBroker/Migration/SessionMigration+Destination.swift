@@ -92,12 +92,12 @@ extension SessionMigration {
     /// Adds messages that an unreachable peer had sent to the source node.
     ///
     /// - Parameter place: the session's last known slot.
-    /// - Returns: false if the session has moved to another slot.
-    func add(_ rest: OutboundLog, ofMove move: UInt64, _ clientID: ClientID, at place: SubscriberID?) -> Bool {
+    /// - Returns: the session, or nil if it has moved to another slot.
+    func add(_ rest: OutboundLog, ofMove move: UInt64, _ clientID: ClientID, at place: SubscriberID?) -> Session? {
         guard place == self.shard.shared.stragglers.place(of: move),
             let session = place.map({ self.shard.delivery.slots[Int($0.slot)] }) ?? self.shard.sessions[clientID],
             session.clientID == clientID
-        else { return false }
+        else { return nil }
         self.shard.beginTick()
         let holdsJournal: Bool = self.shard.journal.arriving.contains(session.slot)
         rest.forEachWaiting { entry, record in
@@ -113,6 +113,7 @@ extension SessionMigration {
                     subscriptionIdentifier: entry.subscriptionIdentifier,
                     share: 0
                 )
+                if let added = crossing.rest.last { self.storeBeside(message, added, session, crossing) }
                 return
             }
             let crossing: Crossing? = session.crossing.take()
@@ -130,7 +131,7 @@ extension SessionMigration {
         self.shard.flushOverdue()
         // The publisher is at another node, so there is nobody to slow down here.
         self.shard.delivery.stallRequest = nil
-        return true
+        return session
     }
 
     /// Delays a client's QoS 2 messages until the resumed session, which may have just migrated, is replicated.

@@ -14,6 +14,8 @@ final class ReconciliationState: Sendable {
     let overflows: Atomic<UInt64> = Atomic(0)
     /// How many postponed wills were published because their clients reconnected.
     let releasedWills: Atomic<UInt64> = Atomic(0)
+    /// The clients for which this process has loaded a `Remnant`.
+    let loadedRemnants: Mutex<Set<String>> = Mutex([])
     let originals: Mutex<OriginalSessions> = Mutex(OriginalSessions())
 }
 
@@ -23,6 +25,8 @@ extension Broker {
     package func enableReconciliation() {
         self.shared.reconciliation.isEnabled.store(true, ordering: .relaxed)
     }
+
+    package var isReconciling: Bool { self.shared.reconciliation.isEnabled.load(ordering: .relaxed) }
 
     package func setClusterCondition(isHealthy: Bool, hasUnreachableMembers: Bool, retainsHistory: Bool) {
         let state: ReconciliationState = self.shared.reconciliation
