@@ -65,13 +65,17 @@ final class FailoverCoordinator {
     /// Members from before a restart count as absent until they are linked.
     func onStart(of broker: Broker) {
         self.core.hasHadReplica = broker.hasHadCopies
-        self.onAbsences(broker.keptMembers.map { AbsentMember(name: $0.name, ageSeconds: 0, hasLeft: $0.hasLeft) })
+        let kept: [AbsentMember] = broker.keptMembers.map {
+            AbsentMember(name: $0.name, ageSeconds: 0, hasLeft: $0.hasLeft)
+        }
+        if kept.contains(where: { $0.name != self.hub.configuration.name }) { broker.noteFormerPeers() }
+        self.onAbsences(kept, isPresumed: true)
     }
 
-    func onAbsences(_ members: [AbsentMember]) {
+    func onAbsences(_ members: [AbsentMember], isPresumed: Bool = false) {
         let hub: LinkHub = self.hub
         let absent: [AbsentMember] = members.filter { $0.name != hub.configuration.name && hub.peers[$0.name] == nil }
-        self.core.learn(absent, now: hub.loop.now)
+        self.core.learn(absent, isPresumed: isPresumed, now: hub.loop.now)
         self.updateCondition()
     }
 

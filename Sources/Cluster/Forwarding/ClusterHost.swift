@@ -26,7 +26,7 @@ final class ClusterHost: LinkHost {
         self.sharedRetained = sharedRetained
         self.logger = logger
         self.onDead = onDead
-        broker.enableWillOrdering()
+        broker.enableWillOrdering(hostRetained: sharedRetained)
     }
 
     private var retained: RetainedStore { self.sharedRetained ?? self.broker.retained }

@@ -37,7 +37,7 @@ package struct FailoverCore: Sendable {
     /// Members that speak a link version without message identities.
     private var legacyMembers: Set<String> = []
     /// Members that have failed or left, and until when they are expected to return.
-    private var absences: [String: (until: NIODeadline, hasLeft: Bool)] = [:]
+    private var absences: [String: (until: NIODeadline, hasLeft: Bool, isPresumed: Bool)] = [:]
     /// Another node may have a replica of this one, from this process or an earlier one.
     package var hasHadReplica: Bool = false
     private var brokenLinks: Set<String> = []
@@ -135,19 +135,23 @@ package struct FailoverCore: Sendable {
 
     package mutating func onAbsent(_ name: String, now: NIODeadline) {
         self.heldReplicas[name] = nil
-        self.absences[name] = (until: now + Self.absenceMax, hasLeft: false)
+        self.absences[name] = (until: now + Self.absenceMax, hasLeft: false, isPresumed: false)
     }
 
     package mutating func onLeft(_ name: String, now: NIODeadline) {
-        self.absences[name] = (until: now + Self.absenceMax, hasLeft: true)
+        self.absences[name] = (until: now + Self.absenceMax, hasLeft: true, isPresumed: false)
     }
 
     /// Adds absences that this process has not witnessed. Those that it already knows are unchanged.
-    package mutating func learn(_ members: [AbsentMember], now: NIODeadline) {
-        for member in members where self.absences[member.name] == nil && self.absences.count < AbsentMember.countMax {
+    ///
+    /// - Parameter isPresumed: their ages are unknown, so they are not passed on, and a peer's report replaces them.
+    package mutating func learn(_ members: [AbsentMember], isPresumed: Bool = false, now: NIODeadline) {
+        for member in members {
+            let hasRoom: Bool = self.absences.count < AbsentMember.countMax
+            guard self.absences[member.name]?.isPresumed ?? hasRoom else { continue }
             let remaining: TimeAmount = Self.absenceMax - TimeAmount.seconds(Int64(member.ageSeconds))
             guard remaining > .zero else { continue }
-            self.absences[member.name] = (until: now + remaining, hasLeft: member.hasLeft)
+            self.absences[member.name] = (until: now + remaining, hasLeft: member.hasLeft, isPresumed: isPresumed)
             if !member.hasLeft { self.onDisturbance(now: now) }
         }
     }
@@ -155,7 +159,7 @@ package struct FailoverCore: Sendable {
     /// The most recent absences. Their ages are rounded up, so that passing them on does not prolong them.
     package func absentMembers(at now: NIODeadline) -> [AbsentMember] {
         var members: [AbsentMember] = []
-        for (name, absence) in self.absences where absence.until > now {
+        for (name, absence) in self.absences where absence.until > now && !absence.isPresumed {
             let remaining: TimeAmount = absence.until - now
             let age: Int64 = Self.absenceMax.nanoseconds - remaining.nanoseconds
             let seconds: Int64 = (age + 999_999_999) / 1_000_000_000

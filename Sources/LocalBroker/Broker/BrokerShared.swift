@@ -156,7 +156,7 @@ final class BrokerShared: Sendable {
     /// Notes the timestamp of a peer's retained message: this node's next ones will be above it.
     func observe(_ stamp: HybridTimestamp) {
         let now = self.wallClock()
-        _ = self.stamps.withLock { $0.observe(stamp, physicalMilliseconds: now) }
+        _ = self.stamps.withLock { $0.observe(stamp.skippingWills, physicalMilliseconds: now) }
     }
 
     /// Makes an epoch for a client's session, above all that were seen.

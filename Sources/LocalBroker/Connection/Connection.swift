@@ -93,6 +93,8 @@ final class Connection: ChannelInboundHandler {
     @exclusivity(unchecked) var held: HeldAnswers?
 
     var lastRead: NIODeadline
+    /// When data last arrived from the client. Unlike `lastRead`, it is not advanced by a stall.
+    var lastReceived: NIODeadline = .distantPast
     /// When to check the connection, and when its timer is due; in the past for never.
     var checkDue = NIODeadline.distantPast
     var timerDue = NIODeadline.distantPast
@@ -195,6 +197,7 @@ final class Connection: ChannelInboundHandler {
         self.shard.statistics.bytesReceived &+= UInt64(buffer.readableBytes)
         if let trace = self.trace { self.goOn(trace, received: buffer) }
         let before = self.shard.statistics.messagesReceived
+        self.lastReceived = self.shard.now
         self.receive(buffer)
         let messages = self.shard.statistics.messagesReceived &- before
         self.traffic.onRead(bytes: buffer.readableBytes, messages: messages)

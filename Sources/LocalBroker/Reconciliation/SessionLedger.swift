@@ -42,8 +42,8 @@ struct SessionLedger: Sendable {
     init(restoring log: OutboundLog) {
         self.isRestored = true
         let count: Int = log.entries.count + log.tail.count
-        guard count > 0 else { return }
-        self.firstRestored = log.entries.first?.packetID ?? log.lastPacketID &- UInt16(clamping: count)
+        guard let first = log.entries.first?.packetID ?? log.tail.firstRestoredID else { return }
+        self.firstRestored = first
         self.restoredCount = UInt16(clamping: max(count, Int(log.lastPacketID &- self.firstRestored) + 1))
     }
 

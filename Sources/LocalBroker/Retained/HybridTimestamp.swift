@@ -29,6 +29,11 @@ package struct HybridTimestamp: Comparable, Hashable, Sendable {
         return isOdd == isDeletion || self.rawValue == .max ? self : HybridTimestamp(rawValue: self.rawValue + 1)
     }
 
+    /// Skips the timestamps that an unreachable node may give to a will that replaces this value.
+    var skippingWills: HybridTimestamp {
+        self.rawValue < UInt64.max - 4 ? HybridTimestamp(rawValue: self.rawValue + 2) : self
+    }
+
     package static func < (left: HybridTimestamp, right: HybridTimestamp) -> Bool {
         left.rawValue < right.rawValue
     }

@@ -35,7 +35,8 @@ extension Shard {
         for _ in 0..<Self.stampsMax {
             guard outcome == .superseded, let last = store.stamp(topic: message.topic), last.rawValue < .max - 1
             else { break }
-            message.stamp = HybridTimestamp(rawValue: last.rawValue + 1).next(isDeletion: isDeletion).rawValue
+            let above: HybridTimestamp = HybridTimestamp(rawValue: last.skippingWills.rawValue + 1)
+            message.stamp = above.next(isDeletion: isDeletion).rawValue
             outcome = self.store(message, in: store, origin: .client)
         }
         return outcome

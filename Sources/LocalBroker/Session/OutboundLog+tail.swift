@@ -10,6 +10,8 @@ extension OutboundLog {
         var bytes = 0
         /// Their numbers are above this one, those in memory are not.
         var after: UInt64 = 0
+        /// The packet identifier that the tail began with, if it was loaded from storage.
+        var firstRestoredID: UInt16?
     }
 
     /// Whether the next message belongs to the tail. Waiting messages may take `memory` bytes.
@@ -61,7 +63,10 @@ extension OutboundLog {
 
     /// Counts a stored message of an earlier process, behind all others.
     mutating func restoreInTail(_ stored: Stored.Delivery) {
-        if self.tail.count == 0 { self.tail.after = self.lastMessage }
+        if self.tail.count == 0 {
+            self.tail.after = self.lastMessage
+            self.tail.firstRestoredID = stored.packetID
+        }
         self.lastMessage = stored.message
         self.lastPacketID = stored.packetID
         self.tail.count += 1

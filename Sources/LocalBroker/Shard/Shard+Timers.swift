@@ -43,6 +43,7 @@ extension Shard {
         self.beginTick()
         self.purgeRetained()
         self.watchClocks()
+        self.wills.renewContested()
         self.releaseOverdueAnswers()
         self.awaitSecond()
     }

@@ -463,7 +463,9 @@ final class StorageWriter: Sendable {
     /// Finds deliveries of sessions that have ended, and deletes them. Short queues share a write.
     private func deleteTail() async throws {
         var remaining: Int = Self.tailCount
-        for _ in 0..<Self.tailReadsMax {
+        // Writes wait for these reads. In a custom storage, each may be a round trip that returns a full page.
+        let readsMax: Int = self.storage is SQLiteStorage ? Self.tailReadsMax : 1
+        for _ in 0..<readsMax {
             guard remaining > 0, let (session, after) = self.pending.withLock({ $0.tails.first }) else { return }
             let messages: [UInt64] = try await self.messageNumbers(of: session, after: after, limit: remaining)
             self.pending.withLock { $0.deleteTail(of: session, messages) }

@@ -1,10 +1,19 @@
 import NIOCore
+import Synchronization
 
 /// What the cluster needs to keep wills ahead of later connections. For the link loop only.
 extension Broker {
     /// Gives wills identities and records connections from now on.
-    package func enableWillOrdering() {
+    ///
+    /// - Parameter hostRetained: for a promoted replica, the retained messages of the node that hosts it.
+    package func enableWillOrdering(hostRetained: RetainedStore? = nil) {
+        self.shared.wills.hostRetained.withLock { $0 = hostRetained }
         self.shared.wills.enable(at: self.shared.makeStamp())
+    }
+
+    /// The node had peers before it restarted, so its clients may reconnect elsewhere without its knowledge.
+    package func noteFormerPeers() {
+        self.shared.wills.hasFormerPeers.store(true, ordering: .relaxed)
     }
 
     /// The connections that this node has learned of after `serial`; nil if there are none.

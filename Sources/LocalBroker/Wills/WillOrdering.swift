@@ -8,7 +8,10 @@ struct WillOrdering {
     let shard: Shard
 
     private var registry: WillRegistry { self.shard.shared.wills }
-    private var hasHadPeers: Bool { self.shard.shared.sessionClaims.withLock { $0 != nil } }
+    private var hasHadPeers: Bool {
+        if self.registry.hasFormerPeers.load(ordering: .relaxed) { return true }
+        return self.shard.shared.sessionClaims.withLock { $0 != nil }
+    }
 
     // MARK: Connections
 
@@ -41,9 +44,37 @@ struct WillOrdering {
         guard connection.epoch != 0 else { return }
         let id: MessageID = self.registry.close(
             AcceptedConnection(session.clientID, epoch: connection.epoch),
-            lastReadSeconds: connection.lastRead.seconds
+            lastReadSeconds: connection.lastReceived.seconds
         )
         connection.will?.id = id
+    }
+
+    /// Repairs the wills of connections that only appear superseded, as when this node's clock was behind during a
+    /// network partition. Call this every second on one shard.
+    func renewContested() {
+        let clients: Set<UInt64> = self.registry.contestedClients(nowSeconds: self.shard.now.seconds)
+        guard !clients.isEmpty else { return }
+        for mailbox in self.shard.shared.mailboxes { mailbox.post(.command { $0.wills.renew(clients) }) }
+    }
+
+    private func renew(_ clients: Set<UInt64>) {
+        self.shard.beginTick()
+        let now: Int = self.shard.now.seconds
+        for session in self.shard.sessions.values where session.phase == .present {
+            guard let connection = session.connection, connection.isOpen, connection.epoch != 0 else { continue }
+            let old: AcceptedConnection = AcceptedConnection(session.clientID, epoch: connection.epoch)
+            guard clients.contains(old.client),
+                let renewed = self.registry.renew(
+                    old,
+                    lastReadSeconds: connection.lastReceived.seconds,
+                    nowSeconds: now
+                )
+            else { continue }
+            self.shard.shared.observe(epoch: renewed.epoch)
+            connection.epoch = renewed.epoch
+            connection.will?.id = MessageID(willOf: renewed)
+            if let will = connection.will { self.shard.storeWill(will, of: session) }
+        }
     }
 
     // MARK: Publishing
@@ -68,10 +99,13 @@ struct WillOrdering {
     private func stamp(for will: MessageView) -> UInt64 {
         let shared: BrokerShared = self.shard.shared
         var stamp: UInt64 = max(1, will.stamp)
-        // A promoted replica has no retained values to compare with, and a single node sees every reconnection.
+        // A promoted replica may lack the primary's last value, and a single node sees every reconnection.
         let isSingle: Bool = !self.hasHadPeers && will.stamp >= self.registry.startStamp
         if isSingle || shared.configuration.standsIn != nil { stamp = max(stamp, shared.makeStamp().rawValue) }
-        if let last = shared.retained.stamp(topic: will.topic) {
+        let hostRetained: RetainedStore? = self.registry.hostRetained.withLock { $0 }
+        let stores: [RetainedStore?] = [shared.retained, hostRetained]
+        for store in stores {
+            guard let last = store?.stamp(topic: will.topic) else { continue }
             stamp = max(stamp, min(last.rawValue, UInt64.max - 1) + 1)
         }
         if will.payload.isEmpty {

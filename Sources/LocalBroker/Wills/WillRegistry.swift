@@ -11,6 +11,8 @@ final class WillRegistry: Sendable {
         var inTransit: RecentClients = RecentClients()
         /// Clients whose wills may still be in transit from this node to its peers.
         var published: RecentClients = RecentClients()
+        /// Clients that are connected to this node although a connection with a higher epoch is known.
+        var contested: Set<UInt64> = []
     }
 
     /// A connection that is still active this long after a later one became known has not been replaced by it.
@@ -20,6 +22,10 @@ final class WillRegistry: Sendable {
     /// A copy of the log's serial, so that links need no lock to see that nothing is new.
     private let lastSerial: Atomic<UInt64> = Atomic(0)
     private let enabledAt: Atomic<UInt64> = Atomic(0)
+    /// For a promoted replica, the retained messages of the node that hosts it.
+    let hostRetained: Mutex<RetainedStore?> = Mutex(nil)
+    /// The node had peers before it restarted.
+    let hasFormerPeers: Atomic<Bool> = Atomic(false)
 
     var serial: UInt64 { self.lastSerial.load(ordering: .acquiring) }
 
@@ -48,6 +54,7 @@ final class WillRegistry: Sendable {
                 return false
             }
             state.log.note(connection, isLocal: true, nowSeconds: nowSeconds)
+            if state.log.isSuperseded(connection) { state.contested.insert(connection.client) }
             self.lastSerial.store(state.log.serial, ordering: .releasing)
             return true
         }
@@ -60,19 +67,57 @@ final class WillRegistry: Sendable {
     func close(_ connection: AcceptedConnection, lastReadSeconds: Int) -> MessageID {
         let latest: ConnectionLog.Entry? = self.state.withLock { (state) -> ConnectionLog.Entry? in
             state.log.setLocal(connection.client, false)
+            state.contested.remove(connection.client)
             return state.log[connection.client]
         }
+        return MessageID(willOf: Self.outliving(connection, latest, lastReadSeconds: lastReadSeconds) ?? connection)
+    }
+
+    /// The clients whose connections to this node may have outlived a later one by now.
+    func contestedClients(nowSeconds: Int) -> Set<UInt64> {
+        let limit: UInt32 = UInt32(clamping: nowSeconds - Self.outlivingSeconds)
+        return self.state.withLock { (state) -> Set<UInt64> in
+            var clients: Set<UInt64> = []
+            for client in state.contested {
+                if let entry = state.log[client], entry.notedAtSeconds < limit { clients.insert(client) }
+            }
+            return clients
+        }
+    }
+
+    /// Records an open connection as the latest if it has outlived a later one, and returns its new identity.
+    func renew(_ connection: AcceptedConnection, lastReadSeconds: Int, nowSeconds: Int) -> AcceptedConnection? {
+        self.state.withLock { (state) -> AcceptedConnection? in
+            let latest: ConnectionLog.Entry? = state.log[connection.client]
+            guard let renewed = Self.outliving(connection, latest, lastReadSeconds: lastReadSeconds) else { return nil }
+            state.contested.remove(connection.client)
+            state.log.note(renewed, isLocal: true, nowSeconds: nowSeconds)
+            self.lastSerial.store(state.log.serial, ordering: .releasing)
+            return renewed
+        }
+    }
+
+    /// The identity of a connection that has outlived `latest`; nil if it has not.
+    private static func outliving(
+        _ connection: AcceptedConnection,
+        _ latest: ConnectionLog.Entry?,
+        lastReadSeconds: Int
+    ) -> AcceptedConnection? {
         guard let latest, latest.epoch > connection.epoch,
             lastReadSeconds > Int(latest.notedAtSeconds) + Self.outlivingSeconds
-        else { return MessageID(willOf: connection) }
-        let epoch: UInt64 = min(latest.epoch, UInt64.max - 1) + 1
-        return MessageID(willOf: AcceptedConnection(client: connection.client, epoch: epoch))
+        else { return nil }
+        return AcceptedConnection(client: connection.client, epoch: min(latest.epoch, UInt64.max - 1) + 1)
     }
 
     /// Records connections that a peer has announced.
     func note(_ connections: [AcceptedConnection], nowSeconds: Int) {
         self.state.withLock { state in
-            for connection in connections { state.log.note(connection, nowSeconds: nowSeconds) }
+            for connection in connections {
+                if let known = state.log[connection.client], known.isLocal, known.epoch < connection.epoch {
+                    state.contested.insert(connection.client)
+                }
+                state.log.note(connection, nowSeconds: nowSeconds)
+            }
             self.lastSerial.store(state.log.serial, ordering: .releasing)
         }
     }

@@ -48,6 +48,17 @@ struct ClusterConditionTests {
         #expect(!witness.retainsHistory)
     }
 
+    @Test("a presumed absence is not passed on, and a peer's report replaces it")
+    func presumed() {
+        var core = FailoverCore()
+        core.learn([AbsentMember(name: "a", ageSeconds: 0, hasLeft: false)], isPresumed: true, now: self.start)
+        #expect(core.retainsHistory)
+        #expect(core.absentMembers(at: self.start).isEmpty)
+        let report = [AbsentMember(name: "a", ageSeconds: 60, hasLeft: true)]
+        core.learn(report, now: self.start)
+        #expect(core.absentMembers(at: self.start) == report)
+    }
+
     @Test("absences have a fixed encoding, and truncated or oversized lists are rejected")
     func encoding() throws {
         let member = AbsentMember(name: "a", ageSeconds: 258, hasLeft: true)

@@ -40,6 +40,29 @@ struct SessionMergeTests {
 
     // MARK: Merging
 
+    @Test("a queue that is restored wholly in the tail may have been sent, despite a gap in its identifiers")
+    func restoredTail() {
+        var log = OutboundLog()
+        for id: UInt16 in [10, 20] {
+            log.restoreInTail(
+                Stored.Delivery(
+                    session: 1,
+                    message: UInt64(id),
+                    qos: 2,
+                    packetID: id,
+                    isReceived: false,
+                    retain: false,
+                    share: 0,
+                    identifier: 0,
+                    size: 1
+                )
+            )
+        }
+        let ids: [UInt16] = [9, 10, 20, 21]
+        let verdicts = ids.map(SessionLedger(restoring: log).mayHaveSent)
+        #expect(verdicts == [false, true, true, false])
+    }
+
     @Test("a merge adds, once and in order, the messages that are neither queued nor acknowledged")
     func model() {
         let all: [UInt64] = Array(UInt64(1)...40)

@@ -52,6 +52,22 @@ struct ConnectionLogTests {
         #expect(registry.epoch(for: old) == 22)
     }
 
+    @Test("an open connection that outlives a higher epoch is announced as the latest")
+    func renewal() {
+        let registry = WillRegistry()
+        let own = self.connection(1, 10)
+        let renewed = self.connection(1, 21)
+        _ = registry.accept(own, nowSeconds: 0)
+        registry.note([self.connection(1, 20), self.connection(2, 20)], nowSeconds: 0)
+        let serial = registry.serial
+        #expect(registry.contestedClients(nowSeconds: 5).isEmpty)
+        #expect(registry.contestedClients(nowSeconds: 6) == [1])
+        #expect(registry.renew(own, lastReadSeconds: 5, nowSeconds: 6) == nil)
+        #expect(registry.renew(own, lastReadSeconds: 6, nowSeconds: 6) == renewed)
+        #expect(registry.page(after: serial, countMax: 9)?.connections == [renewed])
+        #expect(registry.contestedClients(nowSeconds: 60).isEmpty)
+    }
+
     @Test("a will keeps its identity in records and images, except for an earlier release")
     func image() throws {
         var will = try StoredWill(Will(topic: "w", payload: [1]))
