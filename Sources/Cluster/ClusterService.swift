@@ -203,6 +203,7 @@ package final class ClusterService: Sendable {
         failover.onStart(of: broker)
         failover.isForwarding = { [weak takeover] in takeover?.isForwarding ?? false }
         failover.isMerging = { [weak takeover] in takeover?.isMerging ?? false }
+        failover.isAdopting = { [weak takeover] in takeover?.isAdopting ?? false }
         host.onFirstPeer = { [unowned hub] in
             hub.ownTableChanged(broker.observe(routes).map(TableChange.init))
             broker.setSessionClaims(ClaimForwarder(loop: loop, shell: NIOLoopBound(takeover, eventLoop: loop)))

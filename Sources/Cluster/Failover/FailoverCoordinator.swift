@@ -36,6 +36,8 @@ final class FailoverCoordinator {
     /// This node's own replication; nil until it has begun.
     var replication: () -> ReplicaStatus? = { nil }
     var isMerging: () -> Bool = { false }
+    /// An adoption can take minutes and, unlike a merge, cancels no will. Postponed wills do not wait for it.
+    var isAdopting: () -> Bool = { false }
     /// Whether a backlog is still on its way to a migrated session.
     var isForwarding: () -> Bool = { false }
     private var nextSweep: NIODeadline
@@ -159,7 +161,7 @@ final class FailoverCoordinator {
         self.checkReplication(now: now)
         let broken: [LinkPeer] = self.hub.peers.values.filter { $0.outgoing.connects > 0 && $0.outgoing.phase != .up }
         self.core.onBrokenLinks(Set(broken.map(\.name)), now: now)
-        let isBusy: Bool = self.isMerging() || self.isForwarding()
+        let isBusy: Bool = self.isMerging() || self.isAdopting() || self.isForwarding()
         self.core.onTime(now, isSettled: self.hub.peers.values.allSatisfy(\.isInStep) && !isBusy)
         let isHealthy: Bool = self.core.isHealthy(at: now)
         self.updateCondition()

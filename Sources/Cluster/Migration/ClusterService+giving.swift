@@ -42,10 +42,10 @@ extension ClusterService {
                 count = self.broker.sessionCount
                 changedAt = self.broker.linkLoop.now
             }
-            guard self.broker.linkLoop.now - changedAt > Self.stillMax else { continue }
+            // Checked in every round, so that a migration has all of `stillMax` to finish after its last page.
             let isPaging: Bool? = await self.run { self.state.value.takeover?.core.isPaging == true }
-            guard isPaging == true else { break }
-            changedAt = self.broker.linkLoop.now
+            if isPaging == true { changedAt = self.broker.linkLoop.now }
+            if self.broker.linkLoop.now - changedAt > Self.stillMax { break }
         }
         return (offers.count, self.broker.sessionCount)
     }

@@ -18,7 +18,12 @@ struct PagingLog {
         var progressAt: NIODeadline
         var pages: Int = 0
         var bytes: Int = 0
+
+        var isLarge: Bool { self.bytes >= PagingLog.largeBytes }
     }
+
+    /// Smaller transfers are logged at debug level unless they fail, because a failover can involve thousands.
+    private static let largeBytes: Int = 4 << 20
 
     private let logger: Logger
     private var entries: [Transfer: Entry] = [:]
@@ -38,7 +43,7 @@ struct PagingLog {
         case .incoming: metadata["direction"] = .string("incoming")
         }
         self.entries[transfer] = Entry(metadata: metadata, startedAt: now, progressAt: now)
-        self.logger.info("paged queue transfer started", metadata: metadata)
+        self.logger.debug("paged queue transfer started", metadata: metadata)
     }
 
     mutating func onPage(_ transfer: Transfer, bytes: Int, now: NIODeadline) {
@@ -46,8 +51,11 @@ struct PagingLog {
         self.entries[transfer]?.progressAt = now
         self.entries[transfer]?.pages += 1
         self.entries[transfer]?.bytes += bytes
-        guard let entry = self.entries[transfer], entry.pages.isMultiple(of: 100) else { return }
-        self.logger.debug("paged queue transfer in progress", metadata: Self.metadata(of: entry, now: now))
+        guard let entry = self.entries[transfer] else { return }
+        let hasBecomeLarge: Bool = entry.isLarge && entry.bytes - bytes < Self.largeBytes
+        guard hasBecomeLarge || entry.pages.isMultiple(of: 100) else { return }
+        let level: Logger.Level = hasBecomeLarge ? .info : .debug
+        self.logger.log(level: level, "paged queue transfer in progress", metadata: Self.metadata(of: entry, now: now))
     }
 
     /// Has no effect if the session was not paged.
@@ -56,7 +64,10 @@ struct PagingLog {
     mutating func onEnd(_ transfer: Transfer, failure: String? = nil, now: NIODeadline) {
         guard let entry = self.entries.removeValue(forKey: transfer) else { return }
         var metadata: Logger.Metadata = Self.metadata(of: entry, now: now)
-        guard let failure else { return self.logger.info("paged queue transfer finished", metadata: metadata) }
+        guard let failure else {
+            let level: Logger.Level = entry.isLarge ? .info : .debug
+            return self.logger.log(level: level, "paged queue transfer finished", metadata: metadata)
+        }
         metadata["reason"] = .string(failure)
         metadata["idle_ms"] = Self.milliseconds(now - entry.progressAt)
         self.logger.notice("paged queue transfer cancelled", metadata: metadata)

@@ -86,6 +86,10 @@ final class RemnantKeeper {
         if isStored { self.delete(serial) } else { self.chunks[serial]?.delivery.onRefused() }
     }
 
+    func onCleanStart(of clientID: String) {
+        for remnant in self.remnantsByClient[clientID] ?? [] { remnant.deleteStored() }
+    }
+
     // MARK: Remnants
 
     /// The remnant of a departing session, created on first use; nil if this cluster keeps none.

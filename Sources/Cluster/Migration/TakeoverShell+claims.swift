@@ -23,9 +23,12 @@ extension TakeoverShell {
         self.broker.drainShards { [weak self] in self?.startInTurn(pending) }
     }
 
-    /// Whether sessions are being merged or adopted. Queued claims wait only while others are running.
+    /// Whether sessions that another node has offered are arriving.
+    var isAdopting: Bool { self.core.transfersByClient.values.contains { self.core.claims[$0]?.isNew == true } }
+
+    /// Whether sessions are being merged or given away. Queued claims wait only while others are running.
     var isMerging: Bool {
-        !self.core.transfersByClient.isEmpty
+        self.core.transfersByClient.values.contains(where: { self.core.claims[$0]?.isNew == false })
             || self.core.departures.values.contains(where: \.claim.isTransfer)
     }
 

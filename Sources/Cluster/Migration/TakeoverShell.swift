@@ -172,8 +172,11 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
         case .send(.givenAway, let peer) where !self.failover.knowsStandIns(peer): break
         case .send(.paging(_, .progress), let peer) where !self.hub.hasIdentities(peer): break
         case .send(.claim(var claim), let peer)
-        where !claim.isMerge && self.hub.hasIdentities(peer)
-            && (self.core.claims[claim.number]?.isNew == false || self.remnants.hasRemnant(of: claim.clientID)):
+        where !claim.hasRemnant && self.remnants.hasRemnant(of: claim.clientID) && self.hub.hasIdentities(peer):
+            claim.hasRemnant = true
+            self.carryOut(.send(.claim(claim), to: peer))
+        case .send(.claim(var claim), let peer)
+        where !claim.isMerge && self.core.claims[claim.number]?.isNew == false && self.hub.hasIdentities(peer):
             claim.isMerge = true
             self.carryOut(.send(.claim(claim), to: peer))
         case .send(let message, let peer):
@@ -401,6 +404,8 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
         guard isLast || isTooLong, let image = self.rests.removeValue(forKey: move), image.readableBytes > 0 else {
             return
         }
+        // The image begins with its message count. The source expects no answer to an empty backlog.
+        if image.getInteger(at: image.readerIndex, as: UInt32.self) == 0 { self.restAtHand = nil }
         let shift = self.hub.expiryShift(from: move.oldOwner)
         let isAdded =
             self.arriving[move]?.addRest(image, shift: shift)
@@ -424,6 +429,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
         guard let claim = self.claims.removeValue(forKey: number) else { return }
         self.startNext(after: number, hasSession: !oldOwners.isEmpty)
         guard refusal != .interrupted || !oldOwners.isEmpty else { return self.onClaim(claim) }
+        if claim.discards, refusal == nil { self.remnants.onCleanStart(of: claim.clientID) }
         let arrived = oldOwners.compactMap { self.arriving.removeValue(forKey: MoveKey(number: number, oldOwner: $0)) }
         if let late = self.core.late[number] {
             self.logger.debug(

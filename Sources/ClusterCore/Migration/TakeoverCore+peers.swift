@@ -79,7 +79,7 @@ extension TakeoverCore {
         for number in dropped.sorted() { self.noteUnanswered(number, of: peer, now: now) }
         for key in self.departures.keys.sorted(by: ClaimKey.order) {
             if key.newOwner == peer, hasCopies, self.departures[key]?.isSent == true,
-                self.departures[key]?.claim.isMerge == false
+                self.departures[key]?.claim.isMerge == false, self.departures[key]?.claim.hasRemnant == false
             {
                 self.departures[key]?.setAwaitsStandIn(true)
                 self.departures[key]?.deadline = now + self.settings.standInTimeout

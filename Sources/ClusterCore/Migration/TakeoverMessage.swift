@@ -26,8 +26,10 @@ package enum TakeoverMessage: Hashable, Sendable {
         package var userName: String?
         /// No client has connected: the sender adopts the session, or merges it with its own copy.
         package var isTransfer: Bool
-        /// The sender has a session or remnant of the client, so finding one there later proves nothing about this claim.
+        /// The sender already has a session for the client, so finding one there later proves nothing about this claim.
         package var isMerge: Bool = false
+        /// The sender has a remnant of the client, which looks like a session after a restart or failover.
+        package var hasRemnant: Bool = false
 
         package init(
             number: UInt64,
@@ -184,7 +186,8 @@ extension TakeoverMessage {
             body.write(Kind.claim.rawValue, claim.number)
             body.writeInteger(claim.epoch)
             let flags: UInt8 = (claim.discards ? 1 : 0) | (claim.userName == nil ? 0 : 2)
-            body.writeInteger(flags | (claim.isTransfer ? 4 : 0) | (claim.isMerge ? 8 : 0))
+            let copies: UInt8 = (claim.isMerge ? 8 : 0) | (claim.hasRemnant ? 16 : 0)
+            body.writeInteger(flags | (claim.isTransfer ? 4 : 0) | copies)
             body.writeText(claim.clientID)
             if let userName = claim.userName { body.writeText(userName) }
         case .answer(let claim, let verdict, let epoch):
@@ -361,7 +364,7 @@ extension TakeoverMessage {
         case .claim:
             let epoch = try reader.integer(as: UInt64.self)
             let flags = try reader.integer(as: UInt8.self)
-            guard flags <= 15 else { throw LinkError(.malformed, "reserved flags of a claim are set") }
+            guard flags <= 31 else { throw LinkError(.malformed, "reserved flags of a claim are set") }
             var decoded: Claim = Claim(
                 number: claim,
                 epoch: epoch,
@@ -371,6 +374,7 @@ extension TakeoverMessage {
                 isTransfer: flags & 4 == 4
             )
             decoded.isMerge = flags & 8 == 8
+            decoded.hasRemnant = flags & 16 == 16
             return .claim(decoded)
         case .answer:
             guard let verdict = Verdict(rawValue: try reader.integer()) else {

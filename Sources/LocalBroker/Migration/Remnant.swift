@@ -56,9 +56,11 @@ package final class Remnant {
 
     package func holds(_ chunk: Int) -> Bool { self.chunks[chunk] != nil }
 
-    /// Keeps the messages that have just been removed from `crossing.rest`, unless there are none.
+    /// Keeps the messages that have just been removed from `crossing.rest`, unless none has QoS 1 or 2.
     func keep(_ messages: OutboundLog, as chunk: Int) {
-        guard !messages.isEmpty else { return }
+        var isNeeded: Bool = false
+        messages.forEachUnfinished { _, _ in isNeeded = true }
+        guard isNeeded else { return }
         self.chunks[chunk] = Chunk(messages: messages, storedNumbers: exchange(&self.restNumbers, with: []))
     }
 
@@ -115,13 +117,27 @@ package final class Remnant {
         self.hasRoutes = false
         let messages: OutboundLog = exchange(&self.crossing.rest, with: OutboundLog())
         self.keep(messages, as: Self.finalChunk)
-        if messages.isEmpty { self.endIfEmpty() } else { self.onFinalChunk(self) }
+        if self.holds(Self.finalChunk) { self.onFinalChunk(self) } else { self.endIfEmpty() }
     }
 
     /// The migration was rolled back, and the session has all the messages.
     func cancel() {
         self.chunks = [:]
         self.onEnded(self)
+    }
+
+    /// The client has started a new session here, which must not inherit these messages after a restart or failover.
+    package func deleteStored() {
+        guard let copy = self.provisional.take() else { return }
+        var numbers: [UInt64] = exchange(&self.restNumbers, with: [])
+        for (number, chunk) in self.chunks {
+            numbers += chunk.storedNumbers
+            self.chunks[number]?.storedNumbers = []
+        }
+        for number in numbers.sorted() {
+            self.shard.store(.delete(.delivery(session: copy.state.storedNumber, message: number)))
+        }
+        self.shard.forgetStored(copy, hasEnded: false)
     }
 
     private func endIfEmpty() {

@@ -13,6 +13,7 @@ final class StagedQueue {
     /// Holds the queue for the shard's storage methods. It is in no slot and has no routes.
     private let holder: Session
     private var hasSessionRow: Bool = false
+    private var lastStoredPacketID: UInt16 = 0
     /// The deliveries so far; nil unless another queue will be merged into this one.
     private(set) var identities: NumberRuns?
 
@@ -72,6 +73,8 @@ final class StagedQueue {
         self.holder.lacksEarlier(self.shard.shared)
         var state: SessionState = self.holder.state
         state.history = self.head.state.history
+        // The head has the last identifier of the whole queue. Continuing from it could repeat one that is in flight.
+        state.log.lastPacketID = self.lastStoredPacketID
         return state
     }
 
@@ -98,6 +101,7 @@ final class StagedQueue {
                 holder.state.log.setNumber(number, of: &entry)
             }
             self.shard.store(.enqueue(Stored.Delivery(entry, holder), record: [UInt8](record)))
+            self.lastStoredPacketID = entry.packetID
             if joinsTail { return }
         }
         if holder.state.log.add(moved: record, entry), entry.qos == .atMostOnce { holder.state.log.atMostOnce += 1 }
