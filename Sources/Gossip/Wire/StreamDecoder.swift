@@ -156,7 +156,8 @@ struct StreamDecoder {
         self.isLayerContent = true
         self.buffer = content
         self.position = 0
-        self.needed = 1
+        // Empty content must fail at once, or later input would be read as part of this layer.
+        self.needed = 0
         self.state = .start
     }
 

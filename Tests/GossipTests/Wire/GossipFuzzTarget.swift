@@ -16,6 +16,15 @@ struct GossipFuzzTarget: FuzzTarget {
     @Test("the seeds and regression inputs pass")
     func corpus() throws { try Self.checkCorpus() }
 
+    @Test("an empty compressed or encrypted layer is an error, and is not continued by later input")
+    func emptyLayer() {
+        var generator = SplitMix64(seed: 1)
+        let compressed: [UInt8] = [9, 0x81, 0xA3, 0x42, 0x75, 0x66, 0xA2, 1, 1]
+        let encrypted = Self.sealed.seal(stream: [], isAnswer: false, using: &generator)
+        #expect(throws: WireError.self) { try Self.decode([compressed[...]], Sealing()) }
+        #expect(throws: WireError.self) { try Self.decode([encrypted[...]], Self.sealed) }
+    }
+
     static func seeds() throws -> [[UInt8]] {
         var generator = SplitMix64(seed: 1)
         var seeds: [[UInt8]] = []
