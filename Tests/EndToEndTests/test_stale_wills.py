@@ -9,6 +9,8 @@ import wire
 from dunlin import scaled, unique, until
 from durable import Flow
 from network import within_namespace
+from test_api import found
+from test_console import FREE
 from test_failover_rounds import cluster_with_copies
 from test_members import wait_for_state
 from test_node_status import status, wait_for_links, wait_for_routes
@@ -159,6 +161,28 @@ def test_a_returning_node_leaves_only_absent_devices_offline(cluster, tmp_path, 
         device.reset()
     offline = dict.fromkeys(expected, "offline")
     until(lambda: all(retained(node, offline) == offline for node in nodes), "the new connections' wills are retained")
+
+
+def test_a_retained_will_shows_the_time_of_its_publication(cluster, sockets):
+    first = cluster.node(ports=FREE)
+    nodes = [first, cluster.node(join=[first], ports=FREE)]
+    wait_for_links(*nodes)
+    watchers = watch(sockets, nodes)
+    device = accepted(dial(sockets, first, "device"))
+
+    def time_of(node, topic):
+        return found(node, "retained", filter=topic)["items"][0]["published"]
+
+    def has_clock_advanced():
+        device.send(wire.publish("clock", b"tick", retain=True, version=4))
+        device.expect_ping()
+        return time_of(first, "clock") > time_of(first, "state/device")
+
+    until(has_clock_advanced, "time has passed since the birth message")
+    device.reset()
+    for node, watcher in zip(nodes, watchers, strict=True):
+        watcher.wait_for("device", 2)
+        assert time_of(node, "state/device") >= time_of(first, "clock")
 
 
 def test_a_refused_connection_supersedes_nothing(cluster, sockets):

@@ -16,7 +16,10 @@ struct MessageID: Hashable, Sendable {
     @inline(__always)
     static func take(from origin: inout UnsafeRawBufferPointer) -> MessageID {
         let rest: Int = RetainedPublisher.split(origin).rest.count - Self.size
-        guard rest == 0 || rest == MessageOrigin.size || rest == MessageOrigin.sizeWithEarlier else { return .absent }
+        guard
+            rest == 0 || rest == MessageOrigin.size || rest == MessageOrigin.sizeWithEarlier
+                || rest == PublicationTime.size
+        else { return .absent }
         // The check above guarantees that the last 16 bytes exist.
         let start: Int = origin.count - Self.size
         defer { origin = UnsafeRawBufferPointer(rebasing: origin[..<start]) }

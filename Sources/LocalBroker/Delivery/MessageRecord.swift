@@ -15,7 +15,7 @@ package import Protocol
 /// ```
 ///
 /// A record does not contain its own length. Of the origin, queues keep only the `MessageID` and retained messages only
-/// their `RetainedPublisher`.
+/// their `RetainedPublisher` and `PublicationTime`.
 /// `docs/internals/link-protocol.md` describes the format.
 package enum MessageRecord {
     private static let retainFlag: UInt8 = 0x04

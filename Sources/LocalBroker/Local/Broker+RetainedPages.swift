@@ -28,7 +28,7 @@ extension Broker {
             )
             items += part.entries.compactMap { entry in
                 Message(entry, nowMilliseconds: self.shared.nowMilliseconds).map {
-                    RetainedItem(message: $0, time: entry.stamp.milliseconds)
+                    RetainedItem(message: $0, time: entry.publicationTime)
                 }
             }
             next = part.next

@@ -72,7 +72,7 @@ extension Shard {
         var record = self.takeBuffer()
         defer { self.recycle(record) }
         var message = message
-        message.origin = RetainedPublisher.split(message.origin).publisher
+        if PublicationTime.of(message) == nil { message.origin = RetainedPublisher.split(message.origin).publisher }
         // Each new subscription receives it again.
         message.id = .absent
         var undated = message

@@ -36,7 +36,9 @@ extension Shard {
         will.withMessage(expiry: expiry) { (message: MessageView) -> Void in
             guard let admitted = self.wills.admit(own: message) else { return }
             self.willCount += 1
-            _ = self.delivery.publish(admitted, from: nil, publisher: session, scope: .everyone)
+            PublicationTime.with(self.shared.wallClock(), addedTo: admitted) { dated in
+                _ = self.delivery.publish(dated, from: nil, publisher: session, scope: .everyone)
+            }
         }
     }
 
