@@ -6,6 +6,7 @@ import Testing
 
 /// `DUNLIN_SIMULATION_RUNS` sets how many seeds each kind of weather runs with, `DUNLIN_SIMULATION_FIRST` the first one.
 /// `DUNLIN_SIMULATION_SEED` runs one alone and prints its trace, `DUNLIN_SIMULATION_WEATHER` leaves out the other weathers.
+/// `DUNLIN_SIMULATION_SCRIPT` selects one script.
 /// `DUNLIN_SIMULATION_SURVEY=1` lists the findings of all seeds, without reruns or traces.
 @Suite("A simulated cluster")
 struct ClusterSimulationTests {
@@ -24,7 +25,13 @@ struct ClusterSimulationTests {
     }
 
     private static var scripts: [ClusterSimulation.Script] {
-        ClusterSimulation.Script.allCases.filter { TestEnvironment.isFull || !$0.isLong }
+        guard let name = TestEnvironment.text("DUNLIN_SIMULATION_SCRIPT") else {
+            return ClusterSimulation.Script.allCases.filter { TestEnvironment.isFull || !$0.isLong }
+        }
+        guard let script = ClusterSimulation.Script(rawValue: name) else {
+            fatalError("DUNLIN_SIMULATION_SCRIPT=\(name) is not a case of ClusterSimulation.Script")
+        }
+        return [script]
     }
 
     private static var isSurvey: Bool { TestEnvironment.text("DUNLIN_SIMULATION_SURVEY") == "1" }

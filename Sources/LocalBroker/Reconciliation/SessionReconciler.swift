@@ -185,6 +185,14 @@ final class SessionReconciler {
         for session in self.shard.sessions.values { self.review(session) }
     }
 
+    /// Ends a provisional session that is about to be taken over, if its original has ended.
+    /// `reviewProvisionalSessions` misses a session that was already claimed, migrating or merging.
+    func endIfObsolete(_ session: Session) {
+        guard let original = session.state.provisional?.original else { return }
+        let fate: OriginalSessions.Fate = self.shared.originals.withLock { $0.fate(of: original) }
+        if fate == .ended { self.review(session) }
+    }
+
     /// Applies what is known about the original of a provisional session.
     func review(_ session: Session) {
         guard let provisional = session.state.provisional, session.phase == .present else { return }

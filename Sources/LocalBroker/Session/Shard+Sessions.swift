@@ -239,6 +239,7 @@ extension Shard {
         if case .application(let order) = request.newcomer, session.phase == .present {
             return self.carryOut(order, on: session)
         }
+        self.reconciler.endIfObsolete(session)
         guard session.phase == .present, !session.isUniting else {
             session.heldHandOvers.append(request)
             if request.isForLocalClient, let onWanted = session.onWanted.take() { onWanted() }
