@@ -150,7 +150,13 @@ extension ClusterSimulation {
             self.waitUntilDeclaredDead(failed)
             self.runWhileSound(milliseconds: 2_000)
             // A quickly restored host has lost its replicas, and needs time to start and to rebuild them.
-            if self.reachable.contains(where: { $0.name == failed.name }) { self.waitForReplicas() }
+            if self.reachable.contains(where: { $0.name == failed.name }) {
+                // Until its sessions are adopted, the promoted replica is their only copy.
+                self.wait("the sessions of \(failed.name) are adopted", stepMilliseconds: 20) {
+                    node.process?.failover.standIns[failed]?.isOver != false
+                }
+                self.waitForReplicas()
+            }
             self.end(node, isTold: true)
             self.runFor(self.chance(30) ? 5...100 : 100...2_000)
             self.startAndWait(node)

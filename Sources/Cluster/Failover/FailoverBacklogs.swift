@@ -22,12 +22,16 @@ final class FailoverBacklogs {
     }
 
     private static let tablePatience: TimeAmount = .seconds(5)
+    /// How long the other members get to reappear after a partition, and so to receive their backlogs in order.
+    private static let returnPatience: TimeAmount = .seconds(2)
     private static let batchInterval: TimeAmount = .milliseconds(5)
 
     private unowned let failover: FailoverCoordinator
     private var hub: LinkHub { self.failover.hub }
     private var redirections: Deque<Redirection> = Deque()
     private var incomplete: [Redirection] = []
+    /// Unreachable members whose failover may have been forgotten, and when their backlogs are redirected.
+    private var possibleFailovers: [NodeID: NIODeadline] = [:]
     private var unsafeCounted: UInt64 = 0
 
     init(_ failover: FailoverCoordinator) {
@@ -52,6 +56,7 @@ final class FailoverBacklogs {
             let shares: ByteBuffer = self.makeRedundant(name)
             if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
         }
+        self.redirectForPossibleFailovers()
     }
 
     // MARK: Redundant backlogs
@@ -95,6 +100,27 @@ final class FailoverBacklogs {
         guard let sender, self.failover.core.adoptsEarly else { return }
         for records in sender.heldRecords {
             self.enqueue(Redirection(records: records, owner: owner, isOrphaned: isOrphaned))
+        }
+    }
+
+    /// A peer has started out of this node's sight. Completed failovers are remembered only in memory, so it may have
+    /// sessions of unreachable members without being able to report that.
+    func onUnknownProcess() {
+        guard self.failover.broker?.isReconciling == true else { return }
+        for (name, gone) in self.hub.gone where gone.isSilent && !gone.isPassedOn {
+            self.possibleFailovers[NodeID(name: name, epoch: gone.epoch)] = self.hub.loop.now + Self.returnPatience
+        }
+    }
+
+    /// The backlogs do not become redundant, because the members may still have their sessions.
+    private func redirectForPossibleFailovers() {
+        let now: NIODeadline = self.hub.loop.now
+        let due: [NodeID] = self.possibleFailovers.filter { $0.value <= now }.keys.sorted()
+        for owner in due where !self.failover.core.expectsPromotion(of: owner) {
+            self.possibleFailovers[owner] = nil
+            guard let gone = self.hub.gone[owner.name], gone.epoch == owner.epoch, !gone.isPassedOn else { continue }
+            self.hub.collect(forGone: owner.name)
+            self.redirect(self.hub.gone[owner.name]?.sender, of: owner)
         }
     }
 

@@ -41,6 +41,9 @@ extension FailoverCoordinator: PeerLifecycle {
     func shouldResume(_ node: NodeID, from retained: GonePeer?, wasUnreachable: Bool) -> Bool {
         // The state of a process that is proven dead may have passed to its promoted replica.
         if retained?.epoch != node.epoch, retained?.owner == nil { self.loseStandIns(at: node.name) }
+        if retained?.epoch != node.epoch, wasUnreachable || retained == nil, !self.isStandIn(node.name) {
+            self.backlogs.onUnknownProcess()
+        }
         // Epoch 0 means that this node has not met the member before, so the backlog is for the new process.
         guard let earlier = retained, earlier.epoch != node.epoch, earlier.epoch > 0, earlier.owner == nil else {
             return true
