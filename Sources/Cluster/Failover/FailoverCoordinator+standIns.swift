@@ -19,7 +19,10 @@ extension FailoverCoordinator {
             return
         }
         self.onDisturbance()
-        switch self.core.admit(notice, at: host, hasSeveralReplicas: self.hasSeveralCopies(notice.owner.name)) {
+        // All nodes must choose the same replica. One that does not know the primary's setting assumes its own.
+        let count: Int = self.replicaCount(notice.owner.name)
+        let hasSeveralReplicas: Bool = count == 0 ? self.wantsSeveralReplicas : count > 1
+        switch self.core.admit(notice, at: host, hasSeveralReplicas: hasSeveralReplicas) {
         case .accept: break
         case .replace(let other): self.replace(other)
         case .standBy: return

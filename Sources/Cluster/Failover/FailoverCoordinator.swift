@@ -33,6 +33,8 @@ final class FailoverCoordinator {
     var beginsAnew: (String) -> Bool = { _ in false }
     /// How many replicas a member wants.
     var replicaCount: (String) -> Int = { _ in 0 }
+    /// Whether this node, or the host of this promoted replica, wants more than one replica.
+    var wantsSeveralReplicas: Bool = false
     /// This node's own replication; nil until it has begun.
     var replication: () -> ReplicaStatus? = { nil }
     var isMerging: () -> Bool = { false }

@@ -28,6 +28,7 @@ final class StandIn: Sendable {
         /// Whose sessions have been taken over, and whose are being taken over.
         var successors: [String: LinkHello.Successor]
         var open: [NodeID: LinkHello.Successor]
+        var wantsSeveralReplicas: Bool = false
     }
 
     /// How long it waits for other nodes' subscriptions before it publishes wills and gives sessions out.
@@ -168,6 +169,7 @@ extension ClusterService {
             failover.standsInFor = owner
             failover.core.successors = view.successors
             failover.core.opening = view.open
+            failover.wantsSeveralReplicas = view.wantsSeveralReplicas
             let names = Set(view.members.map(\.node.name))
             for peer in hub.peers.values where !names.contains(peer.name) && !failover.isStandIn(peer.name) {
                 hub.memberGone(name: peer.name, epoch: peer.epoch)

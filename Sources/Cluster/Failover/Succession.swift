@@ -293,7 +293,8 @@ final class Succession {
             members: members,
             silent: silent,
             successors: self.failover.core.successors,
-            open: self.failover.core.openCopies
+            open: self.failover.core.openCopies,
+            wantsSeveralReplicas: self.failover.wantsSeveralReplicas
         )
     }
 

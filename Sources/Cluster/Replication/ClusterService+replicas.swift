@@ -89,6 +89,7 @@ extension ClusterService.Links {
         succession.copiedElsewhere = { [weak shell] in shell?.copied(elsewhereThan: $0) }
         if replicas.count > 1 { succession.backups = { [weak shell] in shell?.inStep ?? [] } }
         self.failover.replicaCount = { [weak shell] in shell?.backupCount(of: $0) ?? 0 }
+        self.failover.wantsSeveralReplicas = replicas.count > 1
         self.failover.beginsAnew = { [weak shell] in shell?.beginsAnew($0) ?? false }
         hub.onDeferredVerdict = { [weak shell] in shell?.updateMembers() }
         hub.onConnected = { [weak shell] in shell?.beginIfDue() }

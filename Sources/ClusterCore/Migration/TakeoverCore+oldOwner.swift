@@ -15,8 +15,9 @@ extension TakeoverCore {
             self.claims[number]?.held.append((peer, claim))
             return []
         }
-        // Two nodes that each fetch the other's session would wait for each other.
-        if claim.isTransfer, let own = self.transfersByClient[claim.clientID].flatMap({ self.claims[$0] }),
+        // Two nodes that each fetch the other's session would wait for each other. This includes a client's claim,
+        // because the peer holds the transfer until that claim ends.
+        if let own = self.transfersByClient[claim.clientID].flatMap({ self.claims[$0] }),
             own.awaited.contains(peer), (own.message.epoch, self.name) > (claim.epoch, peer)
         {
             return [.send(.answer(claim: claim.number, .refused, epoch: own.message.epoch), to: peer)]
