@@ -14,6 +14,16 @@ package struct FreedIdentifiers: Sendable {
         var packetID: UInt16
     }
 
+    fileprivate struct Receipt: Sendable {
+        /// The batch that stored it.
+        var batch: UInt64
+        /// Its identifier has meant no other message since this batch.
+        var since: UInt64
+    }
+
+    /// The stored receipts, by session and packet identifier. They keep their meaning when a session is written again
+    /// because its client has disconnected or reconnected.
+    private var receipts: [UInt64: [UInt16: Receipt]] = [:]
     private var batches: [Key: UInt64] = [:]
     private var order = CircularBuffer<(key: Key, batch: UInt64)>()
     /// What became free up to this batch is not known.
@@ -27,11 +37,25 @@ package struct FreedIdentifiers: Sendable {
     /// - Parameter batch: the one that the change is in.
     package mutating func note(_ change: StorageChange, in batch: UInt64) {
         switch change {
+        case .put(.receipt(let receipt)):
+            let freed: UInt64 = self.batches[Key(session: receipt.session, packetID: receipt.packetID)] ?? 0
+            let written: UInt64 = self.batches[Key(session: receipt.session, packetID: Shard.confirmationID)] ?? 0
+            let since: UInt64 = max(freed, written, self.unknownThrough)
+            self.receipts[receipt.session, default: [:]][receipt.packetID] = Receipt(batch: batch, since: since)
+        case .delete(.session(let session)):
+            self.receipts[session] = nil
         case .delete(.receipt(let session, let packetID)):
+            self.receipts[session]?[packetID] = nil
+            if self.receipts[session]?.isEmpty == true { self.receipts[session] = nil }
             self.note(Key(session: session, packetID: packetID), batch)
         case .put(.session(let session)):
             // It may have been at another node meanwhile, with the same identifiers.
             self.note(Key(session: session.number, packetID: Shard.confirmationID), batch)
+            // Receipts of the same batch may have come with it.
+            if let receipts = self.receipts[session.number] {
+                let earlier: [UInt16: Receipt] = receipts.filter { $0.value.batch < batch }
+                self.receipts[session.number] = earlier
+            }
         default: break
         }
     }
@@ -56,6 +80,7 @@ package struct FreedIdentifiers: Sendable {
             )
         }
         var former = FormerNodes(node: node, batch: self.unknownThrough)
+        former.receipts = self.receipts
         for (key, batch) in self.batches where key.packetID == Shard.confirmationID {
             former.sessions[key.session] = FormerNode(node: node, batch: max(batch, self.unknownThrough), messages: [])
         }
@@ -69,6 +94,7 @@ package struct FreedIdentifiers: Sendable {
 /// What the sessions of a dead node take along.
 package struct FormerNodes: Sendable {
     fileprivate var sessions: [UInt64: FormerNode] = [:]
+    fileprivate var receipts: [UInt64: [UInt16: FreedIdentifiers.Receipt]] = [:]
     fileprivate let other: FormerNode
 
     /// The boot epoch of the failed node.
@@ -89,7 +115,8 @@ package struct FormerNodes: Sendable {
         }
         let copies = copied.map { packetID in
             let batch = max(known[packetID] ?? 0, self.sessions[session]?.batch ?? self.other.batch)
-            return FormerNode.Message(packetID: packetID, batch: batch, isCopied: true)
+            let since: UInt64 = self.receipts[session]?[packetID]?.since ?? batch
+            return FormerNode.Message(packetID: packetID, batch: since, isCopied: true)
         }
         let taken = Set(copied)
         former.messages =
