@@ -37,6 +37,8 @@ struct Finding {
         case uninformed
         /// A node may have read the old connection's retained message after the new connection's.
         case lateWrite
+        /// A QoS 0 message bypassed the subscriber's queue, in which a will was waiting.
+        case bypassed
     }
 
     var kind: Kind
