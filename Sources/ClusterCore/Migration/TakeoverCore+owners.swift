@@ -78,7 +78,8 @@ extension TakeoverCore {
         guard let claim = self.claimsByClient[clientID].flatMap({ self.claims[$0] }) else { return false }
         // The peer has taken its paged session back, and a claim for a merge does not start again.
         if !claim.isNew, claim.paging.involves(peer) { return false }
-        return claim.awaited.contains(peer) || claim.arrivals[peer].map { !$0.isOldOwnerGone } == true
+        // A peer that has sent the whole session says nothing more about the claim, even if it takes the session back.
+        return claim.awaited.contains(peer) || claim.arrivals[peer]?.isReceived == false
     }
 }
 
