@@ -9,7 +9,19 @@ extension ClusterSimulation {
         guard self.ledger.reportsAllAnomalies || !self.ledger.mayBeReordered(receipt.message, for: client),
             let later = self.ledger.overtaker(client, receipt.message)
         else { return }
-        self.report(.reordering, self.describeOrder(receipt, after: later, of: client))
+        let cause: Finding.Cause? = self.mayHaveMissedFailover(receipt.message, of: client) ? .redirected : nil
+        self.report(.reordering, cause: cause, self.describeOrder(receipt, after: later, of: client))
+    }
+
+    /// Whether the client's node has failed over, and the message's node has been separated from a third node.
+    private func mayHaveMissedFailover(_ number: Int, of client: Int) -> Bool {
+        guard !self.ledger.isScripted, !self.ledger.areDeathsCertain else { return false }
+        let message = self.ledger.messages[number]
+        let gaps = self.faults.separated(from: message.sentAt).filter { $0.isDeclared && $0.target == message.node }
+        return self.ledger.clients[client].visits.contains { (visit: ClusterLedger.Visit) -> Bool in
+            guard visit.node != message.node, self.ledger.opened.contains(visit.epoch) else { return false }
+            return gaps.contains { $0.observer != visit.node }
+        }
     }
 
     /// Checks the client's latest receipt, which is of a will.

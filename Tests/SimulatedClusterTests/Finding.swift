@@ -39,6 +39,8 @@ struct Finding {
         case lateWrite
         /// A QoS 0 message bypassed the subscriber's queue, in which a will was waiting.
         case bypassed
+        /// The publisher's node missed a failover, so newer messages may have overtaken its redirected backlog.
+        case redirected
     }
 
     var kind: Kind

@@ -19,6 +19,8 @@ extension TakeoverCore {
         // The peer publishes too, so its marker is needed.
         for (key, departure) in self.departures {
             guard let wait = departure.markerWait, !self.isAmong(wait.deferred, peer) else { continue }
+            // The marker may already have arrived on the incoming link, and is not sent again.
+            if let node = self.id(of: peer), departure.isPastMarker(of: node) { continue }
             self.departures[key]?.awaitMarker(of: peer)
         }
         for number in self.claims.keys.sorted() {
