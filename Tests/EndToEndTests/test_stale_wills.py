@@ -185,6 +185,23 @@ def test_a_retained_will_shows_the_time_of_its_publication(cluster, sockets):
         assert time_of(node, "state/device") >= time_of(first, "clock")
 
 
+@pytest.mark.parametrize("overflows", [False, True])
+def test_a_birth_at_qos_0_does_not_overtake_a_queued_will(cluster, sockets, overflows):
+    node = cluster.node(flags=["--max-inflight", "1", "--max-queued-bytes", "100000"])
+    watcher = sockets.enter_context(Watcher(node, "watcher"))
+    publisher = sockets.enter_context(Flow(node, "publisher", clean=True))
+    publisher.publish("state/blocker", b"", 1)
+    blocker = watcher.message(*watcher.packet())
+    for _ in range(3):
+        device = accepted(dial(sockets, node, "device"))
+    if overflows:
+        device.send(wire.publish("state/large", b"x" * 60_000, version=4))
+        device.expect_ping()
+    watcher.acknowledge(blocker)
+    watcher.catch_up([node])
+    assert watcher.states["device"] == (["online"] * 3 if overflows else ["online", *CYCLE * 2])
+
+
 def test_a_refused_connection_supersedes_nothing(cluster, sockets):
     first, second = nodes = start(cluster, [None] * 2)
     watchers = watch(sockets, nodes)

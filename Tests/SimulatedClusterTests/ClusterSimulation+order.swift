@@ -27,12 +27,11 @@ extension ClusterSimulation {
     /// Checks the client's latest receipt, which is of a will.
     func checkWillOrder(_ receipt: ClusterLedger.Receipt, of client: Int) {
         let will = self.ledger.messages[receipt.message]
-        let later = self.ledger.clients[client].received.filter { (other: ClusterLedger.Receipt) -> Bool in
+        let newer = self.ledger.clients[client].received.last { (other: ClusterLedger.Receipt) -> Bool in
             let message = self.ledger.messages[other.message]
             return message.publisher == will.publisher && message.connection > will.connection && !message.isWill
         }
-        // Prefer a message that cannot have bypassed the queue.
-        guard let newer = later.last(where: { $0.qos != .atMostOnce }) ?? later.last else { return }
+        guard let newer else { return }
         self.report(
             .staleWill,
             cause: self.causeOfStaleWill(receipt, after: newer, of: client),
@@ -53,7 +52,6 @@ extension ClusterSimulation {
         {
             return .unsettled
         }
-        if newer.qos == .atMostOnce, receipt.qos != .atMostOnce, newer.visit == receipt.visit { return .bypassed }
         if !self.hasAccurateClocks, !self.couldKnow(of: old, at: new) { return .clockSkew }
         let visits = self.ledger.clients[client].visits
         if visits[receipt.visit].epoch != visits[newer.visit].epoch {

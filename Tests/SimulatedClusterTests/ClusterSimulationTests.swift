@@ -212,6 +212,18 @@ struct ClusterSimulationTests {
         (381, .crashes),
         // The node that adopted a session fails while the original is still in use.
         (266, .all),
+        // A QoS 0 message arrives while a will waits in the subscriber's queue.
+        (38, .all), (105, .links),
+        // A client's claim crosses a merge, or the source takes back a session that has arrived.
+        (106, .all), (239, .all),
+        // Two replicas are promoted, and a restarted node must choose between them.
+        (57, .all),
+        // A marker arrives before the link in the other direction is up.
+        (168, .pauses),
+        // An isolated node misses a failover, because the adopting node restarts.
+        (138, .outages),
+        // A share group's only member migrates while the publisher's node is unreachable.
+        (448, .pauses),
     ]
 
     @Test(

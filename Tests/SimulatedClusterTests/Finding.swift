@@ -37,8 +37,6 @@ struct Finding {
         case uninformed
         /// A node may have read the old connection's retained message after the new connection's.
         case lateWrite
-        /// A QoS 0 message bypassed the subscriber's queue, in which a will was waiting.
-        case bypassed
         /// The publisher's node missed a failover, so newer messages may have overtaken its redirected backlog.
         case redirected
     }

@@ -142,8 +142,10 @@ extension Connection {
         while self.isTaking, session.state.log.canSendAgain(window: session.window) {
             session.state.log.sendNextAgain { entry, record in self.sendAgain(entry, record) }
         }
+        if session.mayBeReplaying { self.advanceWillGate(by: 0, of: session) }
         while self.isTaking, session.state.log.canSend(window: session.window) {
             session.state.log.sendNext { entry, record in self.send(entry, record, isDuplicate: false) }
+            if session.mayBeReplaying { self.advanceWillGate(by: 1, of: session) }
         }
         if self.queueFilter != nil, !session.state.log.hasUnsent { self.queueFilter = nil }
         self.shard.storeChanges(of: session)

@@ -133,6 +133,7 @@ final class Connection: ChannelInboundHandler {
     var isReplaying: Bool = false
     /// Nil unless live messages may have to wait for retained ones.
     var retainedGate: RetainedGate?
+    var willGate: WillGate?
 
     init(shard: Shard, listener: ListenerContext) {
         self.shard = shard
@@ -468,6 +469,7 @@ final class Connection: ChannelInboundHandler {
         if let session = self.session { self.noteOpenReceipts(of: session) }
         self.held = nil
         self.retainedGate = nil
+        self.willGate = nil
         if let session = self.session { self.shard.wills.onClosing(self, of: session) }
         let will = self.will.take()
         if let session = self.session.take() { self.shard.onDisconnected(session, will: will) }

@@ -53,7 +53,7 @@ extension Delivery {
         self.slowPublishers(connection, backlog: connection.backlog)
     }
 
-    /// Ensures that a live message does not overtake the retained messages of a new subscription.
+    /// Ensures that a live message does not overtake the retained messages of a new subscription, or a queued will.
     ///
     /// - Returns: true if the connection holds the message and will deliver it later.
     @inline(never)
@@ -72,7 +72,14 @@ extension Delivery {
         guard receiver.share == 0 else { return false }
         let isPersistent: Bool = session.state.expirySeconds > 0 || session.state.storedNumber != 0
         guard isPersistent, receiver.qos != .atMostOnce else {
-            return connection.holdAtGate(message, receiver, retain: retain, session)
+            if connection.holdAtGate(message, receiver, retain: retain, session) { return true }
+            return receiver.qos == .atMostOnce
+                && connection.holdBehindWills(
+                    message,
+                    retain: retain,
+                    identifier: receiver.subscriptionIdentifier,
+                    session
+                )
         }
         connection.queueRetained(before: message, for: session)
         return false
@@ -133,6 +140,7 @@ extension Delivery {
         }
         guard let connection = session.connection else { return }
         connection.pump()
+        if message.id.isWill { connection.closeWillGate(of: session) }
         if session.state.log.waitingCount > 0 { self.noteStuck() }
         self.slowPublishers(connection, backlog: session.state.log.byteCount)
         self.slowPublishers(

@@ -246,5 +246,6 @@ extension SessionMigration {
         } else {
             session.state.log.appendWaiting(of: messages)
         }
+        session.connection?.restoreWillGate(of: session)
     }
 }

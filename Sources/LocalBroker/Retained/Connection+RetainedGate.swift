@@ -19,6 +19,7 @@ extension Connection {
 
     /// Closes the gate if a resumed session has retained messages in its queue.
     func restoreGate(of session: Session) {
+        self.restoreWillGate(of: session)
         if session.state.retainedCredit.count > 0 || session.state.log.entries.contains(where: { $0.retain }) {
             self.closeGateBehindQueue(of: session)
         }
@@ -115,7 +116,7 @@ extension Connection {
         }
         self.retainedGate = nil
         session.state.retainedCredit = RetainedCredit()
-        session.mayBeReplaying = false
+        session.mayBeReplaying = self.willGate != nil
     }
 
     private func releaseMessages(of gate: RetainedGate, to session: Session) {
@@ -123,6 +124,11 @@ extension Connection {
         let filter: ReadFilter? = gate.filter.take()
         gate.takeMessages().forEachWaiting { entry, record in
             guard let message = MessageRecord.read(record), filter?.allows(message.topic) != false else { return }
+            if entry.qos == .atMostOnce,
+                self.holdBehindWills(message, retain: entry.retain, identifier: entry.subscriptionIdentifier, session)
+            {
+                return
+            }
             if entry.qos == .atMostOnce, !self.delivery.queuesAtMostOnce(session) {
                 return self.send(message, retain: entry.retain, subscriptionIdentifier: entry.subscriptionIdentifier)
             }

@@ -161,8 +161,8 @@ struct SessionState: Sendable {
     /// Can outlast the ledger, and is then used only for merging.
     var history: DeliveryHistory?
     var provisional: ProvisionalSession?
-    /// The epoch of the last merge with a copy that the client may have read from; 0 if there was none. Queued wills that
-    /// were superseded by then are not sent.
+    /// The epoch at which the client may last have received messages ahead of the queue, from a merged copy or past the
+    /// `WillGate`; 0 if never. Queued wills that were superseded by then are not sent.
     var mergeEpoch: UInt64 = 0
 }
 
