@@ -14,6 +14,8 @@ extension TableChange {
 
 extension RouteChange {
     init(_ change: TableChange) {
+        // A share group without members comes from `DepartedShares`.
+        let absent: OfflineMembers = change.members == 0 && change.isShared ? .departed : .none
         self.init(
             filter: change.filter,
             interest: change.interest.map { byte in
@@ -21,7 +23,7 @@ extension RouteChange {
                     qos: byte & ~TableChange.keptBit,
                     isKept: byte & TableChange.keptBit != 0,
                     online: change.members >> 1,
-                    offline: change.members & 1 == 0 ? .none : .waiting
+                    offline: change.members & 1 == 0 ? absent : .waiting
                 )
             }
         )

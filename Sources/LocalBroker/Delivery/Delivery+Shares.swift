@@ -247,7 +247,7 @@ extension Delivery {
         var message = message
         message.groups = UnsafeRawBufferPointer(start: nil, count: 0)
         for filter in groups.filters {
-            var question = ShareChooser.Question(key: groups.key, isOwnOnly: true)
+            var question = ShareChooser.Question(key: groups.key, isOwnOnly: true, isForwarded: isOwnFirst)
             if isOwnFirst, self.deliverToGroup(message, filter, question) { continue }
             if self.copiedShares?.withhold(message, for: filter, key: groups.key) == true { continue }
             question.isOwnOnly = groups.hops >= NamedGroups.hopsMax

@@ -94,6 +94,7 @@ package struct Route: Hashable, Sendable {
 
     /// The same route while the peer cannot be reached.
     var unreachable: Route {
+        guard self.offline != .departed else { return self }
         var route = self
         route.subscriptionIdentifier = 0
         route.share = UInt16(OfflineMembers.unreachable.rawValue)

@@ -4,6 +4,8 @@ package enum OfflineMembers: UInt8, Sendable {
     case waiting = 1
     /// Their node is gone too, and may come back.
     case unreachable = 2
+    /// They have left that node, which may know where they are now.
+    case departed = 3
 }
 
 /// What all sessions of one node together want from a filter.

@@ -18,6 +18,8 @@ struct ShareChooser {
         var key: UInt32 = 0
         /// Choose only among this node's own members.
         var isOwnOnly = false
+        /// A peer sent the message. It must not circulate among nodes that the members have left.
+        var isForwarded: Bool = false
     }
 
     /// Identify the nodes, so that all nodes can make the same choice.
@@ -57,7 +59,10 @@ struct ShareChooser {
         if let own = self.chooseOwn(members.present, ofGroup: number, keepsUp: keepsUp) { return own }
         let peers = question.isOwnOnly ? UnsafeBufferPointer(start: nil, count: 0) : members.peers
         let online = peers.reduce(0) { $0 + Int($1.online) }
-        guard !members.present.isEmpty || online > 0 else { return self.chooseOffline(members.away, peers, number) }
+        guard !members.present.isEmpty || online > 0 else {
+            if let route = self.chooseOffline(members.away, peers, number) { return route }
+            return question.isForwarded ? nil : peers.first(where: { $0.offline == .departed })
+        }
         let choice = Choice(present: members.present, peers: peers, online: online)
         switch self.strategy {
         case .local:

@@ -21,6 +21,8 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     private var owner: String?
     /// The member that carries the link; nil for a direct one.
     private(set) var via: String?
+    /// Whether the last heartbeat on this connection confirmed the replica of the peer's table.
+    private var isTableCurrent: Bool = false
     /// The protocol version of this link.
     private(set) var version = LinkProtocol.versionMin
     private(set) var decoder: LinkFrameDecoder
@@ -346,6 +348,10 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         if !peer.oldRoutes.isEmpty, peer.table.isWhole, self.hub.routePolicy?.keepsOldRoutes(of: peer) != true {
             self.replaceRoutes(peer.table.all, of: peer)
         }
+        self.isTableCurrent = peer.table.isWhole
+        if !peer.departedShares.isEmpty, !self.keepsDepartedShares(of: peer) {
+            self.hub.host.applyRoutes(peer.departedShares.release(), of: peer.outlet)
+        }
         let digests = self.hub.host.retainedDigests(isDated: self.version < LinkProtocol.clocksSince)
         let own = digests.reduce(0, ^)
         if peer.retainedSync.onHeartbeat(peerDigest: beat.retainedDigest, ownDigest: own) {
@@ -361,7 +367,10 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         case .nothing: break
         case .changed(let changes):
             let applicable: [TableChange] = self.hub.routePolicy?.applicableChanges(changes, of: peer) ?? changes
-            self.hub.host.applyRoutes(applicable, of: peer.outlet)
+            let routes: [TableChange] = peer.departedShares.routes(forChanges: applicable) {
+                self.keepsDepartedShares(of: peer)
+            }
+            self.hub.host.applyRoutes(routes, of: peer.outlet)
             self.hub.observer?.tableAdvanced(peer: peer.name, to: peer.table.sequence)
         case .replaced(let all):
             self.replaceRoutes(all, of: peer)
@@ -376,7 +385,16 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         peer.oldRoutes = policy?.keepsOldRoutes(of: peer) == true ? peer.oldRoutes.filter { !$0.isShared } : []
         let all: [TableChange] = policy?.applicableChanges(all, of: peer) ?? all
         let routes: [TableChange] = all + (policy?.additionalRoutes(of: peer, besides: all) ?? [])
-        self.hub.host.replaceRoutes(routes + peer.oldRoutes(besides: routes), of: peer.outlet)
+        let departed: [TableChange] = peer.departedShares.routes(besides: all) { self.keepsDepartedShares(of: peer) }
+        self.hub.host.replaceRoutes(routes + departed + peer.oldRoutes(besides: routes), of: peer.outlet)
+    }
+
+    /// Whether sessions that have left the peer may be on a node whose table is out of date here.
+    private func keepsDepartedShares(of peer: LinkPeer) -> Bool {
+        // The routes of a promoted replica can pass to its primary, and nothing would release them there.
+        guard peer.outgoing.owner == nil, self.hub.admission?.isMember(peer.name) != false else { return false }
+        if self.hub.gone.values.contains(where: \.isSilent) { return true }
+        return self.hub.peers.values.contains { $0 !== peer && $0.incoming?.isTableCurrent != true }
     }
 
     // MARK: Answering

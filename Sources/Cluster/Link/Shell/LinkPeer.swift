@@ -11,6 +11,7 @@ package final class LinkPeer {
     let outgoing: OutgoingLink
     var receiver: LinkReceiver
     var table: PeerTable
+    var departedShares: DepartedShares
     var retainedSync = RetainedSync()
     /// The serial of the last `connections` frame from the peer.
     var connectionSerial: UInt64 = 0
@@ -42,6 +43,7 @@ package final class LinkPeer {
         self.outgoing = outgoing
         self.receiver = receiver
         self.table = table
+        self.departedShares = DepartedShares(table: table.all)
     }
 
     /// The broker's side of the peer.

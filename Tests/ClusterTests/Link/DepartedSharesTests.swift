@@ -1,0 +1,32 @@
+import DunlinClusterCore
+import Testing
+
+@testable import Cluster
+
+@Suite("Routes of withdrawn share groups")
+struct DepartedSharesTests {
+    private func group(_ interest: UInt8?, members: UInt32 = 0) -> [TableChange] {
+        [TableChange(filter: Array("$share/g/t".utf8), interest: interest, members: members)]
+    }
+
+    @Test("only a persistent group keeps its route, and only if a table is stale", arguments: [false, true])
+    func withdrawal(isStale: Bool) {
+        for interest in [1, 5] as [UInt8] {
+            var shares = DepartedShares(table: self.group(interest, members: 2))
+            let expected = self.group(isStale && interest == 5 ? interest : nil)
+            let routes = shares.routes(forChanges: self.group(nil)) { isStale }
+            #expect(routes == expected)
+        }
+    }
+
+    @Test("a route that outlasts a snapshot is released unless a member has returned", arguments: [false, true])
+    func snapshot(returns: Bool) {
+        var shares = DepartedShares(table: self.group(5, members: 2))
+        let kept = shares.routes(besides: []) { true }
+        #expect(kept == self.group(5))
+        if returns { _ = shares.routes(forChanges: self.group(1, members: 2)) { true } }
+        let expected: [TableChange] = returns ? [] : self.group(nil)
+        let released = shares.release()
+        #expect(released == expected)
+    }
+}
