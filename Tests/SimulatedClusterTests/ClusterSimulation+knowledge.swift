@@ -1,3 +1,5 @@
+import Protocol
+
 @testable import Cluster
 @testable import DunlinClusterCore
 @testable import LocalBroker

@@ -54,7 +54,7 @@ struct OutboundLog: Sendable {
     /// The next entry in flight that must be sent again after a reconnect; equals `inFlight` if there is none.
     var resendIndex = 0
     /// Unfinished entries from `resendIndex` on: not yet sent on this connection.
-    var unsentAgain = 0
+    private(set) var unsentAgain = 0
     /// Dropped entries. They lie between those in flight and those that wait.
     var dropped = 0
     /// QoS 0 messages that have not been sent.
