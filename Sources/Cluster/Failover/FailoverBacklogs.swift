@@ -32,6 +32,8 @@ final class FailoverBacklogs {
     private var incomplete: [Redirection] = []
     /// Unreachable members whose failover may have been forgotten, and when their backlogs are redirected.
     private var possibleFailovers: [NodeID: NIODeadline] = [:]
+    /// Unreachable members that are reported to have left, and when their share group records are reassigned.
+    private var missedDepartures: [NodeID: NIODeadline] = [:]
     private var unsafeCounted: UInt64 = 0
 
     init(_ failover: FailoverCoordinator) {
@@ -57,6 +59,7 @@ final class FailoverBacklogs {
             if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
         }
         self.redirectForPossibleFailovers()
+        self.reassignSharesOfDeparted()
     }
 
     // MARK: Redundant backlogs
@@ -121,6 +124,30 @@ final class FailoverBacklogs {
             guard let gone = self.hub.gone[owner.name], gone.epoch == owner.epoch, !gone.isPassedOn else { continue }
             self.hub.collect(forGone: owner.name)
             self.redirect(self.hub.gone[owner.name]?.sender, of: owner)
+        }
+    }
+
+    /// A peer saw the member leave, and has restarted since.
+    func onMissedDeparture(of name: String) {
+        guard let gone = self.hub.gone[name], gone.isSilent, !gone.isPassedOn else { return }
+        self.missedDepartures[NodeID(name: name, epoch: gone.epoch)] = self.hub.loop.now + Self.returnPatience
+    }
+
+    /// Includes transmitted QoS 2 records, which stay in the backlog of a member that is merely unreachable.
+    private func reassignSharesOfDeparted() {
+        let now: NIODeadline = self.hub.loop.now
+        for (owner, due) in self.missedDepartures.sorted(by: { $0.key < $1.key }) {
+            guard let gone = self.hub.gone[owner.name], gone.epoch == owner.epoch, !gone.isPassedOn else {
+                self.missedDepartures[owner] = nil
+                continue
+            }
+            guard due <= now, !self.failover.core.expectsPromotion(of: owner) else { continue }
+            self.missedDepartures[owner] = nil
+            self.hub.collect(forGone: owner.name)
+            guard var sender = self.hub.gone[owner.name]?.sender else { continue }
+            let shares: ByteBuffer = self.hub.takeShares(of: &sender, all: true)
+            self.hub.gone[owner.name]?.sender = sender
+            if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
         }
     }
 

@@ -82,6 +82,9 @@ final class FailoverCoordinator {
         let hub: LinkHub = self.hub
         let absent: [AbsentMember] = members.filter { $0.name != hub.configuration.name && hub.peers[$0.name] == nil }
         self.core.learn(absent, isPresumed: isPresumed, now: hub.loop.now)
+        for member in absent where member.hasLeft && member.ageSeconds == AbsentMember.unknownAge {
+            self.backlogs.onMissedDeparture(of: member.name)
+        }
         self.updateCondition()
     }
 

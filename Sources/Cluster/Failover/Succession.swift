@@ -165,6 +165,8 @@ final class Succession {
         self.announceReplicas(to: peer)
         let absent: [AbsentMember] = self.failover.core.absentMembers(at: self.hub.loop.now)
         if !absent.isEmpty, self.hub.hasIdentities(peer) { self.send(.absences(absent), to: peer) }
+        let departed: [AbsentMember] = self.failover.core.earlierDepartures
+        if !departed.isEmpty, self.hub.hasIdentities(peer) { self.send(.absences(departed), to: peer) }
         // The peer will never hear of a stand-in that is just ending, so it must hear that its sessions have moved.
         var successors = self.failover.core.successors
         for (owner, opened) in self.opened

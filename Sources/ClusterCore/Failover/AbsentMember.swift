@@ -2,6 +2,8 @@
 package struct AbsentMember: Hashable, Sendable {
     /// The most that a control message lists.
     static let countMax: Int = 1_000
+    /// The age of a departure that preceded the reporting process. It is too old to count as an absence.
+    package static let unknownAge: UInt32 = UInt32.max
 
     package var name: String
     /// How long it has been absent.

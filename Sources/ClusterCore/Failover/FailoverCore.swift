@@ -38,6 +38,8 @@ package struct FailoverCore: Sendable {
     private var legacyMembers: Set<String> = []
     /// Members that have failed or left, and until when they are expected to return.
     private var absences: [String: (until: NIODeadline, hasLeft: Bool, isPresumed: Bool)] = [:]
+    /// The members that had left before this process started, and have not linked since.
+    private var storedDepartures: Set<String> = []
     /// Another node may have a replica of this one, from this process or an earlier one.
     package var hasHadReplica: Bool = false
     private var brokenLinks: Set<String> = []
@@ -125,6 +127,7 @@ package struct FailoverCore: Sendable {
     package var adoptsEarly: Bool { self.legacyMembers.isEmpty }
 
     package mutating func onLinked(_ name: String, version: UInt8) {
+        self.storedDepartures.remove(name)
         self.absences[name] = nil
         if version < LinkProtocol.identitiesSince {
             self.legacyMembers.insert(name)
@@ -147,6 +150,7 @@ package struct FailoverCore: Sendable {
     /// - Parameter isPresumed: their ages are unknown, so they are not passed on, and a peer's report replaces them.
     package mutating func learn(_ members: [AbsentMember], isPresumed: Bool = false, now: NIODeadline) {
         for member in members {
+            if isPresumed, member.hasLeft { self.storedDepartures.insert(member.name) }
             let hasRoom: Bool = self.absences.count < AbsentMember.countMax
             guard self.absences[member.name]?.isPresumed ?? hasRoom else { continue }
             let remaining: TimeAmount = Self.absenceMax - TimeAmount.seconds(Int64(member.ageSeconds))
@@ -167,6 +171,12 @@ package struct FailoverCore: Sendable {
         }
         members.sort { ($0.ageSeconds, $0.name) < ($1.ageSeconds, $1.name) }
         return Array(members.prefix(AbsentMember.countMax))
+    }
+
+    /// The departures whose failovers this node may have forgotten by restarting.
+    package var earlierDepartures: [AbsentMember] {
+        let names: [String] = Array(self.storedDepartures.sorted().prefix(AbsentMember.countMax))
+        return names.map { AbsentMember(name: $0, ageSeconds: AbsentMember.unknownAge, hasLeft: true) }
     }
 
     /// Whether stored histories are still needed. A member that has left receives no new messages, so the cluster can be
