@@ -62,6 +62,9 @@ extension TakeoverCore {
         let isReachable = self.reachable(now).contains(peer)
         // Try again when there is a link. Epoch 0, as the peer's session is the older one in any case.
         if !isReachable { self.untried[peer, default: [:]][clientID] = 0 }
+        // The peer's claim may have arrived after the broker reserved the session for this merge. It then waits for the
+        // merge, which the peer would hold in turn. End the merge at once; the peer's claim resolves the duplicate.
+        let asksPeer: Bool = isReachable && (isNew || !self.isFencing(clientID, for: peer))
         let message = TakeoverMessage.Claim(
             number: self.nextNumber(),
             epoch: epoch,
@@ -73,15 +76,22 @@ extension TakeoverCore {
         self.claims[message.number] = Claim(
             message: message,
             isNew: isNew,
-            awaited: isReachable ? [peer] : [],
+            awaited: asksPeer ? [peer] : [],
             deadline: now + self.settings.answerTimeout,
             // After a partition the answer may queue behind a backlog, and starting again would only add to the load.
             owners: marksTransfer ? [peer: now + self.settings.ownerTimeout] : [:],
             isOffered: isNew
         )
         if marksTransfer { self.transfersByClient[clientID] = message.number }
-        let sends: [Action] = isReachable ? [.send(.claim(message), to: peer)] : []
+        let sends: [Action] = asksPeer ? [.send(.claim(message), to: peer)] : []
         return (message.number, sends + self.finishIfDone(message.number, now: now))
+    }
+
+    /// Whether a claim from the peer is waiting for the broker to release the client's session.
+    private func isFencing(_ clientID: String, for peer: String) -> Bool {
+        guard let key = self.departuresByClient[clientID], let departure = self.departures[key], departure.isFencing
+        else { return false }
+        return key.newOwner == peer || departure.held.contains { $0.from == peer && !$0.claim.isTransfer }
     }
 
     mutating func onAnswer(
