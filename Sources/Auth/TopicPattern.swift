@@ -18,7 +18,8 @@ package enum TopicPattern {
     package static func filter(_ pattern: [UInt8], clientID: [UInt8], userName: [UInt8]?, isDeny: Bool) -> [UInt8]? {
         guard pattern.contains(UInt8(ascii: "%")) else { return pattern }
         var result: [UInt8] = []
-        for (index, level) in pattern.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false).enumerated() {
+        for (index, level) in pattern.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false).enumerated()
+        {
             if index > 0 { result.append(UInt8(ascii: "/")) }
             if let text = Self.level(level, clientID, userName, isFirst: index == 0 && !isDeny) {
                 result += text
@@ -60,4 +61,3 @@ package enum TopicPattern {
         byte == UInt8(ascii: "+") || byte == UInt8(ascii: "#") || byte == UInt8(ascii: "/")
     }
 }
-

@@ -32,7 +32,8 @@ extension TakeoverCore {
     }
 
     /// A peer is gone. If it was a stand-in, another backup of its owner may open the next one.
-    package mutating func awaitNextStandIn(after peer: String, if hasSeveralCopies: (String) -> Bool, now: NIODeadline) {
+    package mutating func awaitNextStandIn(after peer: String, if hasSeveralCopies: (String) -> Bool, now: NIODeadline)
+    {
         guard let owner = self.standIns.first(where: { $0.value == peer })?.key, hasSeveralCopies(owner.name) else {
             return
         }
