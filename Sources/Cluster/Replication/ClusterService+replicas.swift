@@ -110,6 +110,8 @@ extension ClusterService.Links {
 
     /// Other nodes need not wait for this one any more, and its own backups stay until the end.
     func beginEndingCopies() {
+        // Losing the replicas would store the delivery histories. Do so now, so that the last batch includes them.
+        if self.backups != nil { self.failover.onDisturbance() }
         self.failover.keeper?.dismissOwners()
         self.backups?.keepMembers()
     }
