@@ -8,6 +8,7 @@ import random
 import sqlite3
 import subprocess
 import sys
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -21,7 +22,7 @@ from test_failover_rounds import wait_for_copies
 from test_full_disk import SmallDisk
 from test_node_status import status, wait_for_routes
 from tiers import full_only
-from wire import CONNACK, PUBACK, connect, publish, u16
+from wire import CONNACK, PUBACK, PUBCOMP, PUBREL, connect, packet, publish, u16
 
 MESSAGE_BYTES = 10_000
 two_hosts = pytest.mark.parametrize("network", [2], indirect=True)
@@ -96,6 +97,61 @@ def test_killing_a_node_midway_loses_nothing(scenario, victim):
     megabytes = scaled(12, 120)
     results = benchmark(scenario, "--kill", victim, "--megabytes", megabytes)
     assert results["messages"] * MESSAGE_BYTES == megabytes * 10**6
+
+
+def test_qos_2_stays_exactly_once_and_in_order_during_a_paged_migration(cluster, tmp_path):
+    flags = ["--log-level", "debug", "--max-inflight", "6", "--data"]
+    source = cluster.node(flags=[*flags, str(tmp_path / "source")])
+    destination = cluster.node(join=[source], flags=[*flags, str(tmp_path / "destination")])
+    nodes = [source, destination]
+    wait_for_copies(nodes)
+    # Behind the six messages in flight, 27 just exceed the 256 KiB that can move without paging.
+    backlog = 6 + 27
+    sent = {node.name: 0 for node in nodes}
+    stop = threading.Event()
+
+    def keep_publishing(node):
+        with Flow(node, unique("publisher"), clean=True) as flow:
+            while not stop.is_set():
+                flow.publish(f"data/{node.name}", b"%d" % sent[node.name], 2)
+                sent[node.name] += 1
+
+    def wait_for_publishers():
+        before = dict(sent)
+        until(lambda: all(sent[name] > before[name] + 2 for name in sent), "both publishers make progress")
+
+    with ThreadPoolExecutor(2) as pool, contextlib.ExitStack() as stack:
+        stack.callback(stop.set)
+        old = stack.enter_context(Consumer(source, "deep", is_new=True))
+        wait_for_routes(*nodes)
+        with Flow(source, "backlog", clean=True) as flow:
+            for number in range(backlog):
+                flow.publish("data/backlog", (b"%d" % number).ljust(MESSAGE_BYTES), 2)
+        in_flight = [old.message(*old.packet()) for _ in range(6)]
+        assert [int(message.payload) for message in in_flight] == list(range(6))
+        awaiting_pubcomp, awaiting_pubrec = in_flight[:3], in_flight[3:]
+        for message in awaiting_pubcomp:
+            old.acknowledge(message)
+            assert old.packet() == (PUBREL, u16(message.identifier))
+        publishers = [pool.submit(keep_publishing, node) for node in nodes]
+        wait_for_publishers()
+
+        new = stack.enter_context(Consumer(destination, "deep"))
+        # MQTT specifies the order of retransmissions only within each packet type.
+        resent = [new.packet() for _ in in_flight]
+        assert [body for kind, body in resent if kind == PUBREL] == [u16(m.identifier) for m in awaiting_pubcomp]
+        assert [new.message(kind, body) for kind, body in resent if kind != PUBREL] == awaiting_pubrec
+        for message in awaiting_pubrec:
+            new.acknowledge(message)
+            assert new.packet() == (PUBREL, u16(message.identifier))
+        new.send(b"".join(packet(PUBCOMP, u16(message.identifier)) for message in in_flight))
+        wait_for_publishers()
+        stop.set()
+        for publisher in publishers:
+            publisher.result()
+        live = {name: list(range(count)) for name, count in sent.items()}
+        assert new.collect(*nodes) == {"backlog": list(range(6, backlog)), **live}
+    destination.wait_for_log(r"(?=.*paged queue transfer finished)(?=.*client=deep\b).*pages=([2-9]|\d\d)")
 
 
 @two_hosts
