@@ -12,6 +12,7 @@ import pytest
 
 from crowd import Crowd
 from dunlin import Client, until
+from outage import wait_for_merge
 from test_failover_rounds import cluster_with_copies, told, wait_for_copies
 from test_node_status import wait_for_links
 
@@ -121,7 +122,9 @@ def test_a_node_that_starts_first_keeps_messages_for_the_sessions_of_others_that
     with Client(second) as publisher:
         publisher.publish("kept", "alone", 1)
         first.start()
-        wait_for_links(first, second)
+        # If the replica lacks the last batch, both nodes have the session. Until the two are merged, a new message can
+        # overtake the one that only the second node has.
+        wait_for_merge([first, second], offline=1)
         publisher.publish("kept", "together", 1)
     with Client(first, "away", clean=False, expiry=3600) as subscriber:
         assert subscriber.session_present
