@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from dunlin import BINARY, PATIENCE, Node
-from test_replicas import wait_for_backup
+from test_replicas import wait_for_backup, wait_for_replica_writes
 from wire import (
     DISCONNECT,
     PUBACK,
@@ -343,6 +343,7 @@ def write_late(node: Node, partner: Node | None = None) -> None:
     # What is acknowledged now is stored behind all that came before.
     other.publish(Message("last", b"", 1, True))
     if partner:
+        wait_for_replica_writes(node, partner)
         # As in a power loss, neither node may react to the death of the other.
         node.pause()
         partner.kill()

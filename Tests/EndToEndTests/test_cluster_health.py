@@ -80,8 +80,8 @@ def test_a_node_with_an_outdated_key_is_not_ready_until_it_has_the_current_one(c
     second.start()
     until(lambda: counter(first, "undecryptable"), "the survivor sees the mismatch")
     assert is_ready(first)
-    assert findings(second) == {("rejected", second.name)}
     wait_for_rejection(second)
+    assert findings(second) == {("rejected", second.name)}
     keys.change([second], current)
     until(lambda: is_ready(second), "the node has joined")
 

@@ -15,6 +15,7 @@ from dunlin import Client, until
 from outage import wait_for_merge
 from test_failover_rounds import cluster_with_copies, told, wait_for_copies
 from test_node_status import wait_for_links
+from test_replicas import wait_for_replica_writes
 
 # How often it happens to each cluster: more often by hand.
 OUTAGES = int(os.environ.get("DUNLIN_OUTAGES", "1"))
@@ -116,6 +117,7 @@ def test_a_node_that_starts_first_keeps_messages_for_the_sessions_of_others_that
         subscriber.acknowledge(message)
         # Its answer waits for the disks, and so the acknowledgement is stored too.
         subscriber.subscribe("other", 1)
+        wait_for_replica_writes(first, second)
     for node in (first, second):
         node.kill()
     second.start()
@@ -138,6 +140,7 @@ def test_what_was_acknowledged_last_is_not_lost_with_an_old_copy(cluster, tmp_pa
         subscriber.subscribe("kept", 1)
     with Client(first) as publisher:
         publisher.publish("kept", "before", 1)
+        wait_for_replica_writes(first, second)
         with stopped([first, second]):
             shutil.copytree(copies, copies.with_name("old"))
         publisher.publish("kept", "last", 1)

@@ -2,6 +2,7 @@
 
 import random
 
+from test_node_status import wait_for_routes
 from wire import PUBACK, SUBACK, Raw, publish, subscribe
 
 LIMIT = 4 * 1024 * 1024
@@ -20,6 +21,7 @@ def test_the_largest_packet_reaches_another_node_and_is_retained_there(cluster):
                 reader.send(subscribe("devices"))
                 assert reader.packet()[0] == SUBACK
                 if name == "live":
+                    wait_for_routes(first, second)
                     publisher.send(message)
                     assert publisher.packet()[0] == PUBACK
                 is_intact = reader.packet()[1].endswith(payload)

@@ -24,6 +24,17 @@ def wait_for_backup(node, other):
     until(lambda: in_step(node) == [other.name], f"{other.name} has a whole copy of {node.name}")
 
 
+def wait_for_replica_writes(primary, replica):
+    """Waits until the replica's files have the primary's batches. With a slow disk, it confirms them before that."""
+    batch = status(primary)["replicas"]["batch"]
+
+    def is_written():
+        copies = status(replica)["replicas"]["copies"]
+        return any(copy["owner"] == primary.name and copy["batch"] >= batch for copy in copies)
+
+    until(is_written, f"{replica.name} has written batch {batch} of {primary.name}")
+
+
 @pytest.fixture(params=["data", "memory"])
 def pair(request, cluster, tmp_path):
     """Two nodes that are each other's backup, and whether they have data directories."""
