@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pathlib
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Any
 
 from dunlin import Node, unique, until
@@ -128,6 +129,27 @@ def send(node: Node, stream: str, numbers: range, qos: int = 2, size: int = 0, c
                 assert [flow.packet() for _ in batch] == [(PUBCOMP, u16(i)) for i in batch]
 
 
+@dataclass(frozen=True)
+class Merged:
+    """A stream that is published while its subscriber's session has two copies.
+
+    The surviving copy receives the stream directly from some number on, which is at least `direct_from`. The merge adds
+    the earlier numbers later. Each of the two parts is in order.
+    """
+
+    numbers: range
+    direct_from: int
+
+    def __len__(self) -> int:
+        return len(self.numbers)
+
+    def matches(self, received: list[int]) -> bool:
+        return any(
+            [n for n in received if n < split] + [n for n in received if n >= split] == list(self.numbers)
+            for split in range(self.direct_from, self.numbers.stop + 1)
+        )
+
+
 class Consumer(Flow):
     """One connection of a persistent subscriber to everything that `send` publishes."""
 
@@ -171,10 +193,24 @@ class Consumer(Flow):
                 received.setdefault(message.topic.removeprefix("data/"), []).append(int(message.payload))
         return received
 
-    def expect(self, nodes: Sequence[Node], **streams: range) -> None:
-        """Asserts that exactly these numbers arrive, each once and in order within its stream."""
-        received = self.collect(*nodes)
-        assert received == {name: list(numbers) for name, numbers in streams.items()}, f"{streams} != {received}"
+    def expect(self, nodes: Sequence[Node], **streams: range | Merged) -> None:
+        """Asserts that exactly these numbers arrive, each once. A range must arrive in order."""
+        received: dict[str, list[int]] = {}
+
+        def is_complete() -> bool:
+            for name, numbers in self.collect(*nodes).items():
+                received.setdefault(name, []).extend(numbers)
+            return all(len(received.get(name, [])) >= len(stream) for name, stream in streams.items())
+
+        try:
+            # Markers can overtake messages that a failure has delayed, so one round may not be enough.
+            until(is_complete, "all messages arrive")
+        except AssertionError as error:
+            raise AssertionError(f"{streams} != {received}") from error
+        assert received.keys() == streams.keys() and all(
+            stream.matches(received[name]) if isinstance(stream, Merged) else received[name] == list(stream)
+            for name, stream in streams.items()
+        ), f"{streams} != {received}"
 
     def leave(self) -> None:
         self.send(packet(DISCONNECT))
@@ -189,7 +225,7 @@ def create_sessions(node: Node, client_ids: Sequence[str], nodes: Sequence[Node]
     wait_for_routes(*nodes)
 
 
-def expect_queued(node: Node, client_id: str, nodes: Sequence[Node], **streams: range) -> None:
+def expect_queued(node: Node, client_id: str, nodes: Sequence[Node], **streams: range | Merged) -> None:
     """Resumes a session at `node`, checks its messages as `Consumer.expect` does, and disconnects."""
     with Consumer(node, client_id) as consumer:
         consumer.expect(nodes, **streams)

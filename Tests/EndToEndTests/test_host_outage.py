@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from dunlin import PATIENCE, scaled, until
-from outage import Hosts, create_sessions, expect_queued, send, wait_for_merge, wait_for_sessions
+from outage import Hosts, Merged, create_sessions, expect_queued, send, wait_for_merge, wait_for_sessions
 from test_failover_rounds import wait_for_copies
 from test_members import command
 from test_node_backup import backup
@@ -37,12 +37,15 @@ def test_messages_survive_a_restart_of_the_node_that_acknowledged_them(cluster, 
     send(partner, "meter", range(10, 50))
     hosts.restart(partner, how, seed)
     send(partner, "meter", range(50, 90))
+    # A node that hands its adopted sessions to another one keeps remnants, which are merged with them later.
+    has_remnants = (role, how) == ("replica", "sigterm") and len(survivors) > 1
+    expected = Merged(range(90), direct_from=50) if has_remnants else range(90)
     # One client reconnects during the outage, and the other after it.
-    expect_queued(partner, "early", survivors, meter=range(90))
+    expect_queued(partner, "early", survivors, meter=expected)
     hosts.heal()
     primary.start()
     wait_for_merge(nodes, offline=2)
-    expect_queued(partner, "late", nodes, meter=range(90))
+    expect_queued(partner, "late", nodes, meter=expected)
     expect_queued(primary, "early", nodes)
 
 
@@ -75,8 +78,10 @@ def test_sessions_survive_a_drain_of_their_replica_node(cluster, network, tmp_pa
     assert command("drain", "--node", replica.name, folder=replica.control).returncode == 0
     assert replica.process.wait(PATIENCE) == 0
     send(survivors[0], "after", range(10))
+    # The drained node's replica has remnants of the sessions, which are being merged with them.
+    after = Merged(range(10), direct_from=0)
     for number, client in enumerate(clients):
-        expect_queued(survivors[number % 2], client, survivors, before=range(10), after=range(10))
+        expect_queued(survivors[number % 2], client, survivors, before=range(10), after=after)
 
 
 @pytest.mark.parametrize("network", [2], indirect=True)

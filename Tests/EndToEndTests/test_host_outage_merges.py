@@ -5,7 +5,7 @@ import signal
 import pytest
 
 from dunlin import until
-from outage import Consumer, Hosts, create_sessions, expect_queued, send, wait_for_merge, wait_for_sessions
+from outage import Consumer, Hosts, Merged, create_sessions, expect_queued, send, wait_for_merge, wait_for_sessions
 from test_members import wait_for_state
 from test_node_status import wait_for_routes
 from test_replicas import in_step
@@ -34,7 +34,8 @@ def test_a_client_connected_behind_a_partition_gets_every_qos_2_message_once(clu
         hosts.heal()
         send(other, "remote", range(60, 80))
         wait_for_merge(nodes, offline=0)
-        consumer.expect(nodes, remote=range(20, 80))
+        # The link's backlog preserves the order. A restart discards it, which leaves only the adopted session's queue.
+        consumer.expect(nodes, remote=Merged(range(20, 80), direct_from=60) if restart else range(20, 80))
 
 
 @pytest.mark.full
