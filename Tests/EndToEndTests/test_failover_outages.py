@@ -124,13 +124,16 @@ def test_a_node_that_starts_first_keeps_messages_for_the_sessions_of_others_that
     with Client(second) as publisher:
         publisher.publish("kept", "alone", 1)
         first.start()
-        # If the replica lacks the last batch, both nodes have the session. Until the two are merged, a new message can
-        # overtake the one that only the second node has.
-        wait_for_merge([first, second], offline=1)
+        wait_for_links(first, second)
         publisher.publish("kept", "together", 1)
     with Client(first, "away", clean=False, expiry=3600) as subscriber:
         assert subscriber.session_present
-        assert subscriber.payloads(2) == ["alone", "together"]
+        # If the replica lacks the last batch, both nodes have the session. Until the two are merged, a new message can
+        # overtake the one that only the second node has.
+        assert sorted(subscriber.payloads(2)) == ["alone", "together"]
+        wait_for_merge([first, second], offline=0)
+        subscriber.publish("kept", "end", 1)
+        assert subscriber.payloads(1) == ["end"]
 
 
 def test_what_was_acknowledged_last_is_not_lost_with_an_old_copy(cluster, tmp_path):
