@@ -41,7 +41,7 @@ struct SessionMigration {
 
     /// Keeps a session offline for its remaining lifetime, after a migration or a failed attempt at one.
     func keepAway(_ session: Session) {
-        if session.state.provisional != nil { session.state.epoch = ProvisionalSession.epoch }
+        if let provisional = session.state.provisional { session.state.epoch = provisional.sessionEpoch }
         guard let absence = session.state.absence.take() else { return self.shard.onDisconnected(session, will: nil) }
         let postponedSeconds: UInt64 = session.state.postponedEndSeconds
         guard session.state.expirySeconds > 0 || postponedSeconds > 0 else {

@@ -6,15 +6,17 @@ import NIOCore
 /// and postpones its will.
 final class ProvisionalSession: Sendable {
     static let settingPrefix: String = "provisional/"
-    /// Lower than the epoch of any other session.
-    static let epoch: UInt64 = 1
+    /// Lower than the epoch of any session that is not provisional.
+    static let epoch: UInt64 = 2
+    /// Lower still, because a remnant lacks the will, the QoS 2 state and the older messages of its session.
+    static let remnantEpoch: UInt64 = 1
 
     let original: SessionHome
     let willPostponedSeconds: UInt32
     let expiryPostponedSeconds: UInt32
     /// How many queued messages came from the replica, and the packet identifier of the last of them.
     let inherited: (count: UInt16, lastPacketID: UInt16)
-    /// It is the stored form of a `Remnant`. Loading turns it into an ordinary provisional session.
+    /// It is the stored form of a `Remnant`. Loading clears the flag, but does not change `sessionEpoch`.
     let isRemnant: Bool
 
     init(
@@ -29,6 +31,12 @@ final class ProvisionalSession: Sendable {
         self.expiryPostponedSeconds = expiryPostponedSeconds
         self.inherited = inherited
         self.isRemnant = isRemnant
+    }
+
+    /// The epoch of the marked session. Only a remnant postpones its expiry without postponing a will, which
+    /// identifies it even after it has been loaded or migrated.
+    var sessionEpoch: UInt64 {
+        self.willPostponedSeconds == 0 && self.expiryPostponedSeconds > 0 ? Self.remnantEpoch : Self.epoch
     }
 
     /// Notes the queue that the replica had.
@@ -106,6 +114,12 @@ final class ProvisionalSession: Sendable {
 }
 
 extension SessionState {
+    /// Whether this copy is provisional, and the other knows better which exchanges with the client are unfinished.
+    func yields(to other: SessionState) -> Bool {
+        guard let own = self.provisional else { return false }
+        return own.sessionEpoch < (other.provisional?.sessionEpoch ?? UInt64.max)
+    }
+
     /// How long a provisional session goes on queueing messages after it has expired, in case the original is still in
     /// use. No client can resume it during that time.
     fileprivate var retentionSeconds: UInt64 {
@@ -130,5 +144,7 @@ extension Session {
 }
 
 extension HeldSession {
-    package var isProvisional: Bool { self.epoch == ProvisionalSession.epoch }
+    package var isProvisional: Bool {
+        self.epoch == ProvisionalSession.epoch || self.epoch == ProvisionalSession.remnantEpoch
+    }
 }

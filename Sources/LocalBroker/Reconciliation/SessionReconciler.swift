@@ -125,15 +125,14 @@ final class SessionReconciler {
 
     /// Whether `prefer` can exchange the queues, once that of the provisional session has been read into memory.
     func mayReplaceQueue(of session: Session, with original: SessionState) -> Bool {
-        session.phase == .arriving && session.state.provisional != nil && original.provisional == nil
-            && original.shares.isEmpty
+        session.phase == .arriving && session.state.yields(to: original) && original.shares.isEmpty
             && session.state.log.byteCount <= self.shard.shared.configuration.queueMemoryBytes
     }
 
     /// A client has connected to a provisional session, and the original has arrived from another node. The original
     /// knows which exchanges with the client are unfinished.
     func prefer(_ original: inout SessionState, over session: Session) {
-        guard session.state.provisional != nil, original.provisional == nil else { return }
+        guard session.state.yields(to: original) else { return }
         for packetID in session.state.received.all { self.shard.forgetReceipt(packetID, of: session) }
         session.state.received = original.received
         session.state.unconfirmed = original.unconfirmed

@@ -310,7 +310,7 @@ extension BrokerStorage {
                     expiryPostponedSeconds: Self.mergeSecondsMax
                 )
             }
-            if session.state.provisional != nil { session.state.epoch = ProvisionalSession.epoch }
+            if let provisional = session.state.provisional { session.state.epoch = provisional.sessionEpoch }
             guard session.endsAt.map({ $0 > nowMilliseconds }) ?? true else {
                 self.submit(.delete(value.key))
                 // The will of a session that is not kept stays stored until it is published.

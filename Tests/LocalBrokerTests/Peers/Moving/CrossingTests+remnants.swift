@@ -14,6 +14,28 @@ extension CrossingTests {
         #expect(read?.isRemnant == isRemnant)
     }
 
+    @Test("a remnant yields to an adopted session, even after loading and migration", arguments: [false, true])
+    func remnantYields(isPostponed: Bool) {
+        let home = SessionHome(node: 1, number: 2)
+        let mark = ProvisionalSession(original: home, expiryPostponedSeconds: 3_600, isRemnant: true)
+        var buffer = ByteBuffer()
+        mark.inheriting(OutboundLog()).encode(into: &buffer)
+        var remnant = SessionState()
+        remnant.provisional = ProvisionalSession.decode(&buffer)
+        let delay: UInt32 = isPostponed ? 300 : 0
+        var other = SessionState()
+        other.provisional = ProvisionalSession(
+            original: home,
+            willPostponedSeconds: delay,
+            expiryPostponedSeconds: delay
+        )
+        let verdicts: [Bool] = [
+            remnant.yields(to: other), other.yields(to: SessionState()),
+            other.yields(to: remnant), other.yields(to: other),
+        ]
+        #expect(verdicts == [true, true, false, false])
+    }
+
     @Test("the unconfirmed messages of a remnant survive a restart", arguments: [false, true])
     func remnantAfterRestart(hasReturned: Bool) async throws {
         let storage = MemoryStorage()
@@ -42,6 +64,9 @@ extension CrossingTests {
             if hasReturned { try await broker.connect("s", keeps: true).disconnect() }
         }
         try await TestBroker.run(configuration) { broker async throws in
+            let held: [HeldSession] = try await broker.broker.heldSessions().get()
+            let losesToAdopted: Bool = held.contains { $0.isProvisional && $0.epoch < ProvisionalSession.epoch }
+            #expect(losesToAdopted != hasReturned)
             let (client, _) = try await broker.connected(.test("s", keeps: true))
             for payload in ["2", "3"] { try await client.expectMessage("t", payload) }
             try await client.expectNothing()
