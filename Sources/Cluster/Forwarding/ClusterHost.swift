@@ -147,6 +147,8 @@ final class ClusterHost: LinkHost {
 
     // MARK: Time
 
+    var coalescesAcknowledgements: Bool { self.broker.adaptsToLoad }
+
     var clocks: LinkClocks {
         LinkClocks(steady: self.broker.nowMilliseconds, wall: self.broker.wallMilliseconds)
     }

@@ -89,6 +89,8 @@ public struct BrokerConfiguration: Sendable {
     /// How long messages wait for others before they are written, up to 2000; their acknowledgements wait with them. What is
     /// delivered meanwhile is never written, which spares flash memory.
     public var writeDelayMilliseconds = 0
+    /// Whether the timing of storage writes follows the load and the round trips of subscribers. If not, it is fixed.
+    package var adaptsToLoad: Bool = true
     /// Whether status and `$SYS` have the storage's figures. Not where it is in memory and only feeds copies at other
     /// nodes: then nothing outlives the process.
     package var showsStorage = true

@@ -26,6 +26,8 @@ extension Broker {
     /// The wall clock, in milliseconds since the Unix epoch; safe on any loop.
     package var wallMilliseconds: UInt64 { self.shared.wallClock() }
 
+    package var adaptsToLoad: Bool { self.shared.configuration.adaptsToLoad }
+
     /// Retained messages; safe on any loop.
     package var retained: RetainedStore { self.shared.retained }
 
@@ -98,9 +100,9 @@ extension Broker {
     /// - Parameters:
     ///   - records: message records, each preceded by its length as a variable byte integer. Reading stops at the first
     ///     that is malformed.
-    ///   - position: how far the peer has been followed with them. It is stored in one step with those messages that
-    ///     must be, so that a restarted broker does not take them again.
-    ///   - stored: called later if some of QoS 1 or 2 are still to be stored, when they are.
+    ///   - position: how far the peer has been followed with them. It is stored in one step with QoS 2 messages, so
+    ///     that a restarted broker does not take them again. With QoS 1 it may be stored later, but never earlier.
+    ///   - stored: called later if some of QoS 1 or 2 are still to be stored, when they are stored or delivered.
     /// - Returns: how many were read, and whether all that must be stored is.
     package func publishFromPeer(
         _ peer: PeerSlot,
@@ -181,7 +183,9 @@ extension Shard {
             self.delivery.placesWithoutNodeAtHand = []
         }
         var areStored = true
+        var isExact: Bool = false
         let count = MessageRecord.forEach(in: records) { message in
+            if message.qos == .exactlyOnce { isExact = true }
             if message.id.isWill, !self.wills.admit(message.id, isOwn: false) {
                 guard message.retain, message.stamp != 0, message.groups.isEmpty else { return }
                 // Timestamps alone order retained messages, so that all stores converge.
@@ -196,10 +200,7 @@ extension Shard {
                 : self.delivery.publish(message, from: nil, publisher: nil, scope: .clients).awaits
             if awaits.storage, message.qos != .atMostOnce { areStored = false }
         }
-        if !areStored {
-            if let position { self.store(.put(.setting(position.setting))) }
-            self.whenStored(stored)
-        }
+        if !areStored { self.whenPeerMayForget(through: position, isExact: isExact, stored) }
         return (count, areStored)
     }
 }

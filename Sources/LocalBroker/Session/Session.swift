@@ -147,6 +147,8 @@ struct SessionState: Sendable {
     var expirySeconds: UInt32 = 0
     /// The number under which it is stored; 0 if it is not.
     var storedNumber: UInt64 = 0
+    /// The number of its last message whose storing was deferred.
+    var lastDeferred: UInt64 = 0
     /// Nil unless the session's node has died.
     var former: FormerNode?
     /// The session may lack messages that peers have sent to this node before: it was not here then, or had not subscribed
@@ -184,8 +186,8 @@ final class Session {
     /// False once it is known that no retained messages are waiting to be sent. Live messages check only this flag. It
     /// needs no exclusivity check, because every access is a single load or store.
     @exclusivity(unchecked) var mayBeReplaying: Bool = true
-    /// The client's connection; nil while it is away.
-    var connection: Connection?
+    /// The client's connection; nil while it is away. Every access is a single load or store.
+    @exclusivity(unchecked) var connection: Connection?
     /// The last publish that reached this session, and the index of its receiver: joins overlapping subscriptions.
     var lastPublish: UInt64 = 0
     var lastReceiver = 0
@@ -195,6 +197,8 @@ final class Session {
     /// The position of its newest entry in the shard's `RecentAcknowledgements`, or 0. Every access is a single load or
     /// store.
     @exclusivity(unchecked) var lastAcknowledgement: UInt64 = 0
+    /// Needs no exclusivity check, because its methods touch nothing else.
+    @exclusivity(unchecked) var roundTrip: RoundTripEstimate = RoundTripEstimate()
     @exclusivity(unchecked) var state = SessionState()
 
     // All else.

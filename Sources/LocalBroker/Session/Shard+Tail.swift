@@ -61,7 +61,7 @@ extension Shard {
             subscriptionIdentifier: subscriptionIdentifier
         )
         session.state.log.appendToTail(&entry, storedAs: number)
-        self.store(.enqueue(Stored.Delivery(entry, session), record: record))
+        self.storeUndeferred(Stored.Delivery(entry, session), record: record, of: session)
     }
 
     /// Reads the next messages of the tail if there is room for them.

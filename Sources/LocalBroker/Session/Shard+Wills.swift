@@ -40,6 +40,9 @@ extension Shard {
                 _ = self.delivery.publish(dated, from: nil, publisher: session, scope: .everyone)
             }
         }
+        // A promise ties the deliveries on other shards to this submission. Otherwise the will's deletion could be stored
+        // before them, and a crash would lose it.
+        if self.journal.awaitedShards != 0, self.shared.storage != nil { _ = self.awaitStorage() }
     }
 
     /// - Parameter dueAt: by the broker's clock; 0 while the client is connected.

@@ -45,7 +45,7 @@ final class Shard {
     @exclusivity(unchecked) var recentAcknowledgements: RecentAcknowledgements = RecentAcknowledgements()
     var migration: SessionMigration { SessionMigration(shard: self) }
     /// Changes still to be stored.
-    @exclusivity(unchecked) var journal = ShardJournal()
+    @exclusivity(unchecked) var journal: ShardJournal
     /// Wills to publish as soon as the broker serves clients.
     var leftWills: [Stored.Will] = []
     /// How many wills have been published here.
@@ -75,10 +75,10 @@ final class Shard {
     private var dirtyOutlets: [PeerOutlet] = []
     @exclusivity(unchecked) private var spareBuffers: [ByteBuffer] = []
     private var inbox: [ShardMessage] = []
-    private var isTickScheduled = false
+    @exclusivity(unchecked) private var isTickScheduled = false
     /// More was collected while the tick's end was running.
-    private var isTickWanted = false
-    private var isInTable = false
+    @exclusivity(unchecked) private var isTickWanted = false
+    @exclusivity(unchecked) private var isInTable = false
     private var tickEnd: @Sendable () -> Void = {}
     private let readBuffers: NIOLoopBoundBox<ReadBufferPool>
     private let encryptedReadBuffers: NIOLoopBoundBox<ReadBufferPool>
@@ -108,6 +108,7 @@ final class Shard {
         self.shared = shared
         self.logger = shared.configuration.logger
         self.limits = ShardLimits(shared.configuration)
+        self.journal = ShardJournal(isAdaptive: shared.configuration.adaptsToLoad)
         self.reader = shared.routes.reader(index)
         self.clockWatch = ClockWatch(
             wallMilliseconds: shared.wallClock(),

@@ -30,6 +30,8 @@ struct DeferredDeliveries<Waiter> {
     /// After so many acknowledgements in time the timer is set later: it would wake the loop for nothing every few messages.
     static var steadyCount: Int { 256 }
     static var timerSlack: TimeAmount { .milliseconds(2) }
+    /// The same with an allowance. The timer is then set for `delayMax`, and other ticks notice what is late before.
+    static var adaptiveSteadyCount: Int { 16 }
     static var bytesMax: Int { 4 << 20 }
     /// The receivers of one message are searched one by one.
     static var receiversMax: Int { 16 }
@@ -48,12 +50,19 @@ struct DeferredDeliveries<Waiter> {
     /// How many were acknowledged in time since some were late.
     private var inTime = 0
     private var pausedUntil = NIODeadline.distantPast
-    private var delay = Self.delayMin
+    /// Zero with an allowance, as slow clients are then excluded individually.
+    private var pause: TimeAmount = .zero
 
     var isEmpty: Bool { self.items.isEmpty && self.ticks.isEmpty }
 
     /// When to call `takeLate` if no tick does so before.
     var timerDue: NIODeadline? { self.ticks.first?.timerDue }
+
+    /// False if no delivery of this message is deferred.
+    func mayHold(_ message: UInt64) -> Bool {
+        self.head < self.items.count && self.items[self.head].delivery.message <= message
+            && message <= self.items[self.items.count - 1].delivery.message
+    }
 
     /// - Parameter write: appends the message's record.
     /// - Returns: false if it must be stored at once.
@@ -94,13 +103,22 @@ struct DeferredDeliveries<Waiter> {
         return false
     }
 
-    /// - Parameter waiter: waits for all deliveries so far.
-    mutating func endTick(_ waiter: Waiter?, now: NIODeadline) {
+    /// - Parameters:
+    ///   - waiter: waits for all deliveries so far.
+    ///   - allowance: replaces `delayMin` if the clients' round trips are known.
+    mutating func endTick(_ waiter: Waiter?, allowance: TimeAmount? = nil, now: NIODeadline) {
         let end = self.removed + self.items.count
         guard waiter != nil || end > self.ticks.last?.end ?? self.removed + self.head else { return }
-        self.delay = min(Self.delayMin + Self.delayOfEach * (self.items.count - self.head), Self.delayMax)
-        let timerDelay = self.inTime < Self.steadyCount ? self.delay : min(self.delay + Self.timerSlack, Self.delayMax)
-        self.ticks.append(Tick(end: end, due: now + self.delay, timerDue: now + timerDelay, waiter: waiter))
+        let base: TimeAmount = allowance ?? Self.delayMin
+        let delay: TimeAmount = min(base + Self.delayOfEach * (self.items.count - self.head), Self.delayMax)
+        let timerDelay: TimeAmount
+        if allowance == nil {
+            self.pause = delay * Self.pauseFactor
+            timerDelay = self.inTime < Self.steadyCount ? delay : min(delay + Self.timerSlack, Self.delayMax)
+        } else {
+            timerDelay = self.inTime < Self.adaptiveSteadyCount ? delay : Self.delayMax
+        }
+        self.ticks.append(Tick(end: end, due: now + delay, timerDue: now + timerDelay, waiter: waiter))
     }
 
     /// The next one whose deliveries are all over.
@@ -123,7 +141,7 @@ struct DeferredDeliveries<Waiter> {
             if let waiter = tick.waiter { waiters.append(waiter) }
         }
         guard entries.count > before else { return }
-        if entries.count - before > self.inTime { self.pausedUntil = now + self.delay * Self.pauseFactor }
+        if entries.count - before > self.inTime { self.pausedUntil = now + self.pause }
         self.inTime = 0
     }
 

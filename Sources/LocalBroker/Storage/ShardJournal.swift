@@ -18,6 +18,14 @@ final class StoragePromise {
     fileprivate var connections: [Connection] = []
     /// Called after each attempt to store.
     var afterwards: [() -> Void] = []
+    /// How many of `afterwards` only acknowledge messages to peers, and so allow deferral.
+    fileprivate var peerWaits: Int = 0
+    /// Link positions that must not be stored while this promise is deferred.
+    fileprivate var positions: [PeerPosition] = []
+    /// If it is deferred: the ticket that it needs besides `ShardJournal.barrier`, and the outcome for those of its
+    /// tick's deliveries that were submitted at once.
+    fileprivate var barrier: UInt64 = 0
+    fileprivate var submittedPart: StoragePromise?
 }
 
 @available(*, unavailable)
@@ -32,6 +40,15 @@ struct ShardJournal {
     /// Groups that tie this submission to those of other shards: all are stored together or not at all.
     fileprivate var groups: [StorageGroup] = []
     fileprivate var deferred = DeferredDeliveries<StoragePromise>()
+    fileprivate var policy: DeferralPolicy
+    fileprivate var urgency: WriteUrgency = .lazy
+    /// This tick has deliveries that overtake the deferred ones.
+    fileprivate var hasUndeferred: Bool = false
+    /// The last ticket that every deferred promise must wait for.
+    fileprivate var barrier: UInt64 = 0
+    /// Link positions, one for each peer, up to which every delivery is finished or submitted. They cause no write of
+    /// their own: a peer does not resend what was acknowledged, and a restarted node lets it resume further on.
+    private var positions: [PeerPosition] = []
     /// Promises of earlier ticks whose deliveries are not deferred any more.
     fileprivate var earlierPromises: [StoragePromise] = []
     /// This tick has a change that must be stored at once, and in order with all others.
@@ -56,19 +73,26 @@ struct ShardJournal {
     /// Sessions whose histories have changed since the last submission.
     var dirtyHistories: [Session] = []
 
+    init(isAdaptive: Bool) {
+        self.policy = DeferralPolicy(isAdaptive: isAdaptive)
+    }
+
     fileprivate var isEmpty: Bool {
         self.entries.isEmpty && self.promise == nil && self.groups.isEmpty && self.reads.isEmpty
             && self.earlierPromises.isEmpty
     }
 
-    /// Whether nothing waits for this tick but answers to clients.
-    fileprivate var mayDefer: Bool {
-        self.groups.isEmpty && self.reads.isEmpty && self.promise?.afterwards.isEmpty != false
+    /// Whether nothing waits for this tick but acknowledgements to clients and peers.
+    private var hasOnlyAcknowledgements: Bool {
+        self.reads.isEmpty && self.promise?.afterwards.count == self.promise?.peerWaits
     }
+
+    fileprivate var mayDefer: Bool { self.groups.isEmpty && self.hasOnlyAcknowledgements }
 
     /// Adds changes that may overtake deferred deliveries. A tick must have begun.
     mutating func appendUnordered(_ changes: [JournalEntry]) {
         self.entries += changes
+        if !changes.isEmpty { self.urgency = .immediate }
     }
 
     fileprivate mutating func stopDeferring() {
@@ -77,7 +101,66 @@ struct ShardJournal {
     }
 
     fileprivate mutating func takeLate(now: NIODeadline) {
+        let count: Int = self.entries.count
         self.deferred.takeLate(now: now, &self.entries, &self.earlierPromises)
+        guard self.entries.count > count, self.policy.isAdaptive else { return }
+        self.urgency = .immediate
+        self.isUnconfirmed = true
+    }
+
+    /// Takes the tick's promise in order to defer it. Deliveries that are not deferred get their own ticket, so that
+    /// they are written in the meantime.
+    fileprivate mutating func takePromiseToDefer() -> StoragePromise? {
+        guard let promise = self.promise.take() else { return nil }
+        if self.hasUndeferred {
+            self.promise = StoragePromise()
+            promise.submittedPart = self.promise
+            promise.barrier = self.lastNumber + 1
+        } else if promise.peerWaits > 0 {
+            // A link acknowledgement also covers all earlier messages.
+            promise.barrier = self.lastNumber
+        }
+        return promise
+    }
+
+    /// The promise is not deferred any more. Must be called in the order of the ticks.
+    fileprivate mutating func releasePositions(of promise: StoragePromise) {
+        for position in promise.positions {
+            if let index = self.positions.firstIndex(where: { $0.name == position.name }) {
+                self.positions[index] = position
+            } else {
+                self.positions.append(position)
+            }
+        }
+    }
+
+    fileprivate mutating func appendPositions() {
+        while let position = self.positions.popLast() { self.entries.append(.put(.setting(position.setting))) }
+    }
+
+    fileprivate mutating func takeSubmission(shard: Int) -> StorageSubmission {
+        var urgency: WriteUrgency = self.policy.isAdaptive && self.hasOnlyAcknowledgements ? self.urgency : .immediate
+        if self.isUrgent || !self.groups.isEmpty { self.isUnconfirmed = true }
+        let isBarrier: Bool = self.isUnconfirmed || !self.policy.isAdaptive
+        var promises: [StoragePromise] = exchange(&self.earlierPromises, with: [])
+        if let promise = self.promise.take() { promises.append(promise) }
+        for promise in promises { self.releasePositions(of: promise) }
+        if !self.entries.isEmpty || !self.groups.isEmpty || urgency == .immediate { self.appendPositions() }
+        if !promises.isEmpty || !self.groups.isEmpty || self.isUrgent || self.hasUndeferred {
+            urgency = max(urgency, .batched)
+        }
+        var submission: StorageSubmission = StorageSubmission(entries: exchange(&self.entries, with: []))
+        submission.reads = exchange(&self.reads, with: [])
+        submission.groups = exchange(&self.groups, with: [])
+        submission.urgency = urgency
+        self.entries.reserveCapacity(submission.entries.count)
+        guard !promises.isEmpty else { return submission }
+        self.isUnconfirmed = false
+        self.lastNumber += 1
+        if isBarrier { self.barrier = self.lastNumber }
+        self.open[self.lastNumber] = promises
+        submission.tickets = [StorageWriter.Ticket(shard: shard, number: self.lastNumber)]
+        return submission
     }
 }
 
@@ -85,6 +168,7 @@ extension Shard {
     /// Adds a change to store. Only with a storage.
     func store(_ entry: JournalEntry) {
         if !self.journal.isUrgent { self.journal.stopDeferring() }
+        self.journal.urgency = .immediate
         self.journal.entries.append(entry)
         self.beginTick()
     }
@@ -122,49 +206,45 @@ extension Shard {
         guard self.delivery.fanOuts.isEmpty, self.journal.arriving.isEmpty else { return }
         while let session = self.journal.dirtyHistories.popLast() { self.reconciler.histories.store(session) }
         if self.journal.awaitedShards != 0 { self.delivery.postOutboxes() }
+        if self.now >= self.journal.policy.nextUpdate {
+            let count: UInt64 = self.journal.messageCount
+            self.journal.policy.update(count: count, now: self.now)
+        }
         if !self.journal.deferred.isEmpty { self.endDeferringTick() }
-        defer { self.journal.isUrgent = false }
+        if self.isStopping { self.journal.appendPositions() }
+        defer {
+            self.journal.isUrgent = false
+            self.journal.hasUndeferred = false
+            self.journal.urgency = .lazy
+        }
         guard !self.journal.isEmpty else { return }
         guard let storage = self.shared.storage else {
             preconditionFailure("without a storage nothing is to be stored")
         }
-        var submission = StorageSubmission(
-            entries: self.journal.entries,
-            reads: self.journal.reads,
-            groups: self.journal.groups
-        )
-        var promises = exchange(&self.journal.earlierPromises, with: [])
-        if let promise = self.journal.promise.take() { promises.append(promise) }
-        if self.journal.isUrgent || !self.journal.groups.isEmpty { self.journal.isUnconfirmed = true }
-        if !promises.isEmpty {
-            self.journal.isUnconfirmed = false
-            self.journal.lastNumber += 1
-            self.journal.open[self.journal.lastNumber] = promises
-            submission.tickets = [StorageWriter.Ticket(shard: self.index, number: self.journal.lastNumber)]
-        }
-        storage.submit(submission, from: self.index)
-        self.journal.entries.removeAll(keepingCapacity: true)
-        self.journal.reads = []
-        self.journal.groups = []
+        storage.submit(self.journal.takeSubmission(shard: self.index), from: self.index)
     }
 
     /// Sends the answers whose messages have all been acknowledged before they were stored.
     func answerDelivered() {
         guard !self.journal.deferred.isEmpty else { return }
         while let promise = self.journal.deferred.takeSatisfied() {
-            // It also promises all that was submitted before.
+            // It also promises the ordered changes that were submitted before.
             if self.journal.isUnconfirmed || !self.journal.earlierPromises.isEmpty {
                 self.journal.earlierPromises.append(promise)
-            } else if self.journal.open[self.journal.lastNumber]?.append(promise) == nil {
-                self.fulfill(promise, isStored: true)
+                continue
             }
+            self.journal.releasePositions(of: promise)
+            let barrier: UInt64 = max(promise.barrier, self.journal.barrier)
+            if self.journal.open[barrier]?.append(promise) == nil { self.fulfill(promise, isStored: true) }
         }
     }
 
     private func endDeferringTick() {
         guard self.journal.mayDefer, !self.isStopping else { return self.journal.stopDeferring() }
+        let promise: StoragePromise? = self.journal.takePromiseToDefer()
+        let allowance: TimeAmount? = self.journal.policy.allowance
         // The messages have only just been written to their clients, however long the tick was.
-        self.journal.deferred.endTick(self.journal.promise.take(), now: self.eventLoop.now)
+        self.journal.deferred.endTick(promise, allowance: allowance, now: self.eventLoop.now)
         self.journal.takeLate(now: self.now)
         guard !self.journal.isTimerArmed, let due = self.journal.deferred.timerDue else { return }
         self.journal.isTimerArmed = true
@@ -194,6 +274,7 @@ extension Shard {
         guard session.state.storedNumber != 0 else { return }
         self.reconciler.histories.onHandOver(of: session)
         guard target != self.index else { return }
+        self.journal.urgency = .immediate
         let group = self.addGroup(parts: 2)
         self.shared.mailboxes[target].post(.command { $0.join(group) })
         self.beginTick()
@@ -204,6 +285,7 @@ extension Shard {
     func leaveArrived(_ session: Session, to target: Int) -> StorageGroup? {
         guard self.journal.arriving.remove(session.slot) != nil else { return nil }
         self.beginTick()
+        self.journal.urgency = .immediate
         return target == self.index ? nil : self.addGroup(parts: 2)
     }
 
@@ -246,7 +328,8 @@ extension Shard {
     }
 
     private func fulfill(_ promise: StoragePromise, isStored: Bool) {
-        promise.outcome = isStored ? .stored : .failed
+        let hasFailedPart: Bool = promise.submittedPart.take()?.outcome == .failed
+        promise.outcome = isStored && !hasFailedPart ? .stored : .failed
         let afterwards = exchange(&promise.afterwards, with: [])
         for connection in exchange(&promise.connections, with: []) { connection.releaseAnswers() }
         for body in afterwards { body() }
@@ -270,21 +353,61 @@ extension Shard {
         guard let entry = session.state.log.last else { return }
         let delivery = Stored.Delivery(entry, session)
         // A share group's message may end here and begin at another member, which must be stored as one step.
-        if entry.qos == .atLeastOnce, entry.share == 0, session.connection != nil, !self.journal.isUrgent,
-            self.journal.deferred.add(
-                delivery,
-                now: self.now,
-                { MessageRecord.append(message, qos: message.qos, to: &$0) }
-            )
-        {
-            return self.beginTick()
+        if entry.qos == .atLeastOnce, entry.share == 0, session.connection != nil {
+            if self.now >= session.roundTrip.nextSample { self.beginSample(of: entry.message, session) }
+            if session.roundTrip.value <= self.journal.policy.limit, !self.journal.isUrgent,
+                self.journal.deferred.add(
+                    delivery,
+                    now: self.now,
+                    { MessageRecord.append(message, qos: message.qos, to: &$0) }
+                )
+            {
+                session.state.lastDeferred = entry.message
+                return self.beginTick()
+            }
         }
-        self.store(.enqueue(delivery, record: self.delivery.storedRecord(of: message)))
+        self.storeUndeferred(delivery, record: self.delivery.storedRecord(of: message), of: session)
         if entry.qos == .exactlyOnce { self.sendWhenStored(session, entry.message) }
     }
 
+    /// Stores a new delivery. At QoS 1, those of other sessions stay deferred.
+    func storeUndeferred(_ delivery: Stored.Delivery, record: [UInt8], of session: Session) {
+        guard self.journal.policy.isAdaptive, delivery.qos == QoS.atLeastOnce.rawValue else {
+            return self.store(.enqueue(delivery, record: record))
+        }
+        // After a crash, a session must not have a message without those before it.
+        if self.journal.deferred.mayHold(session.state.lastDeferred) { self.journal.stopDeferring() }
+        // The commit window would hide whether publishers are faster without deferral.
+        if self.journal.policy.isSuspended { self.journal.urgency = .immediate }
+        self.journal.hasUndeferred = true
+        self.journal.entries.append(.enqueue(delivery, record: record))
+        self.beginTick()
+    }
+
+    @inline(never)
+    private func beginSample(of message: UInt64, _ session: Session) {
+        session.roundTrip.beginSample(of: message, now: self.now)
+        self.journal.policy.note(roundTrip: session.roundTrip.value)
+    }
+
+    @inline(never)
+    private func endSample(of session: Session) {
+        session.roundTrip.endSample(now: self.now)
+        self.journal.policy.note(roundTrip: session.roundTrip.value)
+    }
+
+    /// Calls `body` when a peer may forget the messages that it has sent so far: each is stored or acknowledged.
+    ///
+    /// - Parameter isExact: some are QoS 2, so the position must be stored in one step with them.
+    func whenPeerMayForget(through position: PeerPosition?, isExact: Bool, _ body: @escaping () -> Void) {
+        let promise: StoragePromise = self.awaitStorage()
+        if let position { promise.positions.append(position) }
+        if isExact || !self.journal.policy.isAdaptive { self.journal.stopDeferring() } else { promise.peerWaits += 1 }
+        self.whenComplete(promise, body)
+    }
+
     /// A QoS 2 message is sent only when it is stored.
-    private func sendWhenStored(_ session: Session, _ number: UInt64) {
+    func sendWhenStored(_ session: Session, _ number: UInt64) {
         self.whenStored {
             session.state.log.storedThrough = max(session.state.log.storedThrough, number)
             session.connection?.pump()
@@ -302,47 +425,6 @@ extension Shard {
             guard promise.outcome == .stored else { return self.whenStored(body) }
             body()
         }
-    }
-
-    /// Stores messages that came for a session while it was on its way here. They are sent when that is done.
-    func storeEarly(_ session: Session) {
-        guard session.state.storedNumber != 0 else { return }
-        self.reconciler.histories.update(session)
-        if session.isUnstored { self.storeMoved(session) }
-        var log = session.state.log
-        session.state.log = OutboundLog()
-        log.numberUnstored {
-            self.nextMessage(behind: $0)
-        } _: { entry, record in
-            self.store(.enqueue(Stored.Delivery(entry, session), record: [UInt8](record)))
-        }
-        session.state.log = log
-        let last = session.state.log.lastMessage
-        if last > session.state.log.storedThrough { self.sendWhenStored(session, last) }
-    }
-
-    /// Stores what a session from another node brought with it, except waiting messages.
-    private func storeMoved(_ session: Session) {
-        session.isUnstored = false
-        var owed: [FilterKey: RetainedCursor] = [:]
-        for index in session.state.retained.indices {
-            session.state.retained[index].isStored = session.state.storedNumber != 0
-            owed[FilterKey(session.state.retained[index].filter)] = session.state.retained[index].cursor
-        }
-        for (filter, held) in session.state.subscriptions {
-            self.storeSubscription(filter.bytes, held, of: session, retainedFrom: owed[filter])
-        }
-        for packetID in session.state.received.all { self.storeReceipt(packetID, of: session) }
-        // Its old owner has waited for the peers. Without this, its messages would be published again if this node died.
-        self.storeConfirmation(of: session)
-        var log = session.state.log
-        session.state.log = OutboundLog()
-        log.numberMoved {
-            self.nextMessage(behind: $0)
-        } _: { entry, record in
-            self.store(.enqueue(Stored.Delivery(entry, session), record: [UInt8](record)))
-        }
-        session.state.log = log
     }
 
     /// Calls `done` when everything of a session is stored.
@@ -366,6 +448,8 @@ extension Shard {
             }
         }
         session.state.log.forgetChanges()
+        // These may be QoS 0 or 2, or dropped messages, which should not come back.
+        self.journal.urgency = max(self.journal.urgency, .batched)
     }
 
     /// A stored message is delivered or dropped.
@@ -377,6 +461,7 @@ extension Shard {
             self.journal.entries.append(.delete(.delivery(session: number, message: message)))
         }
         self.beginTick()
+        if message == session.roundTrip.sampledMessage { self.endSample(of: session) }
     }
 
     /// - Returns: false if the session is not stored.
@@ -392,22 +477,5 @@ extension Shard {
         guard session.state.storedNumber != 0 else { return }
         if session.state.received.count == 0 { self.forgetConfirmation(of: session) }
         self.store(.delete(.receipt(session: session.state.storedNumber, packetID: packetID)))
-    }
-}
-
-extension Stored.Delivery {
-    init(_ entry: OutboundLog.Entry, _ session: Session) {
-        self.init(
-            session: session.state.storedNumber,
-            message: entry.message,
-            qos: entry.qos.rawValue,
-            packetID: entry.packetID,
-            // Whether it was sent need not be stored, as the client may get it again.
-            isReceived: entry.state == .awaitingComplete,
-            retain: entry.retain,
-            share: entry.share,
-            identifier: entry.subscriptionIdentifier,
-            size: entry.length
-        )
     }
 }

@@ -36,6 +36,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     /// The peer's questions that are being answered.
     var openQuestions = 0
     private var isTimerArmed = false
+    private var isAcknowledgementQueued: Bool = false
     private var isClosed = false
     private var lastHeard: NIODeadline
     private var lastAnswered: NIODeadline
@@ -298,7 +299,14 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     /// More may be acknowledged than before.
     func onStored(count: Int) {
         self.unacknowledged += count
-        self.acknowledgeIfDue()
+        guard self.hub.host.coalescesAcknowledgements else { return self.acknowledgeIfDue() }
+        // One write completes many batches. Acknowledging the first at once would leave the others to a timer.
+        guard !exchange(&self.isAcknowledgementQueued, with: true) else { return }
+        self.context?.eventLoop.assumeIsolated().execute { [weak self] in
+            guard let self else { return }
+            self.isAcknowledgementQueued = false
+            self.acknowledgeIfDue(now: self.context?.eventLoop.now)
+        }
     }
 
     private func onHello(_ hello: LinkHello) throws(LinkError) {
@@ -399,9 +407,9 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
 
     // MARK: Answering
 
-    private func acknowledgeIfDue() {
+    private func acknowledgeIfDue(now: NIODeadline? = nil) {
         guard self.peer != nil, !self.isClosed else { return }
-        switch self.acknowledging.decide(pending: self.unacknowledged, now: self.lastHeard) {
+        switch self.acknowledging.decide(pending: self.unacknowledged, now: now ?? self.lastHeard) {
         case .nothing:
             break
         case .now:

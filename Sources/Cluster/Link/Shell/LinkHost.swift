@@ -32,7 +32,7 @@ package protocol LinkHost: AnyObject {
     /// at most.
     ///
     /// - Parameters:
-    ///   - position: how far the peer has been followed with this batch. It is stored in one step with the messages
+    ///   - position: how far the peer has been followed with this batch. It is never stored before the messages
     ///     that must be; nil for QoS 0.
     ///   - stored: called later if some of QoS 1 or 2 are still to be stored, when they are.
     /// - Returns: whether all that must be stored is.
@@ -79,6 +79,13 @@ package protocol LinkHost: AnyObject {
 
     /// The node's clocks.
     var clocks: LinkClocks { get }
+
+    /// Whether batches that are stored together get one acknowledgement.
+    var coalescesAcknowledgements: Bool { get }
+}
+
+extension LinkHost {
+    package var coalescesAcknowledgements: Bool { true }
 }
 
 /// Retained messages for a peer, read as the link takes them.

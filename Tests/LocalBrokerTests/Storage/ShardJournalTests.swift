@@ -1,0 +1,182 @@
+import NIOCore
+import Protocol
+import TestSupport
+import Testing
+
+@testable import DunlinStorage
+@testable import LocalBroker
+
+@Suite("A shard's journal")
+struct ShardJournalTests {
+    /// Drives a shard within one task of its loop, during which its clock stands still and no deferral expires.
+    private final class Driver {
+        let peer: TestPeer
+        let shard: Shard
+        /// The sequence numbers that the peer may forget.
+        var released: [UInt64] = []
+        private var sequence: UInt64 = 0
+
+        init(_ peer: TestPeer) {
+            self.peer = peer
+            self.shard = peer.broker.linkShard
+        }
+
+        func session(_ name: String) throws -> Session { try #require(self.shard.sessions[ClientID(text: name)]) }
+
+        func receive(for name: String, _ qos: QoS = .atLeastOnce) {
+            self.sequence += 1
+            let position = PeerPosition(name: "b", epoch: 1, stream: 1, sequence: self.sequence)
+            var records = ByteBuffer()
+            withMessage(topic: name, qos: qos) { MessageRecord.appendWithLength($0, qos: qos, to: &records) }
+            _ = records.withUnsafeReadableBytes {
+                self.peer.broker.publishFromPeer(self.peer.slot, $0, position: position) {
+                    self.released.append(position.sequence)
+                }
+            }
+            self.shard.handInJournal()
+        }
+
+        func acknowledge(by name: String) throws {
+            let session = try self.session(name)
+            let packetID = session.state.log.entry(0).packetID
+            let message = session.state.log.finishFirst(packetID)
+            self.shard.storeFinished(try #require(message), of: session)
+            self.shard.answerDelivered()
+            self.shard.handInJournal()
+        }
+    }
+
+    /// The number of deliveries written so far, and the stored link position.
+    private struct Progress: Equatable {
+        var deliveries = 0
+        var position: UInt64 = 0
+    }
+
+    private func configuration(_ storage: FaultyStorage, shards: Int) -> BrokerConfiguration {
+        .test {
+            $0.storage = .custom(storage)
+            $0.systemIntervalSeconds = 0
+            $0.shards = shards
+        }
+    }
+
+    /// Runs a broker with the subscribers "fast" and "slow". Returns the progress after each write, including the last.
+    private func run(_ body: @escaping @Sendable (Driver) throws -> Void) async throws -> [Progress] {
+        let storage = FaultyStorage()
+        try await TestBroker.run(self.configuration(storage, shards: 1)) { broker in
+            let peer = try await broker.attachPeer("b")
+            var clients: [TestClient] = []
+            for name in ["fast", "slow"] {
+                let client = try await broker.connect(name, keeps: true)
+                try await client.subscribe(name)
+                clients.append(client)
+            }
+            try await broker.broker.linkLoop.submit {
+                let driver = Driver(peer)
+                let fast = try driver.session("fast")
+                fast.roundTrip.beginSample(of: 1, now: .distantPast)
+                fast.roundTrip.endSample(now: .distantPast)
+                // Changes from a tick that is still running must not affect the test.
+                driver.shard.handInJournal()
+                try body(driver)
+            }.get()
+            withExtendedLifetime(clients) {}
+        }
+        var progress = Progress()
+        return storage.writes.map { write in
+            for case .put(let value) in write {
+                if case .delivery = value { progress.deliveries += 1 }
+                if case .setting(let setting) = value, let position = PeerPosition(setting) {
+                    progress.position = position.sequence
+                }
+            }
+            return progress
+        }
+    }
+
+    @Test("a peer is acknowledged without a write when the subscriber has its message")
+    func acknowledged() async throws {
+        let progress = try await self.run { driver in
+            driver.receive(for: "fast")
+            driver.receive(for: "fast")
+            #expect(driver.released.isEmpty)
+            try driver.acknowledge(by: "fast")
+            #expect(driver.released == [1])
+            try driver.acknowledge(by: "fast")
+            #expect(driver.released == [1, 2])
+        }
+        #expect(progress.last == Progress(deliveries: 0, position: 2))
+    }
+
+    @Test("a slow subscriber does not end deferral for others, and the link waits for its message")
+    func mixed() async throws {
+        let progress = try await self.run { driver in
+            for name in ["fast", "slow", "fast"] { driver.receive(for: name) }
+            for _ in 0..<2 { try driver.acknowledge(by: "fast") }
+            #expect(driver.released == [1])
+        }
+        #expect(progress.last == Progress(deliveries: 1, position: 3))
+    }
+
+    @Test("the stored position never passes a deferred message")
+    func position() async throws {
+        let progress = try await self.run { driver in
+            for name in ["fast", "slow", "slow"] { driver.receive(for: name) }
+        }
+        #expect(progress.allSatisfy { $0.position == 0 || $0.deliveries == 3 })
+        #expect(progress.last == Progress(deliveries: 3, position: 3))
+    }
+
+    @Test("a QoS 2 message is stored with its position, which no earlier one overwrites")
+    func exactlyOnce() async throws {
+        let progress = try await self.run { driver in
+            driver.receive(for: "fast")
+            try driver.acknowledge(by: "fast")
+            driver.receive(for: "fast")
+            driver.receive(for: "fast", .exactlyOnce)
+        }
+        let complete = Progress(deliveries: 2, position: 3)
+        #expect(progress.allSatisfy { $0 == Progress() || $0 == complete })
+        #expect(progress.last == complete)
+    }
+
+    @Test("the messages of a subscriber that becomes slow are stored in order")
+    func order() async throws {
+        let progress = try await self.run { driver in
+            driver.receive(for: "fast")
+            try driver.session("fast").roundTrip = RoundTripEstimate()
+            driver.receive(for: "fast")
+        }
+        #expect(progress.allSatisfy { $0.deliveries != 1 })
+        #expect(progress.last == Progress(deliveries: 2, position: 2))
+    }
+
+    @Test("a round trip is learned from a message that is not deferred")
+    func learning() async throws {
+        _ = try await self.run { driver in
+            driver.receive(for: "slow")
+            try driver.acknowledge(by: "slow")
+            #expect(try driver.session("slow").roundTrip.value == .zero)
+        }
+    }
+
+    @Test("a will is deleted in the write that stores its deliveries on all shards")
+    func will() async throws {
+        let storage = FaultyStorage()
+        try await TestBroker.run(self.configuration(storage, shards: 3)) { broker async throws in
+            for index in 0..<3 {
+                let subscriber = try await broker.connect("s\(index)", keeps: true)
+                try await subscriber.subscribe("w")
+                try await subscriber.disconnect()
+            }
+            let will = Will(topic: "w", payload: [1], qos: .atLeastOnce, retain: false)
+            let client = try await broker.connect("c", will: will)
+            #expect(try await eventually { try await storage.all(.wills).count == 1 })
+            try await client.abort()
+            #expect(try await eventually { try await storage.all(.wills).isEmpty })
+        }
+        let write = storage.writes.first { $0.contains { if case .delete(.will) = $0 { true } else { false } } }
+        let count = write?.count { if case .put(.delivery) = $0 { true } else { false } }
+        #expect(count == 3)
+    }
+}
