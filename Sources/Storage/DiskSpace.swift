@@ -12,6 +12,8 @@ package struct DiskSpace: Sendable, Equatable {
     var databaseFile: Int = 0
     var walFile: Int = 0
     var reserveFile: Int = 0
+    /// Space that the change log and its unapplied changes will still take.
+    var unapplied: Int = 0
 
     /// The full size of the reserve. The other limits are fractions of it.
     package var reserve: Int { min(max(self.total / 8, 256 << 10), 32 << 20) }
@@ -24,8 +26,14 @@ package struct DiskSpace: Sendable, Equatable {
     /// Whether replicas must be discarded. This happens before the node has to refuse its own messages.
     package var isTooLowForReplicas: Bool { self.free < max(min(self.total / 20, 512 << 20), self.reserve) }
 
+    /// The size limit of the change log. It is 0 when space is low, because deletions must then free space at once.
+    var changeLogCapacity: Int {
+        guard !self.isTooLowForReplicas, self.free >= max(2 * self.reserve, 16 << 20) else { return 0 }
+        return min(self.reserve / 16, ChangeLogPolicy.capacityMax)
+    }
+
     /// Free space after the next checkpoint has extended the database file.
-    private var freeAfterCheckpoint: Int { self.free - max(0, self.database - self.databaseFile) }
+    private var freeAfterCheckpoint: Int { self.free - self.unapplied - max(0, self.database - self.databaseFile) }
 
     /// Space for the reserve and for growth of the database.
     private var uncommitted: Int {
@@ -36,6 +44,8 @@ package struct DiskSpace: Sendable, Equatable {
     var reserveTarget: Int {
         self.free > Self.ampleBytes ? self.reserveFile : max(self.reserveFile, min(self.reserve, self.uncommitted))
     }
+
+    var needsMaintenance: Bool { self.shouldVacuum || self.isWALOversized || self.reserveTarget > self.reserveFile }
 
     /// The amount of new messages that the next transaction may contain.
     package var writable: Int {

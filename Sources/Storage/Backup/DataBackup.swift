@@ -21,8 +21,8 @@ package struct DataBackup: Sendable, Equatable {
     /// All names that belong to the database begin with this: the file, its log, and damaged files that were set aside.
     private static let database = SQLiteStorage.fileName
     /// Files that are left out, as every node or file system makes its own. Copies of other nodes' sessions would be
-    /// out of date.
-    private static let left: Set<String> = ["copies", "lock", "lost+found"]
+    /// out of date. The change log is applied to the copy of the database.
+    private static let left: Set<String> = ["copies", "lock", "lost+found", ChangeFile.name]
 
     /// Makes the copy.
     ///
@@ -43,7 +43,13 @@ package struct DataBackup: Sendable, Equatable {
             try Self.requireApart(place, from: directory)
             let copy = "\(place.draft)/\(Self.database)"
             let node = try Self.mapErrors(of: database) {
-                try SQLiteBackup.copy(database, to: copy, keepsRetained: keepsRetained, onSize: place.requireRoom)
+                try SQLiteBackup.copy(
+                    database,
+                    readChangeLog: { try ChangeFile.contents(in: directory) ?? [] },
+                    to: copy,
+                    keepsRetained: keepsRetained,
+                    onSize: place.requireRoom
+                )
             }
             try FileCopy.settle(copy)
             var bytes = FileCopy.size(of: copy)
@@ -74,6 +80,9 @@ package struct DataBackup: Sendable, Equatable {
     private static func mapErrors<Value>(of database: String, _ body: () throws -> Value) throws -> Value {
         do {
             return try body()
+        } catch let error as SystemCallError {
+            let remedy: String = error.code == EACCES ? "; run the backup as its owner or as root" : ""
+            throw BackupError("cannot back up \(database): cannot read \(ChangeFile.name): \(error)\(remedy)")
         } catch let error as DatabaseError {
             let reason =
                 switch error.kind {

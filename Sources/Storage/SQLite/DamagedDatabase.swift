@@ -41,7 +41,7 @@ enum DamagedDatabase {
     /// Replaces the damaged database by the new one.
     ///
     /// - Returns: the damaged one's new name, which contains the date.
-    static func install(_ path: String) throws -> String {
+    static func install(_ path: String, changeLog: String) throws -> String {
         let date = Self.dateText()
         var number = 1
         var aside = "\(path).damaged-\(date)"
@@ -52,6 +52,7 @@ enum DamagedDatabase {
         for suffix in Self.suffixes where access(path + suffix, F_OK) == 0 {
             try Self.move(path + suffix, to: aside + suffix)
         }
+        if access(changeLog, F_OK) == 0 { try Self.move(changeLog, to: aside + "-changes") }
         // The new database must never be found together with the log of the old one.
         try Self.synchroniseNames(path)
         try Self.move(Self.successor(path), to: path)
@@ -89,13 +90,17 @@ enum DamagedDatabase {
     }
 
     /// Copies everything that can be read into a new database.
-    static func salvage(_ path: String, into target: Database) throws {
+    static func salvage(_ path: String, changeLog: [UInt8], into target: Database) throws {
         // If it cannot be opened, nothing can be read.
         guard let source = try? Database(path: path) else { return }
         for table in StorageTable.allCases {
             let isWhole = try Self.copy(table, from: source, isBackward: false, to: target)
             // Read from the other end too, to get the values after the damage.
             if !isWhole { _ = try Self.copy(table, from: source, isBackward: true, to: target) }
+        }
+        // Without the generation, the change log cannot be told from a stale one.
+        if let generation = try? ChangeLogTable.generation(of: source) {
+            try ChangeLogTable.fold(changeLog, generation: generation, into: target)
         }
         // Nothing refers to these messages.
         try target.execute(sql: "DELETE FROM message WHERE number NOT IN (SELECT message FROM delivery)")

@@ -23,7 +23,7 @@ struct DatabaseAccess: Sendable {
             let lacksLog = try isWithoutLog && DatabaseLog.isNeeded(by: database)
             try SQLiteSchema.migrate(database, path: path)
             // Some builds of SQLite have another default.
-            try database.execute(sql: "PRAGMA synchronous = FULL")
+            try database.setSyncsCommits(true)
             // Some builds overwrite freed pages, so that deleting a large message needs as much space as storing it.
             try database.execute(sql: "PRAGMA secure_delete = FAST")
             let volume = DiskSpace.volume(at: path) ?? DiskSpace(total: .max, free: 0)

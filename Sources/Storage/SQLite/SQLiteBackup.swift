@@ -7,35 +7,44 @@ enum SQLiteBackup {
     private static let bytesBeside = 1 << 20
 
     /// - Parameters:
+    ///   - readChangeLog: returns the present contents of the change log.
     ///   - target: a file that does not exist yet.
     ///   - onSize: called with the size of the copy before it is written.
     /// - Returns: the name of the node.
     static func copy(
         _ path: String,
+        readChangeLog: () throws -> [UInt8],
         to target: String,
         keepsRetained: Bool,
         onSize: (Int) throws -> Void
     ) throws -> String {
         let source = try Database(path: path, .readOnly)
         let copy = try Database(path: target)
-        var node = ""
+        // These records either continue the snapshot, or a later commit has put all of them into it.
+        var changeLog: [UInt8] = try readChangeLog()
         // One transaction, so that all steps see the same state. Without it a step that finds later writes would
         // start again. Writers do not wait for it.
         try source.inTransaction(.deferred) {
-            node = try self.judge(source, path)
-            try onSize(try self.size(of: source) + self.bytesBeside)
+            try self.judge(source, path)
+            // On a full disk, records are applied before their generation ends, so the snapshot may contain later ones.
+            let later: [UInt8] = try readChangeLog()
+            let generation: UInt64 = try ChangeLogTable.generation(of: source)
+            var gained: Int = 0
+            ChangeRecord.replay(later, generation: generation) { _ in gained += 1 }
+            ChangeRecord.replay(changeLog, generation: generation) { _ in gained -= 1 }
+            if gained > 0 { changeLog = later }
+            try onSize(try self.size(of: source) + self.bytesBeside + 2 * changeLog.count)
             try source.backup(to: copy, pagesPerStep: self.pagesPerStep) { try FileCopy.settle(target) }
         }
         try source.close()
-        try self.settle(copy, keepsRetained: keepsRetained)
+        try self.settle(copy, changeLog: changeLog, keepsRetained: keepsRetained)
+        let node: String = try copy.text("SELECT value FROM setting WHERE name = 'name'") ?? ""
         try copy.close()
         return node
     }
 
     /// Checks that this release can read the database.
-    ///
-    /// - Returns: the name of the node.
-    private static func judge(_ source: Database, _ path: String) throws -> String {
+    private static func judge(_ source: Database, _ path: String) throws {
         guard try SQLiteSchema.isOurs(source) else {
             throw BackupError("\(path) is not a Dunlin database")
         }
@@ -44,7 +53,6 @@ enum SQLiteBackup {
             let error = StorageError.newerFormat(path: path, found: found, known: SQLiteSchema.version)
             throw BackupError("\(error)")
         }
-        return try source.text("SELECT value FROM setting WHERE name = 'name'") ?? ""
     }
 
     /// The size in bytes in the present transaction, including what is still in the log.
@@ -55,11 +63,12 @@ enum SQLiteBackup {
     }
 
     /// Makes the copy independent of a log, and removes what would be wrong in an older state.
-    private static func settle(_ copy: Database, keepsRetained: Bool) throws {
+    private static func settle(_ copy: Database, changeLog: [UInt8], keepsRetained: Bool) throws {
         let result = try copy.text("PRAGMA quick_check(1)")
         guard result == "ok" else { throw DatabaseError.damage(result ?? "the integrity check returned no result") }
         // No log beside it.
         _ = try copy.text("PRAGMA journal_mode = DELETE")
+        try ChangeLogTable.fold(changeLog, generation: ChangeLogTable.generation(of: copy), into: copy)
         // Wills would say that clients are gone which may still be connected. And with old receipts, a new message with
         // the same packet identifier would be taken for a repeated one and dropped.
         for table in ["will", "receipt"] + (keepsRetained ? [] : ["retained"]) {

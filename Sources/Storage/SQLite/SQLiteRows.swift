@@ -50,6 +50,19 @@ enum SQLiteRows {
         return messages
     }
 
+    /// The deliveries after a delivery's key, up to the end of its session.
+    static func deliveriesOfSession(after key: StorageKey, limit: Int, _ database: Database) throws -> [StoredValue] {
+        var values: [StoredValue] = []
+        try database.forEachRow(
+            "SELECT * FROM delivery WHERE session = ? AND message > ? ORDER BY message LIMIT ?",
+            self.columns(of: key) + [limit.stored]
+        ) { row in
+            guard let value = self.delivery(row) else { throw DatabaseError.damage("invalid row in table delivery") }
+            values.append(value)
+        }
+        return values
+    }
+
     /// Sums up a session's deliveries after a message. That is much quicker than reading them.
     static func tail(of session: UInt64, after message: UInt64, limit: Int, _ database: Database) throws -> TailSummary
     {

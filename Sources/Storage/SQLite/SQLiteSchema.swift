@@ -6,10 +6,14 @@ enum SQLiteSchema {
     /// The format that this release writes.
     static var version: Int { self.migrations.count }
 
+    /// The first format whose rows have the present columns.
+    private static let oldestReadable: Int = 2
+
     /// Step n turns format n into n + 1. Format 0 is an empty file.
     private static let migrations: [@Sendable (Database) throws -> Void] = [
         { try $0.execute(sql: Self.tables) },
         { try $0.execute(sql: Self.owedAndSizes) },
+        { try $0.execute(sql: ChangeLogTable.definition) },
     ]
 
     static func isOurs(_ database: Database) throws -> Bool {
@@ -18,7 +22,8 @@ enum SQLiteSchema {
 
     /// Whether this release can read the database without a migration.
     static func isPresent(_ database: Database) throws -> Bool {
-        try self.isOurs(database) && database.integer("PRAGMA user_version") == self.version
+        guard try self.isOurs(database), let found = try database.integer("PRAGMA user_version") else { return false }
+        return found >= self.oldestReadable && found <= self.version
     }
 
     /// Migrates a database to the present format.

@@ -1,3 +1,4 @@
+import DunlinFiles
 import Support
 import Synchronization
 
@@ -9,8 +10,9 @@ import Foundation
 
 /// Stores everything in an SQLite database, in a directory that one process uses at a time.
 ///
-/// There is one connection, on a thread of its own. The database is in WAL mode: a write appends to a log, and a
-/// durable write waits until that is on the disk.
+/// There is one connection, on a thread of its own. Small writes are appended to a change log, `dunlin.changes`, and
+/// reach the tables later, in bulk. A durable write waits until it is on the disk. Until the storage is closed, the
+/// database is complete only together with the other files in the directory.
 public final class SQLiteStorage: Storage {
     /// What was wrong with the database that was found.
     public struct Damage: Sendable, Equatable {
@@ -22,12 +24,8 @@ public final class SQLiteStorage: Storage {
     }
 
     package static let fileName = "dunlin.db"
-    /// The database with SQLite's files beside it.
-    private static let files = ["", "-wal", "-shm"].map { fileName + $0 }
-    /// How many messages one statement reads.
-    private static let lookupCount = 100
-    /// Bounds the memory for a page of large messages.
-    private static let pageBytesMax: Int = 8 << 20
+    /// The database, SQLite's files and the change log.
+    private static let files: [String] = [fileName, fileName + "-wal", fileName + "-shm", ChangeFile.name]
     /// How long a start may wait for the check of a large database. Damage that it does not find in time shows when it
     /// is read, and then the next start checks all of it.
     private static let checkTime = Duration.milliseconds(500)
@@ -36,6 +34,10 @@ public final class SQLiteStorage: Storage {
 
     /// Nil if the database was not damaged.
     public let damage: Damage?
+    /// The name of a log file without which the database was copied from a running node.
+    package let missingLog: String?
+    /// Locked only while the connection is held.
+    private let changeLog: Mutex<ChangeLog>
     private let directory: String
     private let lock: DirectoryLock
     private let state: Mutex<State>
@@ -47,11 +49,20 @@ public final class SQLiteStorage: Storage {
 
     private struct State {
         var access: DatabaseAccess
-        /// Whether the connection's `synchronous` is FULL.
-        var isFull = true
+        /// The last measurement, until the database changes.
+        var space: DiskSpace?
     }
 
-    private init(_ directory: String, _ access: DatabaseAccess, lock: DirectoryLock, damage: Damage? = nil) {
+    private init(
+        _ directory: String,
+        _ access: DatabaseAccess,
+        _ changeLog: ChangeLog,
+        lock: DirectoryLock,
+        damage: Damage?
+    ) {
+        let missingChangeLog: String? = changeLog.wasMissing ? ChangeFile.name : nil
+        self.missingLog = access.lacksLog ? SQLiteStorage.fileName + "-wal" : missingChangeLog
+        self.changeLog = Mutex(changeLog)
         self.directory = directory
         self.state = Mutex(State(access: access))
         self.lock = lock
@@ -63,7 +74,7 @@ public final class SQLiteStorage: Storage {
     private var queue: DatabaseQueue { self.access.queue }
 
     /// The database was copied from a running node without its log, so the last changes are missing.
-    package var lacksLog: Bool { self.access.lacksLog }
+    package var lacksLog: Bool { self.missingLog != nil }
 
     /// Opens the database of a directory, or creates one. A damaged database is renamed, with the date, and what can be
     /// read of it is copied into a new one. Without room on the disk a database can still be read, and is written to as
@@ -102,7 +113,7 @@ public final class SQLiteStorage: Storage {
                 try access.queue.close()
                 throw DatabaseError.damage(reason)
             }
-            return SQLiteStorage(directory, access, lock: lock)
+            return try await Self.recover(directory, access, lock: lock)
         } catch let error as DatabaseError where error.kind == .damaged {
             return try await Self.replace(directory, lock, reason: error.message)
         } catch let error as DatabaseError {
@@ -110,6 +121,28 @@ public final class SQLiteStorage: Storage {
                 throw StorageError.notUsable(path: directory, reason: Self.reason(error))
             }
             return try await Self.openToRead(directory, lock, obstacle)
+        }
+    }
+
+    /// Replays the change log, and applies it if the database is writable.
+    private static func recover(
+        _ directory: String,
+        _ access: DatabaseAccess,
+        lock: DirectoryLock,
+        damage: Damage? = nil
+    ) async throws -> SQLiteStorage {
+        do {
+            let changeLog: ChangeLog = try await access.queue.run { database in
+                var changeLog: ChangeLog = try ChangeLog(in: directory, of: database)
+                if access.log != nil { changeLog.retire(database) }
+                return changeLog
+            }
+            return SQLiteStorage(directory, access, changeLog, lock: lock, damage: damage)
+        } catch {
+            // The first error is the one to report.
+            try? access.queue.close()
+            guard let error = error as? SystemCallError else { throw error }
+            throw StorageError.notUsable(path: directory, reason: "cannot read \(ChangeFile.name): \(error)")
         }
     }
 
@@ -144,7 +177,7 @@ public final class SQLiteStorage: Storage {
             if let reason = try await Self.check(access.queue, within: Self.checkTime) {
                 throw DatabaseError.damage(reason)
             }
-            return SQLiteStorage(directory, access, lock: lock)
+            return try await Self.recover(directory, access, lock: lock)
         } catch is DatabaseError {
             throw StorageError.notUsable(
                 path: directory,
@@ -182,7 +215,9 @@ public final class SQLiteStorage: Storage {
         do {
             let draft = try DamagedDatabase.beginDraft(path)
             let queue = try DatabaseAccess.open(draft, isDraft: true).queue
-            try await queue.run { try DamagedDatabase.salvage(path, into: $0) }
+            try await queue.run { database in
+                try DamagedDatabase.salvage(path, changeLog: ChangeFile.contents(in: directory) ?? [], into: database)
+            }
             // Closing has moved the whole log into the database.
             try queue.close()
             try DamagedDatabase.makeSuccessor(of: path)
@@ -206,7 +241,7 @@ public final class SQLiteStorage: Storage {
         let path = directory + "/" + Self.fileName
         let aside: String
         do {
-            aside = try DamagedDatabase.install(path)
+            aside = try DamagedDatabase.install(path, changeLog: ChangeFile.path(in: directory))
         } catch {
             throw StorageError.notUsable(
                 path: path,
@@ -215,7 +250,12 @@ public final class SQLiteStorage: Storage {
         }
         let access = try DatabaseAccess.open(path)
         let kept = try await access.queue.run { try DamagedDatabase.count($0) }
-        return SQLiteStorage(directory, access, lock: lock, damage: Damage(reason: reason, path: aside, kept: kept))
+        return try await Self.recover(
+            directory,
+            access,
+            lock: lock,
+            damage: Damage(reason: reason, path: aside, kept: kept)
+        )
     }
 
     // MARK: Storage
@@ -223,20 +263,13 @@ public final class SQLiteStorage: Storage {
     public func write(_ changes: [StorageChange], isDurable: Bool) async throws {
         do {
             let access = try self.accessToWrite()
-            try await access.queue.run { database in
-                try self.setFull(isDurable, database)
-                do {
-                    try Self.commit(changes, to: database)
-                } catch let error as DatabaseError {
-                    guard self.usesReserve.load(ordering: .relaxed), let log = access.log,
-                        error.kind == .full || WriteObstacle.find(in: self.directory) == .full
-                    else { throw error }
-                    try self.reserve.retry(changes, in: database, log: log) { try Self.commit($0, to: database) }
-                }
-                // The changes are safe in the log, so a failed checkpoint is no failure.
-                if let log = access.log, log.isDue { try? log.checkpoint(database) }
-                self.shrink(database, log: access.log)
+            try await self.withChangeLog { changeLog, database in
+                let isShrinking: Bool = self.vacuum.withLock { $0 != nil }
+                if !isShrinking, try changeLog.append(changes, isDurable: isDurable, database) { return }
+                try self.commit(changes, isDurable: isDurable, &changeLog, database, wal: access.log)
             }
+        } catch let error as SystemCallError {
+            throw StorageError.failed(reason: "cannot write \(ChangeFile.name): \(error)")
         } catch let error as DatabaseError {
             // The connection was opened when nothing could be written, and stays read-only. It must be replaced.
             if error.kind == .readOnly { self.state.withLock { $0.access.log = nil } }
@@ -247,11 +280,42 @@ public final class SQLiteStorage: Storage {
         }
     }
 
-    private static func commit(_ changes: [StorageChange], to database: Database) throws {
-        try database.inTransaction {
-            try SQLiteStatements.apply(changes, to: database)
-            // A transaction that writes nothing synchronises nothing.
-            if changes.isEmpty { try database.execute(sql: "PRAGMA user_version = \(SQLiteSchema.version)") }
+    /// Writes the logged changes and further ones to the tables.
+    private func commit(
+        _ changes: [StorageChange],
+        isDurable: Bool,
+        _ changeLog: inout ChangeLog,
+        _ database: Database,
+        wal: DatabaseLog?
+    ) throws {
+        self.state.withLock { $0.space = nil }
+        // A shrinking database must return the space of deleted rows at once.
+        let keepsLogging: Bool = self.vacuum.withLock { $0 == nil }
+        do {
+            try changeLog.commit(changes, isDurable: isDurable, keepsLogging: keepsLogging, database)
+        } catch let error as DatabaseError {
+            guard self.usesReserve.load(ordering: .relaxed), let wal,
+                error.kind == .full || WriteObstacle.find(in: self.directory) == .full
+            else { throw error }
+            try changeLog.commitOnFullDisk(changes, isDurable: isDurable, reserve: self.reserve, wal: wal, database)
+        }
+        // The changes are safe in the write-ahead log, so a failed checkpoint is no failure.
+        if let wal, wal.isDue { try? wal.checkpoint(database) }
+        self.shrink(database, log: wal)
+    }
+
+    /// Applies the change log early. A failure loses nothing, and the next write repeats and reports it.
+    private func applyEarly(_ changeLog: inout ChangeLog, _ database: Database) {
+        guard changeLog.policy.capacity > 0, let wal = self.access.log else { return }
+        try? self.commit([], isDurable: false, &changeLog, database, wal: wal)
+    }
+
+    /// Runs `body` on the connection's thread.
+    func withChangeLog<Value: Sendable>(
+        _ body: @escaping @Sendable (inout ChangeLog, Database) throws -> Value
+    ) async throws -> Value {
+        try await self.queue.run { database in
+            try self.changeLog.withLock { changeLog in try body(&changeLog, database) }
         }
     }
 
@@ -273,16 +337,21 @@ public final class SQLiteStorage: Storage {
     /// to a full disk may commit its deletions separately.
     package func maintainReserve() async -> DiskSpace? {
         self.usesReserve.store(true, ordering: .relaxed)
-        let access = self.access
-        return try? await access.queue.run { database -> DiskSpace? in
-            self.reserve.maintain(database, log: access.log)
+        return try? await self.withChangeLog { changeLog, database -> DiskSpace? in
+            guard let volume = DiskSpace.volume(at: self.directory) else { return nil }
+            if volume.changeLogCapacity == 0 { self.applyEarly(&changeLog, database) }
+            var space: DiskSpace? = self.state.withLock { $0.space }
+            space?.total = volume.total
+            space?.free = volume.free
+            // Appends leave the database's files unchanged, so only the volume has to be measured again.
+            if changeLog.policy.capacity == 0 || space?.needsMaintenance != false {
+                let measured: DiskSpace? = self.reserve.maintain(database, log: self.access.log)
+                self.state.withLock { $0.space = measured }
+                space = measured
+            }
+            space?.unapplied = changeLog.spaceNeeded
+            return space
         }
-    }
-
-    private func setFull(_ isFull: Bool, _ database: Database) throws {
-        guard self.state.withLock({ $0.isFull }) != isFull else { return }
-        try database.execute(sql: "PRAGMA synchronous = \(isFull ? "FULL" : "NORMAL")")
-        self.state.withLock { $0.isFull = isFull }
     }
 
     /// The connection. A read-only one is replaced as soon as there is room.
@@ -307,32 +376,27 @@ public final class SQLiteStorage: Storage {
     }
 
     public func read(_ table: StorageTable, after key: StorageKey?, limit: Int) async throws -> [StoredValue] {
-        do {
-            return try await self.queue.run { database in
-                try SQLiteRows.read(table, from: key, limit: limit, messageBytesMax: Self.pageBytesMax, database)
-            }
-        } catch let error as DatabaseError {
-            throw self.failure(error)
-        }
+        try await self.reading { changeLog, database in try changeLog.read(table, after: key, limit: limit, database) }
     }
 
     public func messages(_ numbers: [UInt64]) async throws -> [Stored.Message] {
-        do {
-            return try await self.queue.run { database in
-                var messages: [Stored.Message] = []
-                for start in stride(from: 0, to: numbers.count, by: Self.lookupCount) {
-                    messages += try SQLiteRows.messages(numbers[start...].prefix(Self.lookupCount), database)
-                }
-                return messages
-            }
-        } catch let error as DatabaseError {
-            throw self.failure(error)
-        }
+        try await self.reading { changeLog, database in try changeLog.messages(numbers, database) }
     }
 
     package func tail(of session: UInt64, after message: UInt64, limit: Int) async throws -> TailSummary {
+        try await self.reading { changeLog, database in
+            try changeLog.tail(of: session, after: message, limit: limit, database)
+        }
+    }
+
+    private func reading<Value: Sendable>(
+        _ body: @escaping @Sendable (inout ChangeLog, Database) throws -> Value
+    ) async throws -> Value {
         do {
-            return try await self.queue.run { try SQLiteRows.tail(of: session, after: message, limit: limit, $0) }
+            return try await self.withChangeLog { changeLog, database in
+                if changeLog.policy.isCheckpointDueForReads { self.applyEarly(&changeLog, database) }
+                return try body(&changeLog, database)
+            }
         } catch let error as DatabaseError {
             throw self.failure(error)
         }
@@ -341,6 +405,10 @@ public final class SQLiteStorage: Storage {
     public func close() async throws {
         defer { self.lock.release() }
         let access = self.access
+        try await self.withChangeLog { changeLog, database in
+            if access.log != nil { changeLog.retire(database) }
+            changeLog.close()
+        }
         if let log = access.log {
             // If this fails, the data are complete all the same, and the next start gives no warning.
             try? await access.queue.run { try log.end($0) }

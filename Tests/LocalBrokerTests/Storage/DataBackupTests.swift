@@ -69,7 +69,7 @@ struct DataBackupTests {
             let copy = try await SQLiteStorage.open(directory: "\(directory)/copy")
             #expect(copy.damage == nil)
             var numbers: [Character: [Int]] = [:]
-            for value in try await copy.read(.retained, after: nil, limit: 1_000_000) {
+            for value in try await copy.read(.retained, after: nil, limit: .max) {
                 guard case .retained(let value) = value else { continue }
                 let topic = String(decoding: value.topic, as: UTF8.self)
                 numbers[topic.first ?? "?", default: []].append(Int(topic.dropFirst(2)) ?? 0)

@@ -122,7 +122,7 @@ struct DatabaseLogTests {
         }
     }
 
-    @Test("a copy that SQLite makes is whole")
+    @Test("a copy that SQLite makes of a running node is reported to lack the change log")
     func sqliteCopy() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.open(directory: directory)
@@ -134,7 +134,7 @@ struct DatabaseLogTests {
             try source.backup(to: copy)
             try source.close()
             try copy.close()
-            #expect(try await self.look(target) == (false, 10))
+            #expect(try await self.look(target) == (true, 10))
             try await storage.close()
         }
     }

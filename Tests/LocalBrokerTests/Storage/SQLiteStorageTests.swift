@@ -120,7 +120,7 @@ struct SQLiteStorageTests {
                 try $0.execute(
                     sql: """
                         ALTER TABLE subscription DROP COLUMN retained_from; ALTER TABLE delivery DROP COLUMN size;
-                        PRAGMA user_version = 1
+                        DROP TABLE change_log; PRAGMA user_version = 1
                         """
                 )
             }

@@ -26,6 +26,7 @@ final class Database {
     private var statements: [String: Statement] = [:]
     /// By the addresses of their texts, which saves hashing these for each row.
     private var literalStatements: [UnsafePointer<UInt8>: Statement] = [:]
+    private var syncsCommits: Bool?
 
     /// Nothing is read yet, so a file that is no database fails at the first statement.
     init(path: String, _ access: Access = .readWrite) throws {
@@ -91,6 +92,13 @@ final class Database {
         var value: Value?
         try Statement(sql, of: self).run([]) { value = value ?? read($0) }
         return value
+    }
+
+    /// Sets whether commits wait for the disk.
+    func setSyncsCommits(_ syncs: Bool) throws {
+        guard self.syncsCommits != syncs else { return }
+        try self.execute(sql: "PRAGMA synchronous = \(syncs ? "FULL" : "NORMAL")")
+        self.syncsCommits = syncs
     }
 
     /// Commits what `body` has done, or nothing of it.

@@ -15,9 +15,10 @@ final class DatabaseQueue: Sendable {
         try self.database.withLock { try body($0) }
     }
 
-    /// Runs `body` on another thread.
+    /// Runs `body` on another thread, unless the caller is on a `StorageExecutor`.
     func run<Value: Sendable>(_ body: @escaping @Sendable (Database) throws -> Value) async throws -> Value {
-        try await withCheckedThrowingContinuation { continuation in
+        if StorageExecutor.isCurrent { return try self.inDatabase(body) }
+        return try await withCheckedThrowingContinuation { continuation in
             self.queue.async { continuation.resume(with: Result { try self.inDatabase(body) }) }
         }
     }

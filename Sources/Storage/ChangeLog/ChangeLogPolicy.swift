@@ -1,0 +1,99 @@
+/// Decides whether a write is appended to the change log or committed to the tables, and which commits are synced.
+struct ChangeLogPolicy: Sendable {
+    /// Bounds the memory for unapplied changes and the time for a replay. Part of the file format.
+    static let capacityMax: Int = 2 << 20
+    /// A larger write amortizes its own transaction, so logging it first would only write it once more.
+    private static let recordBytesMax: Int = 128 << 10
+    private static let recordChangesMax: Int = 2048
+    /// The lower limit that applies for some commits after most of a full log had to be copied into the tables.
+    private static let backlogRecordBytesMax: Int = 32 << 10
+    private static let backlogCommits: Int = 256
+    /// The age up to which non-durable records may be overwritten before their checkpoint is on the disk.
+    private static let unsyncedAgeMax: Duration = .seconds(5)
+    /// Once reads have scanned this many unapplied changes, a checkpoint is cheaper than further scans.
+    private static let scannedMax: Int = 256 << 10
+
+    /// The size limit of the log; 0 if nothing may be appended before the next commit.
+    private(set) var capacity: Int = 0
+    /// The end of the last record.
+    private(set) var offset: Int = 0
+    private var firstAppend: ContinuousClock.Instant?
+    private var mayHaveDurableRecords: Bool = false
+    private var isGenerationSynced: Bool = false
+    private var backlogCommitsLeft: Int = 0
+    private var scanned: Int = 0
+    private var appends: Int = 0
+
+    /// Each unapplied key may change a database page, and all of these pages must fit into the disk reserve.
+    private var keysMax: Int { self.capacity / 256 }
+
+    /// Reading `ChangeOverlay.Bounds` does not pay for a generation that a large write ends after a few records.
+    var shouldReadBounds: Bool { self.appends == 4 }
+
+    var isCheckpointDueForReads: Bool { self.capacity > 0 && self.scanned > Self.scannedMax }
+
+    /// The approximate size of a write's record; nil if the write should bypass the log.
+    func estimate(_ changes: [StorageChange]) -> Int? {
+        guard changes.count <= Self.recordChangesMax else { return nil }
+        var bytes: Int = 16 * changes.count
+        for case .put(let value) in changes {
+            switch value {
+            case .message(let message): bytes += message.record.count
+            case .retained(let retained): bytes += retained.topic.count + retained.record.count
+            case .will(let will): bytes += will.record.count
+            case .subscription(let subscription): bytes += subscription.filter.count
+            case .setting(let setting): bytes += setting.name.utf8.count + setting.value.utf8.count
+            case .session(let session): bytes += session.clientID.utf8.count
+            case .delivery, .receipt: break
+            }
+        }
+        return bytes <= (self.backlogCommitsLeft > 0 ? Self.backlogRecordBytesMax : Self.recordBytesMax) ? bytes : nil
+    }
+
+    /// A record is durable only if the commit that began its generation is.
+    func mayAppend(isDurable: Bool) -> Bool { self.capacity > 0 && (self.isGenerationSynced || !isDurable) }
+
+    /// - Parameter keys: the number of unapplied keys, including those of the record.
+    func fits(bytes: Int, keys: Int) -> Bool { self.offset + bytes <= self.capacity && keys <= self.keysMax }
+
+    /// The size to which a file must grow before a record is appended.
+    func fileSize(from size: Int, toAppend bytes: Int) -> Int {
+        var size: Int = size
+        while size < self.offset + bytes { size += min(max(size, 16 << 10), 256 << 10) }
+        return min(size, self.capacity)
+    }
+
+    /// Whether a commit must reach the disk before the records that it replaces are overwritten.
+    func mustSyncCommit(now: ContinuousClock.Instant) -> Bool {
+        self.mayHaveDurableRecords || now - (self.firstAppend ?? now) >= Self.unsyncedAgeMax
+    }
+
+    mutating func onAppended(bytes: Int, isDurable: Bool, now: @autoclosure () -> ContinuousClock.Instant) {
+        if self.firstAppend == nil { self.firstAppend = now() }
+        self.offset += bytes
+        self.appends += 1
+        if isDurable { self.mayHaveDurableRecords = true }
+    }
+
+    mutating func onFull(isMostlyLive: Bool) {
+        self.backlogCommitsLeft = isMostlyLive ? Self.backlogCommits : 0
+    }
+
+    mutating func onScanned(keys: Int) {
+        self.scanned += keys
+    }
+
+    /// After a crash or a failure it is unknown what is on the disk, so only a synced commit may follow.
+    mutating func seal() {
+        self.capacity = 0
+        self.mayHaveDurableRecords = true
+    }
+
+    mutating func onCommitted(capacity: Int, isSynced: Bool) {
+        let backlogCommitsLeft: Int = max(0, self.backlogCommitsLeft - 1)
+        self = ChangeLogPolicy()
+        self.capacity = capacity
+        self.isGenerationSynced = isSynced
+        self.backlogCommitsLeft = backlogCommitsLeft
+    }
+}

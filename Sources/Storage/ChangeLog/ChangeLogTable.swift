@@ -1,0 +1,56 @@
+/// The database's side of the change log.
+///
+/// The table `change_log` names the generation of the records that continue the database. It is a random number that
+/// changes with every commit, so a log never matches another database or another state of the same one. Generation 0
+/// means that the tables are complete.
+enum ChangeLogTable {
+    static let definition: String = "CREATE TABLE IF NOT EXISTS change_log (generation INTEGER NOT NULL)"
+    private static let firstFormat: Int = 3
+    /// Deliveries have no index by message, so their highest message number is determined only for a small table.
+    private static let scannedDeliveriesMax: Int = 2048
+
+    static func generation(of database: Database) throws -> UInt64 {
+        let format: Int = try database.integer("PRAGMA user_version") ?? 0
+        guard format >= Self.firstFormat else { return 0 }
+        var generation: UInt64 = 0
+        try database.forEachRow("SELECT generation FROM change_log") { generation = $0.integer(0) ?? 0 }
+        return generation
+    }
+
+    static func setGeneration(_ generation: UInt64, of database: Database) throws {
+        try database.run("INSERT OR REPLACE INTO change_log (rowid, generation) VALUES (1, ?)", [generation.stored])
+    }
+
+    /// A bound that cannot be read stays unlimited, which is always safe.
+    static func bounds(of database: Database) -> ChangeOverlay.Bounds {
+        var bounds: ChangeOverlay.Bounds = ChangeOverlay.Bounds()
+        try? database.forEachRow("SELECT max(number) FROM message") { bounds.messages = $0.integer(0) ?? Int64.min }
+        try? database.forEachRow(
+            "SELECT count(*), max(message) FROM (SELECT message FROM delivery LIMIT ?)",
+            [Self.scannedDeliveriesMax.stored]
+        ) { row in
+            guard let count: Int = row.integer(0), count < Self.scannedDeliveriesMax else { return }
+            bounds.deliveries = row.integer(1) ?? Int64.min
+        }
+        return bounds
+    }
+
+    /// Replays the contents of a log file without changing the database.
+    static func overlay(from log: [UInt8], generation: UInt64, over database: Database) -> ChangeOverlay {
+        var overlay: ChangeOverlay = ChangeOverlay()
+        guard generation != 0 else { return overlay }
+        overlay.bounds = Self.bounds(of: database)
+        ChangeRecord.replay(log, generation: generation) { overlay.add($0) }
+        return overlay
+    }
+
+    /// Applies the contents of a log file to a copy of its database, which then needs no log.
+    static func fold(_ log: [UInt8], generation: UInt64, into copy: Database) throws {
+        guard generation != 0 else { return }
+        let overlay: ChangeOverlay = Self.overlay(from: log, generation: generation, over: copy)
+        try copy.inTransaction {
+            for batch in overlay.batches { try SQLiteStatements.apply(batch, to: copy) }
+            try Self.setGeneration(0, of: copy)
+        }
+    }
+}
