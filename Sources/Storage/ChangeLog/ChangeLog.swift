@@ -12,6 +12,8 @@ struct ChangeLog: Sendable {
     /// Whether there is a log file, or the database refers to one.
     private(set) var isActive: Bool
     private(set) var file: ChangeFile?
+    /// Makes an appended record durable. Tests replace it to simulate a failing disk.
+    var syncRecord: @Sendable (ChangeFile) throws -> Void = { try $0.sync() }
     private let directory: String
     private var fileSize: Int = 0
     /// The seed of the next record's checksum.
@@ -62,20 +64,20 @@ struct ChangeLog: Sendable {
     private mutating func write(_ bytes: [UInt8], to file: ChangeFile, isDurable: Bool) throws -> Bool {
         let offset: Int = self.policy.offset
         let size: Int = self.policy.fileSize(from: self.fileSize, toAppend: bytes.count)
-        do throws(SystemCallError) {
+        do {
             if size > self.fileSize {
                 try file.zero(self.fileSize..<size)
                 self.fileSize = size
             }
             try file.write(bytes, at: offset)
-            if isDurable { try file.sync() }
+            if isDurable { try self.syncRecord(file) }
             return true
         } catch {
             // The record may be complete despite the error. If erasing it fails too, the next commit invalidates it.
             try? file.zero(offset..<(offset + ChangeRecord.headerBytes))
             try? file.sync()
             self.policy.seal()
-            guard WriteObstacle(error.code) != nil else { throw error }
+            guard let failure = error as? SystemCallError, WriteObstacle(failure.code) != nil else { throw error }
             return false
         }
     }
@@ -139,7 +141,10 @@ struct ChangeLog: Sendable {
         try? self.file?.sync()
         for batch in self.overlay.batches {
             try reserve.retry(batch, in: database, log: wal) { part in
-                try database.inTransaction { try SQLiteStatements.apply(part, to: database) }
+                try database.inTransaction {
+                    try SQLiteStatements.apply(part, to: database)
+                    try ChangeLogTable.markPartlyApplied(database)
+                }
             }
         }
         self.overlay = ChangeOverlay()

@@ -36,15 +36,17 @@ struct ChangeLogPolicy: Sendable {
     func estimate(_ changes: [StorageChange]) -> Int? {
         guard changes.count <= Self.recordChangesMax else { return nil }
         var bytes: Int = 16 * changes.count
-        for case .put(let value) in changes {
-            switch value {
-            case .message(let message): bytes += message.record.count
-            case .retained(let retained): bytes += retained.topic.count + retained.record.count
-            case .will(let will): bytes += will.record.count
-            case .subscription(let subscription): bytes += subscription.filter.count
-            case .setting(let setting): bytes += setting.name.utf8.count + setting.value.utf8.count
-            case .session(let session): bytes += session.clientID.utf8.count
-            case .delivery, .receipt: break
+        for change in changes {
+            switch change {
+            case .put(.message(let message)): bytes += message.record.count
+            case .put(.retained(let retained)): bytes += retained.topic.count + retained.record.count
+            case .put(.will(let will)): bytes += will.record.count
+            case .put(.subscription(let value)): bytes += value.filter.count + (value.retainedFrom?.count ?? 0)
+            case .put(.setting(let setting)): bytes += setting.name.utf8.count + setting.value.utf8.count
+            case .put(.session(let value)): bytes += value.clientID.utf8.count + (value.userName?.utf8.count ?? 0)
+            case .deleteRetained(let topic, _), .delete(.retained(let topic)): bytes += topic.count
+            case .delete(.subscription(_, let filter)): bytes += filter.count
+            default: break
             }
         }
         return bytes <= (self.backlogCommitsLeft > 0 ? Self.backlogRecordBytesMax : Self.recordBytesMax) ? bytes : nil

@@ -4,7 +4,11 @@
 /// changes with every commit, so a log never matches another database or another state of the same one. Generation 0
 /// means that the tables are complete.
 enum ChangeLogTable {
-    static let definition: String = "CREATE TABLE IF NOT EXISTS change_log (generation INTEGER NOT NULL)"
+    static let definition: String = """
+        CREATE TABLE IF NOT EXISTS change_log (
+            generation INTEGER NOT NULL, is_partly_applied INTEGER NOT NULL DEFAULT 0
+        )
+        """
     private static let firstFormat: Int = 3
     /// Deliveries have no index by message, so their highest message number is determined only for a small table.
     private static let scannedDeliveriesMax: Int = 2048
@@ -19,6 +23,16 @@ enum ChangeLogTable {
 
     static func setGeneration(_ generation: UInt64, of database: Database) throws {
         try database.run("INSERT OR REPLACE INTO change_log (rowid, generation) VALUES (1, ?)", [generation.stored])
+    }
+
+    /// Records that the tables contain changes of the current generation. Replaying only a prefix of its log would then
+    /// overwrite newer rows. The next generation clears the mark.
+    static func markPartlyApplied(_ database: Database) throws {
+        try database.run("UPDATE change_log SET is_partly_applied = 1 WHERE is_partly_applied = 0", [])
+    }
+
+    static func isPartlyApplied(_ database: Database) throws -> Bool {
+        try Self.generation(of: database) != 0 && database.integer("SELECT is_partly_applied FROM change_log") == 1
     }
 
     /// A bound that cannot be read stays unlimited, which is always safe.

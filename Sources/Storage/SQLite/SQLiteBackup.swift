@@ -20,21 +20,26 @@ enum SQLiteBackup {
     ) throws -> String {
         let source = try Database(path: path, .readOnly)
         let copy = try Database(path: target)
-        // These records either continue the snapshot, or a later commit has put all of them into it.
-        var changeLog: [UInt8] = try readChangeLog()
-        // One transaction, so that all steps see the same state. Without it a step that finds later writes would
-        // start again. Writers do not wait for it.
-        try source.inTransaction(.deferred) {
-            try self.judge(source, path)
-            // On a full disk, records are applied before their generation ends, so the snapshot may contain later ones.
-            let later: [UInt8] = try readChangeLog()
-            let generation: UInt64 = try ChangeLogTable.generation(of: source)
-            var gained: Int = 0
-            ChangeRecord.replay(later, generation: generation) { _ in gained += 1 }
-            ChangeRecord.replay(changeLog, generation: generation) { _ in gained -= 1 }
-            if gained > 0 { changeLog = later }
-            try onSize(try self.size(of: source) + self.bytesBeside + 2 * changeLog.count)
-            try source.backup(to: copy, pagesPerStep: self.pagesPerStep) { try FileCopy.settle(target) }
+        var changeLog: [UInt8] = []
+        var isCopied: Bool = false
+        // Another attempt is needed only if the node has just finished applying its change log on a full disk.
+        while !isCopied {
+            // These records either continue the snapshot, or a later commit has put all of them into it.
+            changeLog = try readChangeLog()
+            // One transaction, so that all steps see the same state. Without it a step that finds later writes would
+            // start again. Writers do not wait for it.
+            try source.inTransaction(.deferred) {
+                try self.judge(source, path)
+                if try ChangeLogTable.isPartlyApplied(source) {
+                    // This snapshot needs all records of its generation, which are intact until the generation ends.
+                    changeLog = try readChangeLog()
+                    let current: UInt64 = try ChangeLogTable.generation(of: Database(path: path, .readOnly))
+                    guard try ChangeLogTable.generation(of: source) == current else { return }
+                }
+                try onSize(try self.size(of: source) + self.bytesBeside + 2 * changeLog.count)
+                try source.backup(to: copy, pagesPerStep: self.pagesPerStep) { try FileCopy.settle(target) }
+                isCopied = true
+            }
         }
         try source.close()
         try self.settle(copy, changeLog: changeLog, keepsRetained: keepsRetained)

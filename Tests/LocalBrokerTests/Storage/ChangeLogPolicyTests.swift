@@ -48,6 +48,8 @@ struct ChangeLogPolicyTests {
         let medium: [StorageChange] = [.put(.retained("t", String(repeating: "x", count: 70_000), stamp: 1))]
         var policy = self.policy()
         #expect(policy.estimate(medium + medium) == nil)
+        let deletion = StorageChange.deleteRetained(topic: [UInt8](repeating: 97, count: 60_000), stamp: 1)
+        #expect(policy.estimate([deletion, deletion, deletion]) == nil)
         policy.onFull(isMostlyLive: true)
         #expect(policy.estimate(medium) == nil)
         for _ in 0..<256 { policy.onCommitted(capacity: ChangeLogPolicy.capacityMax, isSynced: true) }

@@ -3,6 +3,7 @@ import NIOPosix
 import TestSupport
 import Testing
 
+@testable import DunlinFiles
 @testable import DunlinStorage
 
 /// A data directory whose storage appends to its change log.
@@ -24,6 +25,10 @@ private struct LoggingDirectory {
     func put(_ topic: String, bytes: Int = 1, isDurable: Bool = false) async throws {
         let value = StoredValue.retained(topic, String(repeating: "x", count: bytes), stamp: 1)
         try await self.storage.write([.put(value)], isDurable: isDurable)
+    }
+
+    func failSyncs(with code: CInt) async throws {
+        try await self.storage.withChangeLog { log, _ in log.syncRecord = { _ in throw SystemCallError(code: code) } }
     }
 
     func offset() async throws -> Int { try await self.storage.withChangeLog { log, _ in log.policy.offset } }
@@ -144,6 +149,65 @@ struct ChangeLogRecoveryTests {
             #expect(try await self.topics(node.storage) == ["a"])
             try await node.put("c")
             #expect(try await self.recover(node.crash(), log: []) == ["a", "c"])
+        }
+    }
+
+    @Test("a record whose sync failed is not replayed, and the next write is a synced commit")
+    func failedSync() async throws {
+        try await LoggingDirectory.with { node in
+            try await node.put("a", isDurable: true)
+            try await node.failSyncs(with: EIO)
+            try await node.put("b")
+            await #expect(throws: StorageError.self) { try await node.put("failed", isDurable: true) }
+            #expect(try await self.topics(node.storage) == ["a", "b"])
+            #expect(try await self.recover(node.crash()) == ["a", "b"])
+            try await node.put("c")
+            let synchronous = try await node.storage.inDatabase { try $0.integer("PRAGMA synchronous") }
+            #expect(synchronous == 2)
+            #expect(try await self.recover(node.crash(), log: []) == ["a", "b", "c"])
+        }
+    }
+
+    @Test("a write whose sync finds the disk full is committed to the tables")
+    func syncWithoutSpace() async throws {
+        try await LoggingDirectory.with { node in
+            try await node.put("a")
+            try await node.failSyncs(with: ENOSPC)
+            try await node.put("b", isDurable: true)
+            #expect(try await self.recover(node.crash(), log: []) == ["a", "b"])
+        }
+    }
+
+    @Test("a backup never replays older records over rows applied on a full disk", arguments: [false, true])
+    func backupOnFullDisk(isLogRemoved: Bool) async throws {
+        try await LoggingDirectory.with { node in
+            try await node.put("deleted")
+            let early = try node.log()
+            try await node.storage.write([.delete(.retained(topic: Array("deleted".utf8)))], isDurable: false)
+            try await node.put("kept")
+            _ = await node.storage.maintainReserve()
+            try await node.storage.inDatabase { try $0.execute(sql: "PRAGMA max_page_count = 20") }
+            await #expect(throws: StorageError.self) { try await node.put("large", bytes: 200_000) }
+            let source = try node.crash()
+            let path = source + "/" + SQLiteStorage.fileName
+            var reads = 0
+            _ = try SQLiteBackup.copy(
+                path,
+                readChangeLog: {
+                    reads += 1
+                    if reads == 1 { return early }
+                    if reads == 2, isLogRemoved {
+                        try ChangeLogTable.setGeneration(0, of: Database(path: path))
+                        ChangeFile.remove(in: source)
+                    }
+                    return try ChangeFile.contents(in: source) ?? []
+                },
+                to: node.root + "/" + SQLiteStorage.fileName,
+                keepsRetained: true,
+                onSize: { _ in }
+            )
+            #expect(reads == (isLogRemoved ? 3 : 2))
+            #expect(try await self.recover(node.root) == ["kept"])
         }
     }
 
