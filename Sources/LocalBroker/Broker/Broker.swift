@@ -48,7 +48,10 @@ public final class Broker: Sendable {
         self.shared = shared
         self.identity = identity
         self.storage = storage.map { storage in
-            (storage, Task(executorPreference: executor) { await storage.run(shared.mailboxes) })
+            (
+                storage,
+                Task(executorPreference: executor) { await storage.run(shared.mailboxes, on: shards[0].eventLoop) }
+            )
         }
         if let storage, shared.configuration.showsStorage {
             shared.systemTopics.withLock { $0.append { storage.systemFigures.map { ($0.name, "\($0.value)") } } }

@@ -160,6 +160,7 @@ struct BrokerStorage: Sendable {
             sync: configuration.storageSync,
             shards: configuration.shardCount,
             delayMilliseconds: configuration.writeDelayMilliseconds,
+            adaptsToLoad: configuration.adaptsToLoad,
             space: space,
             logger: configuration.logger
         )
@@ -373,8 +374,15 @@ struct BrokerStorage: Sendable {
     }
 
     /// Writes until `close`, and tells the shards what is stored.
-    func run(_ mailboxes: [ShardMailbox]) async {
-        await self.writer.run { tickets, isStored in
+    ///
+    /// - Parameter loop: provides the writer's clock and timer, unless the writer gets a thread of its own.
+    func run(_ mailboxes: [ShardMailbox], on loop: any EventLoop) async {
+        guard self.storage is SQLiteStorage else { return await self.writeAndClose(mailboxes, on: loop) }
+        await StorageThread.run { await self.writeAndClose(mailboxes, on: $0) }
+    }
+
+    private func writeAndClose(_ mailboxes: [ShardMailbox], on loop: any EventLoop) async {
+        await self.writer.run(on: loop) { tickets, isStored in
             for (shard, tickets) in Dictionary(grouping: tickets, by: \.shard) {
                 mailboxes[shard].post(.command { $0.onStored(tickets, isStored) })
             }

@@ -1,6 +1,9 @@
 /// Tracks the disk space available for new messages between measurements, and decides when storage counts as full.
 struct SpaceBudget: Sendable {
     private static let measurementLifetime: Duration = .milliseconds(100)
+    /// With this much credit, the volume is unlikely to fill up soon, and a measurement lasts longer.
+    private static let ampleCredit: Int = 1 << 30
+    private static let ampleLifetime: Duration = .milliseconds(900)
     /// A message that can never fit must not mark storage as full indefinitely.
     private static let refusalLifetime: Duration = .seconds(60)
 
@@ -36,8 +39,9 @@ struct SpaceBudget: Sendable {
     func needsMeasurement(now: ContinuousClock.Instant) -> Bool {
         guard let space = self.space, let measuredAt = self.measuredAt else { return true }
         if self.hasWritten, self.isFull || self.credit < space.reserve { return true }
+        let lifetime: Duration = self.credit >= Self.ampleCredit ? Self.ampleLifetime : Self.measurementLifetime
         // Another program may have filled the volume. The margin limits how much of the reserve this can cost.
-        return self.submitted + self.written > self.margin || now - measuredAt >= Self.measurementLifetime
+        return self.submitted + self.written > self.margin || now - measuredAt >= lifetime
     }
 
     mutating func onSubmitted(bytes: Int) {

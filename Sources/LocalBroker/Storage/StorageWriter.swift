@@ -1,9 +1,11 @@
 import Logging
 import NIOCore
+import NIOPosix
 import Support
 import Synchronization
 
 /// Writes the shards' changes. All that come during one write are written together in the next.
+/// `WriteSchedule` decides when that write starts.
 ///
 /// Shards submit changes and are told the result by their mailboxes; one task writes. If the storage fails nothing is
 /// forgotten: the changes are tried again together with new ones, and whoever waits is told of each failure.
@@ -36,7 +38,7 @@ final class StorageWriter: Sendable {
 
     private struct State {
         /// Submissions that may be written, in order.
-        var arrived: [StorageSubmission] = []
+        var schedule: WriteSchedule
         var submissions: SubmissionQueue
         /// Nil without copies.
         var feed: CopyFeed?
@@ -48,11 +50,12 @@ final class StorageWriter: Sendable {
         var isFailing = false
         var needsSync: Bool = false
         var statistics = StorageStatistics()
-    }
+        /// Provides the clock once `run` has started.
+        var loop: (any EventLoop)?
 
-    /// How many deliveries of ended sessions are deleted at a time, and how many reads may be used to find them.
-    private static let tailCount = 1000
-    private static let tailReadsMax: Int = 64
+        /// Submissions from before `run` are overdue when it starts.
+        var now: NIODeadline { self.loop?.now ?? .distantPast }
+    }
 
     private let storage: any Storage
     /// Nil unless the storage is a data directory.
@@ -69,7 +72,7 @@ final class StorageWriter: Sendable {
     private let pending = Mutex(PendingChanges())
     /// Used by the writing task: who waits for changes that are not written yet.
     private let delayed: Mutex<(delay: WriteDelay, tickets: [Ticket])>
-    private let bell = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+    private let alarm: WriterAlarm = WriterAlarm()
 
     /// - Parameter shards: how many shards submit changes.
     init(
@@ -77,6 +80,7 @@ final class StorageWriter: Sendable {
         sync: StorageSync,
         shards: Int,
         delayMilliseconds: Int = 0,
+        adaptsToLoad: Bool = true,
         retryTime: Duration = .seconds(1),
         space: SpaceGuard? = nil,
         logger: Logger
@@ -87,9 +91,13 @@ final class StorageWriter: Sendable {
         self.delayed = Mutex((WriteDelay(milliseconds: delayMilliseconds), []))
         self.retryTime = retryTime
         self.logger = logger
-        self.state = Mutex(State(submissions: SubmissionQueue(shards: shards)))
+        // A write delay already spaces the commits, and a write to memory is too cheap to wait for.
+        let spacesCommits: Bool = delayMilliseconds == 0 && !(storage is MemoryStorage)
+        let schedule: WriteSchedule = WriteSchedule(adaptsToLoad: adaptsToLoad, spacesCommits: spacesCommits)
+        self.state = Mutex(State(schedule: schedule, submissions: SubmissionQueue(shards: shards)))
     }
 
+    private var now: NIODeadline { self.state.withLock { $0.now } }
     var statistics: StorageStatistics { self.state.withLock { $0.statistics } }
     /// Something could not be stored, and nothing has been stored since; or the disk has no space for new messages.
     var isFailing: Bool { self.state.withLock { $0.isFailing } || self.space?.isFull == true }
@@ -146,8 +154,11 @@ final class StorageWriter: Sendable {
             submission.bytes = SpaceEstimate.total(of: submission.entries)
             space.onSubmitted(bytes: submission.bytes)
         }
-        self.state.withLock { [submission] in $0.arrived += $0.submissions.add(submission, from: shard) }
-        self.wake()
+        let due: NIODeadline? = self.state.withLock { [submission] state in
+            let released: [StorageSubmission] = state.submissions.add(submission, from: shard)
+            return state.schedule.add(released, now: state.now)
+        }
+        if let due { self.alarm.wake(by: due) }
     }
 
     /// Ignores later submissions, and ends `run` as soon as the earlier ones are written or cannot be.
@@ -158,71 +169,74 @@ final class StorageWriter: Sendable {
 
     /// Looks for something to do.
     func wake() {
-        self.bell.continuation.yield()
+        self.alarm.wake()
     }
 
     /// Writes until `finish` is called, and then waits for the copies if there are any.
     ///
-    /// - Parameter onDone: called after each attempt, with the tickets and whether their changes are stored. Copies
-    ///   must have these too.
-    func run(_ onDone: @escaping @Sendable ([Ticket], _ isStored: Bool) -> Void) async {
-        let monitor: Task<Void, Never>? = self.space == nil ? nil : Task { await self.wakePeriodically() }
-        await self.writeAll(onDone)
-        monitor?.cancel()
+    /// - Parameters:
+    ///   - loop: provides the clock and the timer. It must outlive this call.
+    ///   - onDone: called after each attempt, with the tickets and whether their changes are stored. Copies must have
+    ///     these too.
+    func run(
+        on loop: any EventLoop = MultiThreadedEventLoopGroup.singleton.next(),
+        _ onDone: @escaping @Sendable ([Ticket], _ isStored: Bool) -> Void
+    ) async {
+        self.state.withLock { $0.loop = loop }
+        await self.writeAll(on: loop, onDone)
+        self.alarm.cancel()
         if self.space?.hasBacklog == true {
             self.logger.warning("stopping with messages that did not fit on the disk; their senders must resend them")
         }
         await self.feed?.finish()
     }
 
-    /// Free space also changes while the broker is idle.
-    private func wakePeriodically() async {
-        // The system sends no notification of that, so it is polled. The sleep throws only when the writer ends.
-        while (try? await Task.sleep(for: self.retryTime)) != nil { self.wake() }
-    }
-
-    private func writeAll(_ onDone: @escaping @Sendable ([Ticket], _ isStored: Bool) -> Void) async {
-        var bell = self.bell.stream.makeAsyncIterator()
-        var lastDurable = ContinuousClock.now
+    private func writeAll(
+        on loop: any EventLoop,
+        _ onDone: @escaping @Sendable ([Ticket], _ isStored: Bool) -> Void
+    ) async {
+        var bell = self.alarm.wakeUps.makeAsyncIterator()
+        var lastDurable: NIODeadline = loop.now
         var isDirty = false
-        var readings = StorageReadings()
+        var reader: StorageReader = StorageReader(storage: self.storage, space: self.space, logger: self.logger)
         while self.state.withLock({ $0.isHeld && !$0.isClosing }) {
             guard await bell.next(isolation: #isolation) != nil else { return }
         }
         repeat {
             while let batch = await self.nextBatch(
-                orEmpty: isDirty && self.isDue(lastDurable) || self.mayRead(readings)
+                orEmpty: isDirty && self.isDue(lastDurable) || self.mayRead(reader)
             ) {
                 // A batch that only reads gives the disk nothing to do.
                 let isWrite = isDirty || !batch.changes.isEmpty
                 let isDurable = isWrite && (batch.needsSync || self.isDue(lastDurable))
                 let isStored = await self.write(batch.changes, isDurable: isDurable)
                 if batch.needsSync, !isStored { self.requestSync() }
-                if isDurable { lastDurable = .now }
+                if isDurable { lastDurable = loop.now }
                 if isStored { isDirty = isWrite && !isDurable }
                 await self.answer(batch, isStored: isStored, onDone)
-                readings.waiting += batch.reads
-                if self.mayRead(readings) || !isStored { await self.read(&readings, isStored: isStored) }
+                reader.add(batch.reads)
+                if self.mayRead(reader) || !isStored { await self.read(with: &reader, isStored: isStored) }
                 guard isStored else {
                     guard await self.waitToRetry() else { return }
                     continue
                 }
             }
             // What came just before the end has rung the bell.
-            if self.state.withLock({ $0.isClosing && $0.arrived.isEmpty }), self.pending.withLock({ $0.isEmpty }) {
+            if self.state.withLock({ $0.isClosing && $0.schedule.isEmpty }), self.pending.withLock({ $0.isEmpty }) {
                 break
             }
-        } while await self.waitForMore(&bell, until: self.nextDue(isDirty: isDirty, lastDurable, readings))
+            if let due = self.nextDue(isDirty: isDirty, lastDurable, reader) { self.alarm.set(due, on: loop) }
+        } while await bell.next(isolation: #isolation) != nil
         if isDirty, self.sync != .os, let batch = self.takeBatch(orEmpty: true) {
             let isStored = await self.write(batch.changes, isDurable: true)
             await self.answer(batch, isStored: isStored, onDone)
         }
     }
 
-    private func isDue(_ lastDurable: ContinuousClock.Instant) -> Bool {
+    private func isDue(_ lastDurable: NIODeadline) -> Bool {
         switch self.sync {
         case .always: true
-        case .interval(let milliseconds): .now - lastDurable >= .milliseconds(milliseconds)
+        case .interval(let milliseconds): self.now - lastDurable >= .milliseconds(Int64(milliseconds))
         case .os: false
         }
     }
@@ -236,15 +250,20 @@ final class StorageWriter: Sendable {
     }
 
     private func takeBatch(orEmpty: Bool) -> Batch? {
+        // Submissions join a write that happens anyway. On a full disk, their deletions free space.
+        let takesAll: Bool = self.pending.withLock { !$0.isEmpty } || self.space?.isFull == true
+        let now: NIODeadline = self.now
         let (submitted, feed, needsSync, mustWrite) = self.state.withLock { state in
-            defer { state.arrived = [] }
-            if !state.arrived.isEmpty { state.hasBegun = true }
             // A process that ends before it has loaded the sessions has nothing to do with their copies.
             let feed = state.isHeld ? nil : state.feed
             let isFirst = feed?.hasPosition == false
             let isRequested: Bool = exchange(&state.needsSync, with: false)
             let isForced: Bool = orEmpty || isFirst || isRequested
-            return (state.arrived, feed, isRequested, (anything: isForced, now: state.isClosing || state.isFailing))
+            let isUrgent: Bool = state.isClosing || state.isFailing
+            let isDue: Bool = takesAll || isForced || isUrgent || state.schedule.isDue(now: now)
+            let submitted: [StorageSubmission] = isDue ? state.schedule.take(now: now) : []
+            if !submitted.isEmpty { state.hasBegun = true }
+            return (submitted, feed, isRequested, (anything: isForced, now: isUrgent))
         }
         let arrived: [StorageSubmission] = self.space?.admit(submitted) ?? submitted
         return self.pending.withLock { pending in
@@ -254,7 +273,7 @@ final class StorageWriter: Sendable {
             let reads = arrived.flatMap(\.reads)
             // If all changes have been undone, there is nothing to wait for.
             let mayWait = !mustWrite.anything && !mustWrite.now && reads.isEmpty && !pending.isEmpty
-            guard let tickets = self.dueTickets(arrived, mayWait: mayWait),
+            guard let tickets = self.dueTickets(arrived, mayWait: mayWait, now: now),
                 mustWrite.anything || !pending.isEmpty || !tickets.isEmpty || !reads.isEmpty
             else { return nil }
             var changes = pending.take()
@@ -272,10 +291,10 @@ final class StorageWriter: Sendable {
     }
 
     /// Who waits for the next write; nil if that is put off.
-    private func dueTickets(_ arrived: [StorageSubmission], mayWait: Bool) -> [Ticket]? {
+    private func dueTickets(_ arrived: [StorageSubmission], mayWait: Bool, now: NIODeadline) -> [Ticket]? {
         self.delayed.withLock { delayed in
             for submission in arrived { delayed.tickets += submission.tickets }
-            if mayWait, delayed.delay.admits(arrived.lazy.flatMap(\.entries), now: .now) { return nil }
+            if mayWait, delayed.delay.admits(arrived.lazy.flatMap(\.entries), now: now) { return nil }
             delayed.delay.reset()
             return exchange(&delayed.tickets, with: [])
         }
@@ -341,32 +360,18 @@ final class StorageWriter: Sendable {
     }
 
     /// When there will be work without a submission: changes to write or synchronise, or a failed read to repeat.
-    private func nextDue(
-        isDirty: Bool,
-        _ lastDurable: ContinuousClock.Instant,
-        _ readings: StorageReadings
-    ) -> ContinuousClock.Instant? {
-        var times = [readings.retryAt, self.delayed.withLock { $0.delay.due }]
+    private func nextDue(isDirty: Bool, _ lastDurable: NIODeadline, _ reader: StorageReader) -> NIODeadline? {
+        let now: NIODeadline = self.now
+        var due: NIODeadline = self.state.withLock { $0.schedule.nextCheck(now: now) } ?? .distantFuture
+        if let delayed = self.delayed.withLock({ $0.delay.due }) { due = min(due, delayed) }
+        // If the read is no longer wanted, nothing would clear its deadline.
+        if let retryAt = reader.retryAt, self.wantsRead(reader) { due = min(due, retryAt) }
         if isDirty, case .interval(let milliseconds) = self.sync {
-            times.append(lastDurable + .milliseconds(milliseconds))
+            due = min(due, lastDurable + .milliseconds(Int64(milliseconds)))
         }
-        return times.compactMap(\.self).min()
-    }
-
-    /// Waits for a submission, or until a time.
-    private func waitForMore(
-        _ bell: inout AsyncStream<Void>.AsyncIterator,
-        until due: ContinuousClock.Instant?
-    ) async -> Bool {
-        guard let due else { return await bell.next(isolation: #isolation) != nil }
-        let continuation = self.bell.continuation
-        let alarm = Task {
-            // A stream has no timeout, so another task wakes it up.
-            try await Task.sleep(until: due)
-            continuation.yield()
-        }
-        defer { alarm.cancel() }
-        return await bell.next(isolation: #isolation) != nil
+        // Free space also changes while the broker is idle. The system sends no notification of that, so it is polled.
+        if self.space != nil { due = min(due, now + TimeAmount(self.retryTime)) }
+        return due == .distantFuture ? nil : due
     }
 
     // MARK: Copies
@@ -395,102 +400,31 @@ final class StorageWriter: Sendable {
         }
     }
 
-    /// Reads a page if copies want one.
-    private func readPage() async throws {
-        guard let copies = self.feed?.copies, let wanted = copies.wantedPage() else { return }
-        let values = try await self.storage.read(wanted.table, after: wanted.after, limit: wanted.limit)
-        // Asked before the next write: while clients publish, that puts more behind the last value each time.
-        let isLast =
-            if let last = values.last, values.count < wanted.limit {
-                try await self.storage.read(wanted.table, after: last.key, limit: 1).isEmpty
-            } else {
-                values.isEmpty
-            }
-        await copies.onPage(values, isLast: isLast)
-    }
-
     // MARK: Reading
 
-    /// Whether a read may be tried now.
-    private func mayRead(_ readings: StorageReadings) -> Bool {
-        guard
-            !readings.waiting.isEmpty || self.pending.withLock({ !$0.tails.isEmpty })
-                || self.feed?.copies.wantedPage() != nil
-        else { return false }
-        return readings.isDue && self.state.withLock { !$0.isClosing }
+    private func wantsRead(_ reader: StorageReader) -> Bool {
+        let hasWork: Bool =
+            reader.hasWaitingReads || self.pending.withLock { !$0.tails.isEmpty }
+            || self.feed?.copies.wantedPage() != nil
+        return hasWork && self.state.withLock { !$0.isClosing }
     }
 
-    /// Carries out some of the waiting reads.
-    ///
-    /// - Parameter isStored: whether everything submitted before is written. If not, what is found is still right, but
-    ///   more may belong after it.
-    private func read(_ readings: inout StorageReadings, isStored: Bool) async {
+    /// Whether a read may be tried now.
+    private func mayRead(_ reader: StorageReader) -> Bool {
+        self.wantsRead(reader) && reader.retryAt.map { $0 <= self.now } ?? true
+    }
+
+    private func read(with reader: inout StorageReader, isStored: Bool) async {
         do {
-            // Reads must not keep writes waiting for long.
-            for _ in 0..<(isStored ? StorageReadings.countAtOnce : readings.waiting.count) {
-                guard let read = readings.waiting.popFirst() else { break }
-                readings.underWay = read
-                let page = try await self.storage.page(read)
-                readings.underWay = nil
-                if page.isEmpty, !isStored {
-                    readings.waiting.append(read)
-                } else if page.isEmpty, let space = self.space {
-                    space.complete(read)
-                } else {
-                    read.reply(page)
-                }
-            }
+            try await reader.readWaiting(isStored: isStored)
             if isStored {
-                try await self.deleteTail()
-                try await self.readPage()
+                try await reader.deleteTails(in: self.pending)
+                if let copies = self.feed?.copies { try await reader.readPage(for: copies) }
             }
-            if readings.retryAt != nil {
-                self.logger.notice("storage reads recovered; delivering queued messages again")
-            }
-            readings.retryAt = nil
+            reader.onSuccess()
         } catch {
-            if let read = readings.underWay.take() { readings.waiting.prepend(read) }
-            if readings.retryAt == nil {
-                self.logger.error(
-                    "storage read failed; messages queued on disk are delayed; retrying: \(plainDescription(of: error))"
-                )
-            }
-            readings.retryAt = .now + self.retryTime
+            reader.onFailure(error, retryAt: self.now + TimeAmount(self.retryTime))
             self.state.withLock { $0.statistics.failures += 1 }
         }
     }
-
-    /// Finds deliveries of sessions that have ended, and deletes them. Short queues share a write.
-    private func deleteTail() async throws {
-        var remaining: Int = Self.tailCount
-        // Writes wait for these reads. In a custom storage, each may be a round trip that returns a full page.
-        let readsMax: Int = self.storage is SQLiteStorage ? Self.tailReadsMax : 1
-        for _ in 0..<readsMax {
-            guard remaining > 0, let (session, after) = self.pending.withLock({ $0.tails.first }) else { return }
-            let messages: [UInt64] = try await self.messageNumbers(of: session, after: after, limit: remaining)
-            self.pending.withLock { $0.deleteTail(of: session, messages) }
-            remaining -= messages.count
-        }
-    }
-
-    private func messageNumbers(of session: UInt64, after: UInt64, limit: Int) async throws -> [UInt64] {
-        // Unlike a general read, a summary stops at the end of the session.
-        if let database = self.storage as? SQLiteStorage {
-            return try await database.tail(of: session, after: after, limit: limit).messages
-        }
-        return try await self.storage.deliveries(of: session, after: after, limit: limit).map(\.message)
-    }
-}
-
-/// The reads that wait for the storage writer.
-struct StorageReadings {
-    /// How many pages are read before new changes are written.
-    static let countAtOnce = 16
-
-    var waiting = CircularBuffer<TailRead>(initialCapacity: 1)
-    var underWay: TailRead?
-    /// When to try again after a failure.
-    var retryAt: ContinuousClock.Instant?
-
-    var isDue: Bool { self.retryAt.map { $0 <= .now } ?? true }
 }

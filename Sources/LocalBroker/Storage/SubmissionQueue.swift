@@ -5,6 +5,15 @@ struct StorageGroup: Sendable, Hashable {
     var parts: Int
 }
 
+/// How soon a submission must be written. A write always includes all earlier submissions.
+enum WriteUrgency: Sendable, Comparable {
+    /// Nobody waits for the changes, and losing them only repeats a QoS 1 delivery. They join the next write.
+    case lazy
+    /// Only message acknowledgements wait, so the commit window applies.
+    case batched
+    case immediate
+}
+
 /// What a shard submits at the end of a tick.
 struct StorageSubmission: Sendable {
     var entries: [JournalEntry]
@@ -13,6 +22,7 @@ struct StorageSubmission: Sendable {
     var reads: [TailRead] = []
     /// The groups that it belongs to.
     var groups: [StorageGroup] = []
+    var urgency: WriteUrgency = .immediate
     /// The estimated disk space for its new messages. Set by the writer.
     var bytes: Int = 0
 }

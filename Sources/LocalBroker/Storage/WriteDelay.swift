@@ -1,3 +1,5 @@
+import NIOCore
+
 /// Decides how long changes wait for others, so that flash memory is written to less often. A value without IO or clock.
 struct WriteDelay: Sendable {
     /// Publishers' nodes wait 5 s for an answer, and a silent backup may take 2 of them.
@@ -6,18 +8,18 @@ struct WriteDelay: Sendable {
     static let countMax = 2000
     static let bytesMax = 1 << 20
 
-    private let delay: Duration
+    private let delay: TimeAmount
     /// When the waiting changes must be written; nil if none wait.
-    private(set) var due: ContinuousClock.Instant?
+    private(set) var due: NIODeadline?
     private var count = 0
     private var bytes = 0
 
     init(milliseconds: Int) {
-        self.delay = .milliseconds(min(milliseconds, Self.millisecondsMax))
+        self.delay = .milliseconds(Int64(min(milliseconds, Self.millisecondsMax)))
     }
 
     /// Whether all changes so far, with these new ones, may wait until `due`.
-    mutating func admits(_ entries: some Sequence<JournalEntry>, now: ContinuousClock.Instant) -> Bool {
+    mutating func admits(_ entries: some Sequence<JournalEntry>, now: NIODeadline) -> Bool {
         guard self.delay > .zero else { return false }
         for entry in entries {
             self.count += 1

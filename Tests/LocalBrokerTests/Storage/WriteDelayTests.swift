@@ -1,3 +1,4 @@
+import NIOCore
 import Testing
 
 @testable import DunlinStorage
@@ -5,7 +6,7 @@ import Testing
 
 @Suite("The write delay")
 struct WriteDelayTests {
-    private let start = ContinuousClock.now
+    private let start = NIODeadline.uptimeNanoseconds(0)
     private let delivered = JournalEntry.delete(.delivery(session: 1, message: 1))
 
     @Test("it counts from the first change that waits")

@@ -28,13 +28,14 @@ final class ReplicaStore: Sendable {
     private let lastWhole: Mutex<(head: CopyHead, clients: ClientIndex, storage: any Storage)?>
     private let logger: Logger
 
-    /// - Parameter executor: runs its task; nil for the system's.
+    /// - Parameter executor: runs its task; nil for a `StorageExecutor`, or the system's for replicas in memory.
     init(_ copies: OwnerCopies, executor: (any TaskExecutor)? = nil, logger: Logger) {
         self.owner = copies.owner
         self.lastStatus = Mutex(copies.best?.status())
         self.lastWhole = Mutex(copies.whole.map { ($0.head, $0.clients, $0.storage) })
         self.logger = logger
-        self.task.withLock { $0 = Task(executorPreference: executor) { await self.run(copies) } }
+        let preferred: (any TaskExecutor)? = executor == nil && copies.directory != nil ? StorageExecutor() : executor
+        self.task.withLock { $0 = Task(executorPreference: preferred) { await self.run(copies) } }
     }
 
     /// The best copy there is; nil for none.

@@ -1,0 +1,72 @@
+import NIOCore
+
+/// Holds submissions, in order, until the most urgent of them is due. A value without IO or clock.
+struct WriteSchedule: Sendable {
+    /// How long lazy changes wait for another write.
+    static let lazyTime: TimeAmount = .milliseconds(200)
+
+    private let minimumUrgency: WriteUrgency
+    private var window: CommitWindow?
+    private var submissions: [StorageSubmission] = []
+    private var changes: Int = 0
+    private var bytes: Int = 0
+    /// When the submissions must be taken: `.distantPast` for immediately, nil if there are none.
+    private(set) var due: NIODeadline?
+
+    /// - Parameters:
+    ///   - adaptsToLoad: if false, all submissions are due immediately.
+    ///   - spacesCommits: whether batched submissions use a commit window.
+    init(adaptsToLoad: Bool = true, spacesCommits: Bool = true) {
+        self.minimumUrgency = adaptsToLoad ? .lazy : .immediate
+        self.window = spacesCommits ? CommitWindow() : nil
+    }
+
+    var isEmpty: Bool { self.submissions.isEmpty }
+
+    func isDue(now: NIODeadline) -> Bool { self.due.map { $0 <= now } ?? false }
+
+    /// When the writer should check again. This includes the end of a window that is still empty, so that submissions
+    /// during the window need not wake the writer.
+    func nextCheck(now: NIODeadline) -> NIODeadline? {
+        guard let end = self.window?.end, end > now else { return self.due }
+        return min(end, self.due ?? end)
+    }
+
+    /// - Returns: the new value of `due` if it has become earlier, or if these submissions are due immediately.
+    mutating func add(_ submissions: [StorageSubmission], now: NIODeadline) -> NIODeadline? {
+        guard !submissions.isEmpty else { return nil }
+        var urgency: WriteUrgency = self.minimumUrgency
+        var changes: Int = 0
+        for submission in submissions {
+            urgency = max(urgency, submission.urgency)
+            if !submission.tickets.isEmpty { urgency = max(urgency, .batched) }
+            if !submission.reads.isEmpty { urgency = .immediate }
+            changes += max(1, submission.entries.count)
+            self.bytes += submission.bytes
+        }
+        self.submissions += submissions
+        self.changes += changes
+        if urgency == .batched { self.window?.onArrival(now: now) }
+        self.window?.onChanges(changes)
+        let due: NIODeadline = self.deadline(for: urgency, now: now)
+        guard due == .distantPast || due < (self.due ?? .distantFuture) else { return nil }
+        self.due = due
+        return due
+    }
+
+    /// Removes all submissions, whether or not they are due.
+    mutating func take(now: NIODeadline) -> [StorageSubmission] {
+        self.window?.onCommit(now: now)
+        self.due = nil
+        self.changes = 0
+        self.bytes = 0
+        return exchange(&self.submissions, with: [])
+    }
+
+    private func deadline(for urgency: WriteUrgency, now: NIODeadline) -> NIODeadline {
+        guard self.changes < WriteDelay.countMax, self.bytes < WriteDelay.bytesMax else { return .distantPast }
+        if urgency == .lazy { return now + Self.lazyTime }
+        if urgency == .batched, let end = self.window?.end, end > now { return end }
+        return .distantPast
+    }
+}

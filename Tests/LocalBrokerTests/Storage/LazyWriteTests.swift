@@ -1,0 +1,151 @@
+import Logging
+import NIOCore
+import NIOEmbedded
+import Synchronization
+import TestSupport
+import Testing
+
+@testable import DunlinStorage
+@testable import LocalBroker
+
+/// A running writer whose clock moves only when a test advances it.
+private final class ManualWriter: Sendable {
+    let loop = NIOAsyncTestingEventLoop()
+    let storage = FaultyStorage()
+    let writer: StorageWriter
+
+    private init(delay: Int) {
+        var logger = Logger(label: "test")
+        logger.logLevel = .critical
+        self.writer = StorageWriter(
+            storage: self.storage,
+            sync: .always,
+            shards: 2,
+            delayMilliseconds: delay,
+            retryTime: .milliseconds(1),
+            logger: logger
+        )
+    }
+
+    static func run(delay: Int = 0, _ body: (ManualWriter) async throws -> Void) async throws {
+        let bench = ManualWriter(delay: delay)
+        let task = Task { await bench.writer.run(on: bench.loop) { _, _ in } }
+        defer { bench.writer.finish() }
+        try await body(bench)
+        bench.writer.finish()
+        await task.value
+        await bench.loop.shutdownGracefully()
+    }
+
+    static func change(_ value: String) -> StorageChange { .put(.setting(Stored.Setting(name: "a", value: value))) }
+
+    func submit(_ value: String, _ urgency: WriteUrgency = .lazy) {
+        let entry = JournalEntry.put(.setting(Stored.Setting(name: "a", value: value)))
+        self.writer.submit(StorageSubmission(entries: [entry], urgency: urgency), from: 0)
+    }
+
+    func advance(until condition: @escaping @Sendable () -> Bool) async throws -> Bool {
+        try await eventually {
+            await self.loop.advanceTime(by: .milliseconds(100))
+            return condition()
+        }
+    }
+}
+
+/// Wants a page until told otherwise, and counts how often it is asked.
+private final class PageRequester: StorageCopies {
+    let answered: UInt64? = 0
+    let wantsPage = Atomic(true)
+    let requests = Atomic(0)
+
+    func onWritten(_ batch: StoredBatch, copied: @escaping @Sendable (Bool) -> Void) async { copied(true) }
+    func onPage(_ values: [StoredValue], isLast: Bool) async {}
+
+    func wantedPage() -> StorageRead? {
+        self.requests.add(1, ordering: .relaxed)
+        return self.wantsPage.load(ordering: .relaxed) ? StorageRead(table: .settings, after: nil, limit: 1) : nil
+    }
+}
+
+@Suite("Lazy writes and the writer's timer")
+struct LazyWriteTests {
+    enum Trigger: CaseIterable {
+        case ticket, group, read, sync, shutdown
+    }
+
+    @Test("lazy changes are flushed together and in order", arguments: Trigger.allCases)
+    func flush(trigger: Trigger) async throws {
+        try await ManualWriter.run { bench async throws in
+            for value in 1...50 {
+                bench.submit("\(value)")
+                bench.writer.wake()
+                await Task.yield()
+            }
+            #expect(bench.storage.attempts == 0)
+            var other = StorageSubmission(entries: [], urgency: .lazy)
+            switch trigger {
+            case .ticket: other.tickets = [StorageWriter.Ticket(shard: 1, number: 1)]
+            case .group:
+                other.groups = [StorageGroup(number: 1, parts: 2)]
+                bench.writer.submit(StorageSubmission(entries: [], groups: other.groups), from: 0)
+            case .read: other.reads = [TailRead(session: 1, after: 0, countMax: 1, bytesMax: 1, reply: { _ in })]
+            case .sync: bench.writer.requestSync()
+            case .shutdown: bench.writer.finish()
+            }
+            bench.writer.submit(other, from: 1)
+            #expect(try await eventually { bench.storage.writes == [[ManualWriter.change("50")]] })
+            #expect(bench.storage.durableWrites == 1)
+        }
+    }
+
+    @Test("lazy changes are written when nothing follows", arguments: [0, 300])
+    func timer(delay: Int) async throws {
+        try await ManualWriter.run(delay: delay) { bench async throws in
+            for count in 1...3 {
+                bench.submit("\(count)")
+                #expect(try await bench.advance { bench.storage.writes.count == count })
+            }
+        }
+    }
+
+    @Test("lazy changes join the retry on a full disk")
+    func fullDisk() async throws {
+        try await ManualWriter.run { bench async throws in
+            bench.storage.error = .full(reason: "test")
+            bench.submit("1", .immediate)
+            #expect(try await eventually { bench.writer.isFailing })
+            bench.submit("2")
+            let attempts = bench.storage.attempts
+            #expect(try await eventually { bench.storage.attempts > attempts + 1 })
+            bench.storage.error = nil
+            #expect(try await eventually { bench.storage.writes == [[ManualWriter.change("2")]] })
+        }
+    }
+
+    @Test("a failed read that is no longer wanted does not keep waking the writer")
+    func abandonedRead() async throws {
+        try await ManualWriter.run { bench async throws in
+            let copies = PageRequester()
+            bench.storage.readError = .failed(reason: "test")
+            bench.writer.setCopies(copies, after: 0, bootEpoch: 1)
+            #expect(try await bench.advance { bench.storage.failedReads > 1 })
+            copies.wantsPage.store(false, ordering: .relaxed)
+            copies.requests.store(0, ordering: .relaxed)
+            for _ in 0..<200 { await bench.loop.advanceTime(by: .seconds(1)) }
+            let requests = copies.requests.load(ordering: .relaxed)
+            #expect(requests < 20)
+        }
+    }
+
+    @Test("the storage thread runs its task and its timers")
+    func thread() async {
+        await StorageThread.run { loop in
+            #expect(loop.inEventLoop && BlockingTask.isCurrent)
+            let alarm = WriterAlarm()
+            alarm.set(loop.now + .hours(1), on: loop)
+            alarm.set(loop.now + .milliseconds(1), on: loop)
+            for await _ in alarm.wakeUps { break }
+            #expect(loop.inEventLoop)
+        }
+    }
+}

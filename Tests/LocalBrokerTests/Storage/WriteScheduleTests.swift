@@ -1,0 +1,49 @@
+import NIOCore
+import Testing
+
+@testable import DunlinStorage
+@testable import LocalBroker
+
+@Suite("The write schedule")
+struct WriteScheduleTests {
+    private func time(_ milliseconds: UInt64) -> NIODeadline { .uptimeNanoseconds(milliseconds * 1_000_000) }
+
+    private func changes(_ urgency: WriteUrgency, count: Int = 1) -> [StorageSubmission] {
+        let entry = JournalEntry.delete(.delivery(session: 1, message: 1))
+        return [StorageSubmission(entries: Array(repeating: entry, count: count), urgency: urgency)]
+    }
+
+    @Test("only the first lazy submission sets a deadline, and a lone message takes them along")
+    func lazyChanges() {
+        var schedule = WriteSchedule()
+        #expect(schedule.add(self.changes(.lazy), now: self.time(1)) == self.time(201))
+        #expect(schedule.add(self.changes(.lazy), now: self.time(2)) == nil)
+        #expect(!schedule.isDue(now: self.time(200)))
+        #expect(schedule.add(self.changes(.batched), now: self.time(3)) == .distantPast)
+        let taken = schedule.take(now: self.time(3))
+        #expect(taken.map(\.urgency) == [.lazy, .lazy, .batched])
+        #expect(schedule.nextCheck(now: self.time(3)) == nil)
+    }
+
+    @Test("nothing waits beyond the size limit or without adaptation")
+    func limits() {
+        var schedule = WriteSchedule()
+        #expect(schedule.add(self.changes(.lazy, count: WriteDelay.countMax), now: self.time(1)) == .distantPast)
+        schedule = WriteSchedule(adaptsToLoad: false)
+        #expect(schedule.add(self.changes(.lazy), now: self.time(1)) == .distantPast)
+    }
+
+    @Test("only an immediate submission needs the writer during a window")
+    func window() {
+        var schedule = WriteSchedule()
+        for milliseconds in 0...250 as ClosedRange<UInt64> {
+            _ = schedule.add(self.changes(.batched), now: self.time(milliseconds))
+            _ = schedule.take(now: self.time(milliseconds))
+        }
+        #expect(schedule.nextCheck(now: self.time(250)) == self.time(264))
+        #expect(schedule.nextCheck(now: self.time(264)) == nil)
+        #expect(schedule.add(self.changes(.batched), now: self.time(251)) == self.time(264))
+        #expect(schedule.add(self.changes(.batched), now: self.time(252)) == nil)
+        #expect(schedule.add(self.changes(.immediate), now: self.time(253)) == .distantPast)
+    }
+}
