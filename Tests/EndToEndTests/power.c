@@ -43,6 +43,8 @@ enum control {
     DIRECTORY_SYNCS,
     FAULTS,
     SYNCS_BEGUN,
+    DIE_AT_WAL_WRITE,  // like DIE_AT_CALL, for writes to SQLite's log, which apply the change log
+    CHANGE_LOG_SYNCS,  // included in LOG_SYNCS
 };
 
 enum { SECTOR = 512, FILES = 256, DESCRIPTORS = 1 << 16 };
@@ -50,7 +52,8 @@ enum { SECTOR = 512, FILES = 256, DESCRIPTORS = 1 << 16 };
 struct file {
     ino_t inode;
     int object;  // -1 for a directory
-    bool is_log;
+    bool is_log; // SQLite's write-ahead log or the change log
+    bool is_change_log;
     char *dirty; // one byte a sector
     size_t sectors;
     char path[PATH_MAX];
@@ -155,7 +158,8 @@ static int track(int descriptor, const char *path) {
         ssize_t length = readlink(link, file->path, sizeof file->path - 1);
         if (length < 0) fail("cannot name a file");
         file->path[length] = 0;
-        file->is_log = length > 4 && strcmp(file->path + length - 4, "-wal") == 0;
+        file->is_change_log = length > 8 && strcmp(file->path + length - 8, ".changes") == 0;
+        file->is_log = file->is_change_log || (length > 4 && strcmp(file->path + length - 4, "-wal") == 0);
         if (!S_ISDIR(status.st_mode)) {
             char object[PATH_MAX];
             object_path(object, status.st_ino);
@@ -223,6 +227,7 @@ static int synchronise(struct file *file, int descriptor) {
     while (control[SYNC_DELAY] < 0) usleep(1000);
     enum control counter = file->object < 0 ? DIRECTORY_SYNCS : file->is_log ? LOG_SYNCS : OTHER_SYNCS;
     __sync_add_and_fetch(&control[counter], 1);
+    if (file->is_change_log) __sync_add_and_fetch(&control[CHANGE_LOG_SYNCS], 1);
     if (fails(FAIL_SYNC)) {
         // The kernel takes what it could not write for written, and says so once only.
         if (file->sectors) memset(file->dirty, 0, file->sectors);
@@ -240,6 +245,7 @@ static int synchronise(struct file *file, int descriptor) {
 static bool note_write(struct file *file, off_t offset, size_t count) {
     if (fails(FAIL_WRITE)) return false;
     if (!file->is_log) count_down(DIE_AT_DATABASE_WRITE);
+    else if (!file->is_change_log) count_down(DIE_AT_WAL_WRITE);
     __sync_add_and_fetch(&control[WRITES], 1);
     pthread_mutex_lock(&lock);
     mark(file, offset, offset + count);
@@ -332,6 +338,13 @@ ssize_t writev(int descriptor, const struct iovec *parts, int count) {
     for (int i = 0; file && i < count; i++) bytes += parts[i].iov_len;
     if (file && !note_write(file, lseek(descriptor, 0, SEEK_CUR), bytes)) return -1;
     return next(descriptor, parts, count);
+}
+
+ssize_t read(int descriptor, void *bytes, size_t count) {
+    static ssize_t (*next)(int, void *, size_t);
+    if (!next) next = NEXT(read);
+    if (tracked(descriptor) && fails(FAIL_READ)) return -1;
+    return next(descriptor, bytes, count);
 }
 
 #define PREAD(name, offset_type)                                                \

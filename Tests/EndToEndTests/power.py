@@ -16,6 +16,7 @@ STALLED = -1
 # As in power.c.
 FAIL_WRITE, FAIL_SYNC, FAIL_READ, FAIL_OPEN, IGNORES_SYNC, SYNC_DELAY = range(6)
 DIE_AT_CALL, DIE_AT_DATABASE_WRITE, WRITES, LOG_SYNCS, OTHER_SYNCS, DIRECTORY_SYNCS, FAULTS, SYNCS_BEGUN = range(6, 14)
+DIE_AT_WAL_WRITE, CHANGE_LOG_SYNCS = range(14, 16)
 
 
 class Disk:
@@ -86,7 +87,7 @@ class Disk:
         """The power fails, with no node running: each sector and name that was not synchronised is kept in so many of a
         hundred cases."""
         generator = random.Random(seed)
-        self.control[DIE_AT_CALL] = self.control[DIE_AT_DATABASE_WRITE] = 0
+        self.control[DIE_AT_CALL] = self.control[DIE_AT_DATABASE_WRITE] = self.control[DIE_AT_WAL_WRITE] = 0
         shutil.rmtree(self.left, ignore_errors=True)
         self.left.mkdir()
 

@@ -31,8 +31,13 @@ def test_a_database_without_its_log_is_not_taken_for_all(cluster, tmp_path, used
     node.wait_for_log(f"warning.*missing=.*dunlin.db-wal.*{MISSING}.*node backup")
 
 
-def test_a_database_with_its_log_is_all(cluster, tmp_path, used):
+def test_a_missing_change_log_is_reported(cluster, tmp_path, used):
     node = start_with_copy(cluster, tmp_path, used, "dunlin.db", "dunlin.db-wal")
+    node.wait_for_log(f"warning.*missing=.*dunlin.changes.*{MISSING}.*node backup")
+
+
+def test_a_database_with_both_logs_is_complete(cluster, tmp_path, used):
+    node = start_with_copy(cluster, tmp_path, used, "dunlin.db", "dunlin.db-wal", "dunlin.changes")
     with Client(node) as client:
         client.subscribe("kept", 1)
         assert client.receive().payload == b"x"

@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from data_files import stored_rows
 from dunlin import BINARY, ENVIRONMENT, ROOT, require, scaled, unique, until
 from durable import Flow
 from measurements import record
@@ -246,7 +247,7 @@ def test_messages_without_a_session_are_deleted_after_a_restart(cluster, tmp_pat
     assert node.terminate() == 0
     with contextlib.closing(sqlite3.connect(tmp_path / "data/dunlin.db", isolation_level=None)) as database:
         database.execute("DELETE FROM session WHERE client_id = 'orphan'")
-        node.start()
-        query = "SELECT (SELECT count(*) FROM message), (SELECT count(*) FROM delivery)"
-        until(lambda: database.execute(query).fetchall() == [(20, 20)], "only the other session's messages remain")
+    node.start()
+    query = "SELECT (SELECT count(*) FROM message), (SELECT count(*) FROM delivery)"
+    until(lambda: stored_rows(tmp_path / "data", query) == [(20, 20)], "only the other session's messages remain")
     drain(node, "kept", 20)

@@ -7,18 +7,17 @@ import sqlite3
 import pytest
 
 import dunlin
+from data_files import stored_rows
 from outage import Consumer, Hosts, create_sessions, expect_queued, send, wait_for_merge, wait_for_sessions
 from test_failover_rounds import cluster_with_copies
 from test_members import wait_for_state
 from test_node_status import status, wait_for_routes
-from test_rolling_upgrade import OLD_BINARY
 from tiers import full_only
 
 
 def history_rows(data):
     """The names of the history rows in a stopped node's database."""
-    with contextlib.closing(sqlite3.connect(data / "dunlin.db")) as database:
-        return {name for (name,) in database.execute("SELECT name FROM setting WHERE name LIKE 'ledger/%'")}
+    return {name for (name,) in stored_rows(data, "SELECT name FROM setting WHERE name LIKE 'ledger/%'")}
 
 
 @pytest.fixture
@@ -95,7 +94,7 @@ def test_acknowledgements_count_before_a_partition_is_detected(cluster, network,
 
 
 @pytest.mark.full
-def test_rows_survive_a_downgrade_and_are_deleted_when_invalid_or_unused(pair, tmp_path, monkeypatch):
+def test_rows_survive_a_restart_and_are_deleted_when_invalid_or_unused(pair, tmp_path):
     primary, replica = pair
     data = tmp_path / "data0"
     drain_alone(primary, replica)
@@ -104,9 +103,7 @@ def test_rows_survive_a_downgrade_and_are_deleted_when_invalid_or_unused(pair, t
     with contextlib.closing(sqlite3.connect(data / "dunlin.db")) as database, database:
         invalid = [("ledger/1/7", "corrupt"), ("ledger/999/0", "1 1 AAAAAA==")]
         database.executemany("INSERT INTO setting VALUES (?, ?)", invalid)
-    with monkeypatch.context() as patch:
-        patch.setattr(dunlin, "BINARY", OLD_BINARY)
-        primary.start()
+    primary.start()
     send(primary, "parts", range(20, 25))
     assert primary.terminate() == 0
     assert rows <= history_rows(data)

@@ -95,6 +95,7 @@ def test_a_second_interrupt_ends_the_drain_and_all_is_stored(cluster, tmp_path):
     assert {goodbye(session) for session in sessions} == {(USE_ANOTHER_SERVER, other.host)}
     # As after any stop in order.
     assert (tmp_path / "data/dunlin.db").exists() and not (tmp_path / "data/dunlin.db-wal").exists()
+    assert not (tmp_path / "data/dunlin.changes").exists()
 
 
 def test_a_signal_after_the_command_leaves_the_drain_its_time(cluster):

@@ -8,7 +8,8 @@ import time
 import pytest
 
 from crowd import Crowd
-from dunlin import Client, RawSession, until
+from dunlin import RawSession, until
+from durable import Flow
 from measurements import record
 from power import LOG_SYNCS, STALLED, SYNC_DELAY, SYNCS_BEGUN, Disk
 from test_failover_outages import OUTAGES
@@ -95,16 +96,29 @@ def test_a_node_is_cut_off_with_its_clients_and_then_dies(cluster, network, tmp_
             crowd.during(lambda: wait_for_copies(nodes))
 
 
+def fill_until_sync(primary, disk, delay):
+    """Queues messages until the replica begins a slow sync. It syncs only when a log is full, after a few megabytes."""
+    with Flow(primary, "filler") as subscriber:
+        subscriber.subscribe("filler", 1)
+    disk.set(SYNC_DELAY, delay)
+    syncs = disk.control[SYNCS_BEGUN]
+    with Flow(primary, "", clean=True) as publisher:
+        for _ in range(1000):
+            publisher.publish("filler", bytes(20_000))
+            if disk.control[SYNCS_BEGUN] > syncs:
+                return
+    raise AssertionError("the replica's log never became full")
+
+
 @pytest.mark.full
 def test_a_backup_whose_disk_stalls_does_not_hold_up_its_neighbour(cluster, tmp_path):
     disk = Disk(tmp_path / "card")
     first = cluster.node("n0", flags=["--data", str(tmp_path / "data"), "--sync", "os"])
-    second = cluster.node("n1", join=[first], flags=["--data", disk.data], environment=disk.environment)
+    second = cluster.node("n1", join=[first], flags=["--data", disk.data, "--sync", "os"], environment=disk.environment)
     wait_for_copies([first, second])
     keep_session(first)
-    # A copy waits for the disk whenever its log is full, which takes some hundred messages.
-    disk.set(SYNC_DELAY, STALLED)
     syncs = disk.control[LOG_SYNCS]
+    fill_until_sync(first, disk, STALLED)
     with RawSession(first, "publisher") as publisher:
         for number in range(1, 1001):
             began = time.monotonic()
@@ -125,16 +139,8 @@ def test_a_session_that_a_stalled_disk_has_not_taken_is_found_while_its_copy_is_
     flags = ["--data", disk.data, "--sync", "os"]
     second = cluster.node("n1", join=[first], flags=flags, environment=disk.environment)
     wait_for_copies([first, second])
-    with Client(first, "earlier", clean=False, expiry=3600) as earlier:
-        earlier.subscribe("kept", 1)
-    disk.set(SYNC_DELAY, 1500)
-    syncs = disk.control[SYNCS_BEGUN]
     with RawSession(first, "publisher") as publisher:
-        for number in range(1, 10_000):
-            publish(publisher, number)
-            if disk.control[SYNCS_BEGUN] > syncs:
-                break
-        assert disk.control[SYNCS_BEGUN] > syncs, "the copy's log never became full"
+        fill_until_sync(first, disk, 1500)
         # The call that has begun goes on stalling.
         disk.set(SYNC_DELAY, 0)
         keep_session(first)

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 import pytest
 
+from data_files import CHANGE_LOG, FORMAT, database_format
 from dunlin import PATIENCE, Node, unique
 from released_data import (
     EARLY,
@@ -205,13 +206,27 @@ def test_a_session_is_still_its_users(node):
 @pytest.mark.parametrize("release", RELEASES)
 def test_what_a_node_left_that_was_stopped_is_read_too(release, cluster, tmp_path):
     # Before it was killed the node had been stopped once, and has written to the log only since.
-    node = successor(FOLDER / release, cluster, tmp_path, "*-wal")
+    node = successor(FOLDER / release, cluster, tmp_path, "*-wal", CHANGE_LOG)
     with returning(node, "queue") as session:
         taken = [delivery.message for delivery in session.take(len(EARLY))]
         session.expect_ping()
     assert [(message.topic, message.payload) for message in taken] == [
         (message.topic, message.payload) for message in EARLY
     ]
+
+
+def test_format_2_is_migrated_and_survives_a_kill(cluster, tmp_path):
+    sample, added = FOLDER / "0.2.0", Message("queue/added", b"after the migration")
+    assert database_format(sample) == 2
+    node = successor(sample, cluster, tmp_path)
+    with Session(node, unique("publisher")) as publisher:
+        publisher.publish(added)
+    node.kill()
+    with returning(node.start_anywhere(), "queue") as session:
+        taken = [delivery.message.payload for delivery in session.take(len(QUEUED) + 1)]
+    assert taken == [message.payload for message in [*QUEUED, added]]
+    assert node.terminate() == 0
+    assert database_format(tmp_path / "data") == FORMAT
 
 
 def test_wills_are_published_when_they_are_due(node):

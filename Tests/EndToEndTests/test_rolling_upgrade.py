@@ -10,8 +10,10 @@ import pytest
 
 import dunlin
 from crowd import Crowd
+from data_files import database_format
 from test_failover_rounds import told, wait_for_copies
 from test_node_status import wait_for_links
+from test_storage import retained
 from tiers import full_only
 
 OLD_BINARY = os.path.abspath(os.environ.get("DUNLIN_OLD_NODE", dunlin.BINARY))
@@ -58,3 +60,24 @@ def test_nothing_is_lost_and_all_nodes_have_backups_afterwards(cluster, tmp_path
         crowd.go_on(1000)
         crowd.settle()
     print(crowd.figures())
+
+
+@pytest.mark.full
+def test_a_downgrade_works_unless_the_format_is_newer(cluster, tmp_path, monkeypatch):
+    data = tmp_path / "data"
+    with monkeypatch.context() as patch:
+        patch.setattr(dunlin, "BINARY", OLD_BINARY)
+        node = cluster.node(flags=["--data", str(data)])
+        old_command = node.command()
+    assert node.terminate() == 0
+    old_format = database_format(data)
+    with dunlin.Client(node.start()) as client:
+        client.publish("kept", "value", 1, retain=True)
+    node.kill()
+    if (new_format := database_format(data)) == old_format:
+        monkeypatch.setattr(dunlin, "BINARY", OLD_BINARY)
+    else:
+        environment = dunlin.ENVIRONMENT | {"DUNLIN_CONTROL_SOCKET": "off"}
+        done = subprocess.run(old_command, capture_output=True, text=True, timeout=dunlin.PATIENCE, env=environment)
+        assert done.returncode == 1 and f"format {new_format}" in done.stderr, done.stderr
+    assert retained(node.start(), "kept", 1) == {"kept": "value"}

@@ -16,8 +16,10 @@ from dunlin import ENVIRONMENT, PATIENCE, scaled
 from durable import Consumer, Flow
 from durable_state import probe
 from power import (
+    CHANGE_LOG_SYNCS,
     DIE_AT_CALL,
     DIE_AT_DATABASE_WRITE,
+    DIE_AT_WAL_WRITE,
     DIRECTORY_SYNCS,
     IGNORES_SYNC,
     LOG_SYNCS,
@@ -48,12 +50,14 @@ def start(cluster, disk, *flags):
 
 
 def arm(disk, story):
-    """The power fails at some moment, or at some call, or while the log is written to the database."""
-    moment = story.random.choice(["any moment", "a call", "a checkpoint"])
+    """The power fails at some moment, or at some call, or while either log is written to the database."""
+    moment = story.random.choice(["any moment", "a call", "a checkpoint", "a commit"])
     if moment == "a call":
         disk.set(DIE_AT_CALL, story.random.randrange(1, 2000))
     elif moment == "a checkpoint":
         disk.set(DIE_AT_DATABASE_WRITE, story.random.randrange(1, 1500))
+    elif moment == "a commit":
+        disk.set(DIE_AT_WAL_WRITE, story.random.randrange(1, 1000))
     disk.set(SYNC_DELAY, story.random.choice([0, 0, 10]))
     # Nothing that was not synchronised is there, or all, or any part.
     return moment, story.random.choice([0, 10, 50, 90, 100])
@@ -82,6 +86,7 @@ def test_power_cuts_lose_nothing_that_was_acknowledged(cluster, disk, seed):
     print(f"{disk.unsynced} sectors were not synchronised, {disk.lost} of them lost; {checkpoints} checkpoints")
     assert disk.lost > 0 and checkpoints > 0
     assert disk.control[LOG_SYNCS] > CUTS and disk.control[DIRECTORY_SYNCS] > CUTS
+    assert disk.control[CHANGE_LOG_SYNCS] > 0
 
 
 @pytest.mark.full
