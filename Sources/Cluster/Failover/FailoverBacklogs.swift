@@ -60,6 +60,42 @@ final class FailoverBacklogs {
         }
         self.redirectForPossibleFailovers()
         self.reassignSharesOfDeparted()
+        self.retireDeadStandIns()
+    }
+
+    // MARK: Interrupted failovers
+
+    /// Redirects the backlogs of promoted replicas that ended without completing their failover and will not return.
+    private func retireDeadStandIns() {
+        // Otherwise their sessions may be at a node to which this one has no routes.
+        guard !self.failover.hasSilentMembers, self.failover.core.openCopies.isEmpty, self.failover.routesToAllSessions
+        else { return }
+        for (name, gone) in self.hub.gone where gone.isDead {
+            guard let outlet = gone.outlet, outlet.awaitedUntil == nil,
+                let owner = gone.owner ?? self.failover.standIns.first(where: { $1.notice.node.name == name })?.key,
+                !self.mayBePromotedAgain(name, of: owner)
+            else { continue }
+            self.hub.collect(forGone: name)
+            self.hub.gone[name]?.outlet = nil
+            self.hub.gone[name]?.routes = []
+            self.hub.gone[name]?.isAdopted = true
+            self.hub.detach(outlet)
+            guard var sender = self.hub.gone[name]?.sender else { continue }
+            self.redirect(sender, of: owner, isOrphaned: true)
+            let shares: ByteBuffer = self.hub.takeShares(of: &sender, all: false)
+            self.hub.gone[name]?.sender = sender
+            if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
+        }
+    }
+
+    /// False once the primary and the replica's host are both back, and no member reports a replica of that process.
+    private func mayBePromotedAgain(_ standIn: String, of owner: NodeID) -> Bool {
+        let peers: [String] = self.hub.peers.values.filter(\.hasAnnouncedState).map(\.name)
+        let present: [String] = peers + [self.hub.configuration.name]
+        guard present.contains(owner.name), present.contains(where: { StandIn.isHosted(standIn, by: $0) }) else {
+            return true
+        }
+        return self.failover.core.expectsPromotion(of: owner)
     }
 
     // MARK: Redundant backlogs

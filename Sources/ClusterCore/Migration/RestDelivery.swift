@@ -78,10 +78,15 @@ package struct RestDelivery: Sendable {
     }
 
     private mutating func drain(to targets: [NodeID: UInt64], _ links: Links) -> Step {
+        guard !links.hasBacklog else {
+            // The backlog may contain the messages, and be redirected to positions beyond the current targets.
+            self.phase = .redirected(wasInSync: true)
+            return .wait
+        }
         self.phase = .draining(targets: targets)
         for (peer, position) in links.positions where position.finished < min(position.taken, targets[peer] ?? 0) {
             return .wait
         }
-        return links.hasBacklog ? .wait : .delete
+        return .delete
     }
 }

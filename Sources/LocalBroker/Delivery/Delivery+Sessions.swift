@@ -18,7 +18,11 @@ extension Delivery {
         receiver: Outbox.Receiver,
         isShared: Bool
     ) {
-        if message.isSentAgain, receiver.share == 0, self.hasHad(message, session) { return }
+        if message.isSentAgain, receiver.share == 0 {
+            // Deliveries at QoS 0 are in no history, so a redirected message could arrive twice.
+            if receiver.qos == .atMostOnce, message.isRedirected { return }
+            if self.hasHad(message, session) { return }
+        }
         if let hook, !hook.allows(message, to: session, nowMilliseconds: self.shard.nowMilliseconds) { return }
         let retain = receiver.retainAsPublished && message.retain
         if session.mayBeReplaying, self.putBehindRetained(message, for: session, receiver, retain: retain) { return }

@@ -44,6 +44,22 @@ struct RestDeliveryTests {
         expect(.delete, at: 1_003)
     }
 
+    @Test("a copy is kept until peers have confirmed a backlog that was redirected after it")
+    func laterRedirection() {
+        var delivery = RestDelivery(sentAt: self.now)
+        func check(taken: UInt64, finished: UInt64, hasBacklog: Bool = false) -> RestDelivery.Step {
+            var links = RestDelivery.Links()
+            links.positions = [self.a: (taken: taken, finished: finished)]
+            links.hasBacklog = hasBacklog
+            return delivery.onCheck(.lost, links, now: self.now)
+        }
+        let steps = [
+            check(taken: 1, finished: 1), check(taken: 1, finished: 1, hasBacklog: true),
+            check(taken: 3, finished: 1), check(taken: 4, finished: 3),
+        ]
+        #expect(steps == [.redirect, .wait, .wait, .delete])
+    }
+
     /// Node `b` has claimed a session from `a`, while `x` is unreachable.
     private func destination(hasAllSubscriptions isLast: Bool) -> (TakeoverCore, UInt64) {
         var core = TakeoverCore(name: "b", epoch: 0)

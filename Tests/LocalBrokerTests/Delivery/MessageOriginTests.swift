@@ -153,6 +153,20 @@ struct MessageOriginTests {
         }
     }
 
+    @Test("a redirected message from a peer is not delivered at QoS 0", arguments: [QoS.atMostOnce, .atLeastOnce])
+    func redirected(qos: QoS) async throws {
+        try await TestBroker.run { broker in
+            let peer = try await broker.attachPeer("a")
+            let client = try await broker.connect("s")
+            try await client.subscribe("t", qos)
+            let mark = Redirection(formerNode: 7).encoded.withUnsafeReadableBytes { MessageOrigin($0) }
+            try await peer.publish("t", "redirected", origin: mark)
+            try await peer.publish("t", "live")
+            let first = try await String(buffer: client.nextMessage().payload)
+            #expect(first == (qos == .atMostOnce ? "live" : "redirected"))
+        }
+    }
+
     @Test("who subscribes between the two gets the message that is sent again", arguments: [false, true])
     func newcomer(isApplication: Bool) async throws {
         try await TestBroker.run { broker in

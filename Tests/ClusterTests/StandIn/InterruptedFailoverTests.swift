@@ -1,0 +1,73 @@
+import NIOCore
+import Synchronization
+import Testing
+
+@testable import Cluster
+@testable import DunlinClusterCore
+@testable import LocalBroker
+
+@Suite("A promoted replica that ends before its failover is complete")
+struct InterruptedFailoverTests {
+    enum Obstacle: CaseIterable {
+        case absentPrimary
+        case absentHost
+        case heldReplica
+        case unprovenDeath
+    }
+
+    private struct State: Equatable {
+        var unsafeMessages: Int
+        var isCollecting: Bool
+        var isRedirecting: Bool
+    }
+
+    @Test("its backlog is redirected only when it cannot return", arguments: Obstacle.allCases)
+    func retirement(obstacle: Obstacle) async throws {
+        let node = try await RunningNode.start("a")
+        var peers: [RunningNode] = []
+        for name in ["primary", "host"] {
+            let peer = try await RunningNode.start(name, epoch: 2)
+            try await peer.meet("a", at: node.address)
+            try await node.meet(name, epoch: 2, at: peer.address)
+            peers.append(peer)
+        }
+        // All steps share one turn of the loop, so no timer or link failure comes between them.
+        let observed = Mutex<[State]>([])
+        let hasRun = try await node.waitForHub { hub in
+            guard hub.isInStep else { return false }
+            let states = Self.states(of: hub, around: obstacle)
+            observed.withLock { $0 = states }
+            return true
+        }
+        let states = observed.withLock { $0 }
+        #expect(hasRun)
+        #expect(states.first == State(unsafeMessages: 2, isCollecting: true, isRedirecting: false))
+        #expect(states.last == State(unsafeMessages: 0, isCollecting: false, isRedirecting: true))
+        for running in peers + [node] { try await running.stop() }
+    }
+
+    /// The states after one heartbeat with the obstacle and one without it.
+    private static func states(of hub: LinkHub, around obstacle: Obstacle) -> [State] {
+        let primary = NodeID(name: "primary", epoch: 1)
+        let name = StandIn.name(of: primary, at: "host")
+        let outlet = hub.host.attach(peer: name)
+        outlet.pending.writeImmutableBuffer(TestRecord.batch([(1, 1), (2, 2)]).records)
+        outlet.pendingCount = 2
+        hub.expect(name)
+        hub.gone[name]?.owner = primary
+        hub.gone[name]?.outlet = outlet
+        hub.collect(forGone: name)
+        return [obstacle, nil].map { (obstacle: Obstacle?) -> State in
+            hub.peers["primary"]?.hasAnnouncedState = obstacle != .absentPrimary
+            hub.peers["host"]?.hasAnnouncedState = obstacle != .absentHost
+            hub.failover.core.heldReplicas["host"] = obstacle == .heldReplica ? [primary] : []
+            hub.gone[name]?.isDead = obstacle != .unprovenDeath
+            hub.failover.backlogs.onHeartbeat()
+            return State(
+                unsafeMessages: hub.failover.backlogs.unsafeMessages,
+                isCollecting: hub.gone[name]?.outlet != nil,
+                isRedirecting: !hub.failover.backlogs.isIdle
+            )
+        }
+    }
+}
