@@ -20,6 +20,8 @@ struct ClusterLedger {
         var acknowledgedAt: UInt64?
         /// Its publisher has sent it again.
         var isResent = false
+        /// When it was first sent again to another process.
+        var resentElsewhereAt: UInt64?
         var isWill = false
     }
 
@@ -188,6 +190,13 @@ struct ClusterLedger {
         )
         self.clients[client].received.append(receipt)
         return nil
+    }
+
+    mutating func onResent(_ number: Int, at time: UInt64) {
+        let message = self.messages[number]
+        self.messages[number].isResent = true
+        guard self.clients[message.publisher].visits.last?.epoch != message.epoch else { return }
+        self.messages[number].resentElsewhereAt = message.resentElsewhereAt ?? time
     }
 
     mutating func onReleased(_ client: Int, packetID: UInt16, at time: UInt64) {

@@ -1,7 +1,13 @@
+import NIOCore
 import Protocol
+
+@testable import LocalBroker
 
 /// The duplicate rule: a client receives a message twice only for a named cause.
 extension ClusterSimulation {
+    /// How long a broker may postpone the deletion of an acknowledged QoS 1 delivery.
+    private static let lazyWindow: UInt64 = UInt64(WriteSchedule.lazyTime.nanoseconds)
+
     /// Checks the client's latest receipt.
     ///
     /// - Returns: whether the same session had received the message before.
@@ -25,7 +31,12 @@ extension ClusterSimulation {
         if first.generation != second.generation { return .newSession }
         if self.ledger.mayBePublishedTwice(first.message, for: client) { return .resent }
         if self.isUnsettled(first, of: client) { return .unsettled }
-        guard self.weather != .links, self.faults.hasFault(since: message.sentAt) else { return nil }
+        guard self.weather != .links else { return nil }
+        guard self.faults.hasFault(since: message.sentAt) else {
+            // Until two sessions are merged, both queue new messages. Without replicas these have no identities.
+            let mayBeMerging: Bool = self.faults.hasFault(since: message.sentAt - Self.acquaintance)
+            return !self.hasReplicas && self.ledger.clients[client].isSplit && mayBeMerging ? .historyLost : nil
+        }
         if first.qos == .atMostOnce, message.qos != .atMostOnce { return .downgraded }
         if message.isWill, !self.hasReplicas || !self.clients[client].isKept { return .willUnrecorded }
         // These scripts fail a node whose replica is in sync.
@@ -35,12 +46,29 @@ extension ClusterSimulation {
         return self.historyGap(of: client, first, second)
     }
 
-    /// Whether the connection of a QoS 1 receipt has ended, without its node having run for a second after the receipt.
+    /// The longest time from a QoS 1 receipt until its deletion is stored and replicated, if nothing fails.
+    func settlingTime(of client: Int) -> UInt64 {
+        // The primary and the replica each finish one write and make another, and a write waits twice.
+        let disks: Double = 8 * (self.nodes.map(\.diskDelayMaxMilliseconds).max() ?? 0)
+        // The PUBACK, the round trip of an earlier batch, the batch itself, and two waits for a full TCP window.
+        let network: Double = 6 * self.network.delayMaxMilliseconds
+        let milliseconds: Double = self.clients[client].pubAckDelayMilliseconds + network + disks
+        return Self.lazyWindow + UInt64(milliseconds * 1e6)
+    }
+
+    /// Whether the connection of a QoS 1 receipt has ended before its PUBACK was certain to be replicated. That takes
+    /// `settlingTime` if a crash is the only fault, and otherwise a second.
     func isUnsettled(_ receipt: ClusterLedger.Receipt, of client: Int) -> Bool {
         let record = self.ledger.clients[client]
         guard receipt.qos == .atLeastOnce, receipt.visit + 1 < record.visits.count else { return false }
         let epoch: UInt64 = record.visits[receipt.visit].epoch
-        let settledAt: UInt64 = receipt.time + FaultHistory.second
+        var settledAt: UInt64 = receipt.time + FaultHistory.second
+        if self.adaptsToLoad, let death = self.ledger.deaths[epoch], death > receipt.time,
+            death <= record.visits[receipt.visit + 1].time,
+            !self.faults.wasDisturbed(during: (receipt.time - Self.acquaintance)..<death)
+        {
+            settledAt = min(settledAt, receipt.time + self.settlingTime(of: client))
+        }
         if record.visits[receipt.visit + 1].time < settledAt { return true }
         if self.ledger.deaths[epoch, default: .max] < settledAt { return true }
         if record.departures.contains(where: { $0 >= receipt.time && $0 < settledAt }) { return true }

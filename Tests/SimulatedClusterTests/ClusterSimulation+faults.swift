@@ -51,6 +51,7 @@ extension ClusterSimulation {
             using: &self.generator
         )
         self.tell("the connection from \(link.opener) to \(link.called) is reset, \(kind)")
+        self.faults.linkResets.append(self.time.now)
         if kind >= 8 { self.hasSilentLinks = true }
         link.reset(opener: kind != 8, called: kind != 9)
     }

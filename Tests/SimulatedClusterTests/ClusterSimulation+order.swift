@@ -9,7 +9,9 @@ extension ClusterSimulation {
         guard self.ledger.reportsAllAnomalies || !self.ledger.mayBeReordered(receipt.message, for: client),
             let later = self.ledger.overtaker(client, receipt.message)
         else { return }
-        let cause: Finding.Cause? = self.mayHaveMissedFailover(receipt.message, of: client) ? .redirected : nil
+        let mayBeRedirected: Bool =
+            self.mayHaveMissedFailover(receipt.message, of: client) || self.hasMissedHandover(receipt, of: client)
+        let cause: Finding.Cause? = mayBeRedirected ? .redirected : nil
         self.report(.reordering, cause: cause, self.describeOrder(receipt, after: later, of: client))
     }
 
@@ -21,6 +23,22 @@ extension ClusterSimulation {
         return self.ledger.clients[client].visits.contains { (visit: ClusterLedger.Visit) -> Bool in
             guard visit.node != message.node, self.ledger.opened.contains(visit.epoch) else { return false }
             return gaps.contains { $0.observer != visit.node }
+        }
+    }
+
+    /// Whether a node of the client stopped gracefully while the message's node was separated from it.
+    private func hasMissedHandover(_ receipt: ClusterLedger.Receipt, of client: Int) -> Bool {
+        guard !self.ledger.isScripted, self.clients[client].isKept, receipt.qos != .atMostOnce else { return false }
+        let message = self.ledger.messages[receipt.message]
+        let gaps = self.faults.separated(from: message.sentAt)
+        guard gaps.contains(where: { $0.isDeclared && $0.observer == message.node }) else { return false }
+        let visits = self.ledger.clients[client].visits
+        return self.faults.exits.contains { (exit: FaultHistory.Exit) -> Bool in
+            guard exit.isGraceful,
+                visits.contains(where: { $0.node == exit.node && self.ledger.deaths[$0.epoch] == exit.time })
+            else { return false }
+            // Separations are not sampled while a node closes its links.
+            return self.faults.wasSeparated(message.node, exit.node, from: exit.time - Self.acquaintance, to: exit.time)
         }
     }
 
@@ -101,6 +119,8 @@ extension ClusterLedger {
         guard wasThere, isFirst, !isShared || (!hasLeft && self.areNodesSound) else { return nil }
         return self.clients[client].received.first { receipt in
             let other = self.messages[receipt.message]
+            // A retransmission belongs to the new connection, and bypasses a backlog at the old node.
+            if !self.areNodesSound, !self.isScripted, other.resentElsewhereAt ?? .max < receipt.time { return false }
             return !receipt.isRetained && receipt.message > number && receipt.generation == generation
                 && other.topic == message.topic
                 && other.publisher == message.publisher && other.connection == message.connection

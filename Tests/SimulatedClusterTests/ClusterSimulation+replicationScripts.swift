@@ -78,6 +78,38 @@ extension ClusterSimulation {
         self.membership.lookAtAll()
     }
 
+    /// QoS 1 messages may be repeated here. The QoS 2 messages on the same link may not.
+    func dieDuringDeferral(_ roles: Roles) {
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        subscriber.pubAckDelayMilliseconds = self.pick([0, 5, 15, 50])
+        let publisher = self.join(roles.third, isKept: false)
+        self.stream(200, by: publisher)
+        self.send(self.pick([0, 1]), by: publisher)
+        self.stream(self.pick([0, 5, 20]), by: publisher)
+        self.network.cut(roles.owner.site, .client(subscriber.index))
+        self.stream(self.pick([2, 10, 50]), by: publisher)
+        self.failOver(subscriber, roles)
+    }
+
+    func dieAfterLazyWrite(_ roles: Roles) {
+        self.ledger.reportsAllAnomalies = true
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        // Longer than any deferral, so every delivery is stored and must be deleted.
+        subscriber.pubAckDelayMilliseconds = 50
+        self.stream(5, by: self.join(roles.third, isKept: false))
+        self.wait("all messages arrive", stepMilliseconds: 1) { self.ledger.received(by: subscriber.index).count == 5 }
+        self.time.run(until: self.time.now + self.settlingTime(of: subscriber.index))
+        self.failOver(subscriber, roles)
+    }
+
+    /// Publishes about 500 QoS 1 messages per second, without waiting for acknowledgements.
+    private func stream(_ count: Int, by publisher: VirtualClient) {
+        for _ in 0..<count {
+            self.publish(publisher, topic: "t/0", qos: .atLeastOnce, retain: false)
+            self.time.run(until: self.time.now + self.random(1...3))
+        }
+    }
+
     func queueMessages(for subscriber: VirtualClient, by publisher: VirtualClient) {
         subscriber.drop()
         self.run(milliseconds: 200)

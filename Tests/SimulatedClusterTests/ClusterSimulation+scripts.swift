@@ -115,6 +115,10 @@ extension ClusterSimulation {
         case unconfirmedBacklog
         /// A session has migrated twice, and the node in between fails while it forwards a backlog.
         case brokenChain
+        /// A node dies during a steady stream from a peer, with deliveries that have not reached their subscriber.
+        case deathDuringDeferral
+        /// An idle node dies as soon as its lazy deletions must have been replicated.
+        case deathAfterLazyWrite
 
         /// Whether it simulates minutes, which needs the optimized build.
         var isLong: Bool {
@@ -158,6 +162,7 @@ extension ClusterSimulation {
             case .backlogAfterMigration, .migrationAroundHeal, .delayedForwarding, .manyRemnants: .partitions
             case .remnantFailover, .remnantRestart, .remnantBesideSession, .remnantAfterCleanStart: .all
             case .remnantAtStop, .unconfirmedBacklog, .brokenChain: .all
+            case .deathDuringDeferral, .deathAfterLazyWrite: .crashes
             case .healthyPair: .links
             }
         }
@@ -229,6 +234,8 @@ extension ClusterSimulation {
         case .remnantAtStop: self.stopWithRemnant(roles)
         case .unconfirmedBacklog: self.failWhileForwarding(roles, path: [backup], forwarder: owner)
         case .brokenChain: self.failWhileForwarding(roles, path: [backup, owner], forwarder: backup)
+        case .deathDuringDeferral: self.dieDuringDeferral(roles)
+        case .deathAfterLazyWrite: self.dieAfterLazyWrite(roles)
         }
         self.runWhileSound(milliseconds: 3_000)
         for client in self.clients {

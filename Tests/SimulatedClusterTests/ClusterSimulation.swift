@@ -36,6 +36,8 @@ final class ClusterSimulation: @unchecked Sendable {
     let movesAtDeath: Bool
     /// What happens in place of all that is left to chance.
     let script: Script?
+    /// Whether brokers adapt their timing and subscribers delay PUBACK. Pinned seeds need it off to keep their scenario.
+    let adaptsToLoad: Bool
     /// The backup had taken over all sessions by then.
     var wasSuccessionOver = false
     let time = VirtualTime()
@@ -86,8 +88,10 @@ final class ClusterSimulation: @unchecked Sendable {
         secondDeathAfter: Int? = nil,
         movesAtDeath: Bool = false,
         script: Script? = nil,
+        adaptsToLoad: Bool = TestEnvironment.text("DUNLIN_SIMULATION_ADAPTIVE") != "0",
         isTelling: Bool = false
     ) throws {
+        self.adaptsToLoad = adaptsToLoad
         self.script = script
         self.movesAtDeath = movesAtDeath
         self.secondDeathAfter = secondDeathAfter
@@ -163,8 +167,17 @@ final class ClusterSimulation: @unchecked Sendable {
         for client in self.clients where client.willDelaySeconds != nil && !self.movesAtDeath {
             client.reportsPresence = self.hasAccurateClocks || client.index.isMultiple(of: 2)
         }
+        if self.adaptsToLoad { self.assignAcknowledgementDelays() }
         self.ledger.clients = self.clients.map { _ in ClusterLedger.Client() }
         self.ledger.areNodesSound = self.weather == .links
+    }
+
+    /// Uses its own generator, so that a seed has the same nodes and clients with and without delays.
+    private func assignAcknowledgementDelays() {
+        var generator = SplitMix64(seed: ~self.seed)
+        for client in self.clients {
+            client.pubAckDelayMilliseconds = [0, 0, 1, 5, 15, 50].randomElement(using: &generator) ?? 0
+        }
     }
 
     // MARK: Chance

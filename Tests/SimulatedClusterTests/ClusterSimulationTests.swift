@@ -8,6 +8,7 @@ import Testing
 /// `DUNLIN_SIMULATION_SEED` runs one alone and prints its trace, `DUNLIN_SIMULATION_WEATHER` leaves out the other weathers.
 /// `DUNLIN_SIMULATION_SCRIPT` selects one script.
 /// `DUNLIN_SIMULATION_SURVEY=1` lists the findings of all seeds, without reruns or traces.
+/// `DUNLIN_SIMULATION_ADAPTIVE=0` uses fixed timing, as the pinned seeds do.
 @Suite("A simulated cluster")
 struct ClusterSimulationTests {
     private static var seeds: [UInt64] {
@@ -165,7 +166,9 @@ struct ClusterSimulationTests {
         arguments: [68, 78] as [UInt64]
     )
     func movedSessions(seed: UInt64) throws {
-        #expect(try ClusterSimulation(seed: seed, weather: .crashes, script: .movedMember).run() == nil)
+        #expect(
+            try ClusterSimulation(seed: seed, weather: .crashes, script: .movedMember, adaptsToLoad: false).run() == nil
+        )
     }
 
     @Test("a node that stops in the middle of its work does not take that for a clock that was set")
@@ -232,7 +235,7 @@ struct ClusterSimulationTests {
         arguments: Self.rareCourses
     )
     func rare(seed: UInt64, weather: ClusterSimulation.Weather) throws {
-        #expect(try ClusterSimulation(seed: seed, weather: weather).run() == nil)
+        #expect(try ClusterSimulation(seed: seed, weather: weather, adaptsToLoad: false).run() == nil)
     }
 
     @Test(
@@ -241,7 +244,7 @@ struct ClusterSimulationTests {
         arguments: [(336, .outages), (450, .outages), (423, .all)] as [(UInt64, ClusterSimulation.Weather)]
     )
     func brokenMigrationPath(seed: UInt64, weather: ClusterSimulation.Weather) throws {
-        let simulation = try ClusterSimulation(seed: seed, weather: weather)
+        let simulation = try ClusterSimulation(seed: seed, weather: weather, adaptsToLoad: false)
         simulation.isSurvey = true
         #expect(simulation.run() == nil)
         let violations: [String] = simulation.findings.filter(\.isViolation).map(\.line)

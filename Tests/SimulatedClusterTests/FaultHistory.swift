@@ -38,6 +38,7 @@ struct FaultHistory {
     private(set) var separations: [Separation] = []
     var pauses: [Pause] = []
     var exits: [Exit] = []
+    var linkResets: [UInt64] = []
     /// The node and start time of each process, by boot epoch.
     var starts: [UInt64: (node: Int, time: UInt64)] = [:]
     /// When each node's disk was last replaced.
@@ -66,6 +67,14 @@ struct FaultHistory {
 
     func wasSeparated(_ observer: Int, _ target: Int, from start: UInt64, to end: UInt64) -> Bool {
         self.separated(from: start, to: end).contains { $0.observer == observer && $0.target == target }
+    }
+
+    /// Whether anything may have delayed replication in a period.
+    func wasDisturbed(during period: Range<UInt64>) -> Bool {
+        let times: [UInt64] = self.linkResets + self.exits.map(\.time) + self.starts.values.map(\.time)
+        if times.contains(where: period.contains) { return true }
+        if self.pauses.contains(where: { period.overlaps($0.start...$0.end) }) { return true }
+        return self.separations.contains { period.overlaps($0.start...$0.end) || $0.start == period.upperBound }
     }
 
     /// Whether any process has ended or started, or any two nodes have been separated.

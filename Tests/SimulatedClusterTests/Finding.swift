@@ -37,7 +37,7 @@ struct Finding {
         case uninformed
         /// A node may have read the old connection's retained message after the new connection's.
         case lateWrite
-        /// The publisher's node missed a failover, so newer messages may have overtaken its redirected backlog.
+        /// The publisher's node missed a failover or handover, so newer messages may have overtaken its redirected backlog.
         case redirected
     }
 

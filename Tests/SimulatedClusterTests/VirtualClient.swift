@@ -35,6 +35,7 @@ final class VirtualClient {
     var willDelaySeconds: UInt32?
     /// Its will is retained, and each connection begins with a retained birth message on the same topic.
     var reportsPresence = false
+    var pubAckDelayMilliseconds: Double = 0
     private unowned let simulation: ClusterSimulation
     private let loop: VirtualLoop
     private var channel: VirtualChannel?
@@ -252,7 +253,7 @@ final class VirtualClient {
             } else {
                 var publish = item.publish
                 publish.dup = true
-                self.simulation.ledger.messages[item.message].isResent = true
+                self.simulation.ledger.onResent(item.message, at: self.simulation.time.now)
                 self.send(.publish(publish))
             }
         }
@@ -270,8 +271,17 @@ final class VirtualClient {
         }
         switch publish.qos {
         case .atMostOnce: break
-        case .atLeastOnce: self.send(.ack(Ack(.pubAck, packetID: publish.packetID)))
+        case .atLeastOnce: self.acknowledge(publish.packetID)
         case .exactlyOnce: self.send(.ack(Ack(.pubRec, packetID: publish.packetID)))
+        }
+    }
+
+    private func acknowledge(_ packetID: UInt16) {
+        let packet = Packet.ack(Ack(.pubAck, packetID: packetID))
+        guard self.pubAckDelayMilliseconds > 0 else { return self.send(packet) }
+        let connection = self.connection
+        self.simulation.time.plan(inMilliseconds: self.pubAckDelayMilliseconds) {
+            if connection == self.connection, self.isOnline { self.send(packet) }
         }
     }
 

@@ -165,7 +165,7 @@ final class VirtualNetwork {
     var silent: Set<VirtualSite> = []
     private var connections: [VirtualConnection] = []
     private var channels: [VirtualChannel] = []
-    private let delayMaxMilliseconds: Double
+    let delayMaxMilliseconds: Double
     private let windowBytes: Int
     /// Bytes from clients are delivered before those between nodes.
     private let areClientsNear: Bool

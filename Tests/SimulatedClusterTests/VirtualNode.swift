@@ -26,7 +26,7 @@ final class VirtualNode: @unchecked Sendable {
     /// The tags that gossip reports to other nodes.
     var tags: [String: String] = [:]
     private var hasReplicas: Bool { self.simulation.hasReplicas }
-    private let diskDelayMaxMilliseconds: Double
+    let diskDelayMaxMilliseconds: Double
     unowned let simulation: ClusterSimulation
     let clock: VirtualClock
     private(set) var process: Process?
@@ -345,6 +345,7 @@ final class VirtualNode: @unchecked Sendable {
         configuration.shards = 1
         configuration.name = self.name
         configuration.maximumConnections = 1000
+        configuration.adaptsToLoad = self.simulation.adaptsToLoad
         configuration.logger = self.logger
         return configuration
     }

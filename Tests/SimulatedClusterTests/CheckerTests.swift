@@ -1,0 +1,101 @@
+import Protocol
+import Testing
+
+@Suite("The simulator's accepted causes")
+struct CheckerTests {
+    private static let second = FaultHistory.second
+
+    /// A cluster that is never started. Client 0 subscribes at node 0, and client 1 has published two messages at node 1.
+    private func simulation(hasReplicas: Bool = true, qos: QoS = .exactlyOnce) throws -> ClusterSimulation {
+        let script: ClusterSimulation.Script = hasReplicas ? .lostBatch : .willsAfterUnreplicatedRestart
+        let simulation = try ClusterSimulation(seed: 2, weather: .all, script: script, adaptsToLoad: true)
+        let now = simulation.time.now
+        simulation.ledger.isScripted = false
+        for index in 0..<2 {
+            _ = simulation.addClient(isKept: true)
+            simulation.ledger.clients[index].visits = [.init(node: index, epoch: UInt64(index), time: now - 1)]
+            simulation.ledger.messages.append(
+                .init(
+                    publisher: 1,
+                    connection: 1,
+                    node: 1,
+                    epoch: 1,
+                    visit: 0,
+                    topic: "t",
+                    payload: "",
+                    qos: qos,
+                    sentAt: now,
+                    wholeAt: 0
+                )
+            )
+        }
+        simulation.ledger.subscriptions = [.init(client: 0, filter: "t", qos: qos, generation: 0, acknowledgedAt: 0)]
+        return simulation
+    }
+
+    @discardableResult
+    private func receive(_ number: Int, in simulation: ClusterSimulation) -> ClusterLedger.Receipt {
+        let receipt = ClusterLedger.Receipt(
+            isRetained: false,
+            message: number,
+            generation: 0,
+            qos: simulation.ledger.messages[number].qos,
+            time: simulation.time.now + Self.second,
+            visit: 0,
+            packetID: 1
+        )
+        simulation.ledger.clients[0].received.append(receipt)
+        return receipt
+    }
+
+    @Test(
+        "a merge explains a duplicate only without replicas and soon after a fault",
+        arguments: [false, true],
+        [false, true]
+    )
+    func merge(hasReplicas: Bool, isRecent: Bool) throws {
+        let simulation = try self.simulation(hasReplicas: hasReplicas)
+        simulation.ledger.clients[0].isSplit = true
+        simulation.faults.starts[2] = (node: 2, time: simulation.time.now - (isRecent ? 1 : 3) * Self.second)
+        self.receive(0, in: simulation)
+        _ = simulation.checkDuplicate(self.receive(0, in: simulation), of: 0)
+        let expected: Finding.Cause? = !hasReplicas && isRecent ? .historyLost : nil
+        #expect(simulation.findings.map(\.cause) == [expected])
+    }
+
+    @Test("a crash explains a QoS 1 duplicate only within the settling time", arguments: [false, true])
+    func crash(isEarly: Bool) throws {
+        let simulation = try self.simulation(qos: .atLeastOnce)
+        let receipt = self.receive(0, in: simulation)
+        let death = receipt.time + simulation.settlingTime(of: 0) - (isEarly ? 1 : 0)
+        simulation.ledger.deaths[0] = death
+        simulation.ledger.clients[0].visits.append(.init(node: 2, epoch: 2, time: death + 1))
+        #expect(simulation.isUnsettled(receipt, of: 0) == isEarly)
+    }
+
+    @Test("a retransmission may overtake earlier messages only through another process", arguments: [false, true])
+    func retransmission(hasMoved: Bool) throws {
+        let simulation = try self.simulation()
+        let now = simulation.time.now
+        simulation.ledger.clients[1].visits.append(.init(node: hasMoved ? 2 : 1, epoch: hasMoved ? 2 : 1, time: now))
+        simulation.ledger.onResent(1, at: now)
+        self.receive(1, in: simulation)
+        simulation.checkOrder(self.receive(0, in: simulation), of: 0)
+        #expect(simulation.findings.isEmpty == hasMoved)
+    }
+
+    @Test("a handover explains reordering only if the publisher's node missed it", arguments: [false, true])
+    func handover(isMissed: Bool) throws {
+        let simulation = try self.simulation()
+        let now = simulation.time.now
+        simulation.ledger.deaths[0] = now
+        simulation.faults.exits = [
+            .init(node: 0, time: now, isGraceful: true, replicas: [], clients: [], otherCopies: [:])
+        ]
+        simulation.faults.noteSeparation(of: 1, from: isMissed ? 0 : 2, isDeclared: true, at: now)
+        self.receive(1, in: simulation)
+        simulation.checkOrder(self.receive(0, in: simulation), of: 0)
+        let expected: Finding.Cause? = isMissed ? .redirected : nil
+        #expect(simulation.findings.map(\.cause) == [expected])
+    }
+}
