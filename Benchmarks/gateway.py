@@ -5,6 +5,7 @@ Only the Python standard library, `strip` and a release build of node are needed
 
     Benchmarks/gateway.py wear                       bytes written to the disk for a message, 20 a second
     Benchmarks/gateway.py wear --delays default 250  for these values of --write-delay
+    Benchmarks/gateway.py wear --ack-delays 5        for a subscriber that acknowledges after 5 ms
     Benchmarks/gateway.py start                      seconds until CONNACK while a day of those messages waits
     Benchmarks/gateway.py start --keep DIRECTORY     fills the directory only the first time
     Benchmarks/gateway.py footprint                  memory of an empty node, size of the stripped program
@@ -36,7 +37,8 @@ def running(binary: str, *flags: str) -> Iterator[Node]:
         node.kill()
 
 
-def wear_row(options: argparse.Namespace, directory: pathlib.Path, delay: str, connected: bool) -> str:
+def wear_row(options: argparse.Namespace, directory: pathlib.Path, delay: str, ack_delay: int | None) -> str:
+    """Without an `ack_delay`, the subscriber is offline."""
     count = max(1, round(options.seconds * RATE))
     flags = [] if delay == "default" else ["--write-delay", delay]
     # Acknowledgements wait for the next write. A full window would slow the publisher down.
@@ -48,21 +50,22 @@ def wear_row(options: argparse.Namespace, directory: pathlib.Path, delay: str, c
         if not node.stop():
             sys.exit(f"the kernel counts no writes in {options.directory}: give a --directory on a disk")
         node.start()
-        subscriber = Client(node, "c0") if connected else None
+        subscriber = Client(node, "c0") if ack_delay is not None else None
         publisher = Client(node, "publisher")
         before = node.written_bytes()
-        received = pool.submit(subscriber.receive, "q/0", PAYLOAD, count) if subscriber else None
+        ack_seconds = (ack_delay or 0) / 1000
+        received = pool.submit(subscriber.receive, "q/0", PAYLOAD, count, ack_seconds) if subscriber else None
         publisher.publish_steadily("q/0", PAYLOAD, count, RATE, window)
         if received:
             received.result()
         meanwhile = (node.written_bytes() - before) / count
         in_all = (node.stop() - before) / count
-    fate = "delivered at once" if connected else "waiting"
+    fate = {None: "waiting", 0: "delivered at once"}.get(ack_delay, f"acknowledged after {ack_delay} ms")
     return f"| {delay} | {count:,} {fate} | {in_all:,.0f} | {meanwhile:,.0f} |"
 
 
 def measure_wear(options: argparse.Namespace, directory: pathlib.Path) -> None:
-    cases = [(delay, connected) for delay in options.delays for connected in (True, False)]
+    cases = [(delay, ack_delay) for delay in options.delays for ack_delay in (*options.ack_delays, None)]
     print("| `--write-delay` | messages | bytes written for each | without the node's stop |\n|---|---|---|---|")
     # The kernel counts for each process, so the nodes can run side by side.
     with ThreadPoolExecutor(len(cases)) as pool:
@@ -86,6 +89,8 @@ def measure_start(options: argparse.Namespace, directory: pathlib.Path) -> None:
             make_sessions(node, options.queues)
             topics = (f"q/{index % options.queues}" for index in range(options.messages))
             Client(node, "publisher").publish(topics, 1000, payload=PAYLOAD)
+            if options.clean:
+                node.stop()
         note.write_text(wanted)
     print("| messages for sessions | data, MB | CONNACK after, s | resident, MiB | at most, MiB |")
     print("|---|---|---|---|---|")
@@ -95,6 +100,8 @@ def measure_start(options: argparse.Namespace, directory: pathlib.Path) -> None:
         with running(options.node, *flags) as node:
             seconds = time.monotonic() - began
             resident, peak = node.resident_mebibytes(), node.resident_mebibytes("VmHWM:")
+            if options.clean:
+                node.stop()
         print(f"| {wanted} | {size:.0f} | {seconds:.2f} | {resident:.0f} | {peak:.0f} |", flush=True)
 
 
@@ -127,12 +134,16 @@ def main() -> None:
     wear = parser.add_argument_group("wear")
     wear.add_argument("--seconds", type=float, default=30, help="publishing time (30)")
     wear.add_argument("--delays", nargs="+", type=milliseconds, default=["default", "1000"], help="(default 1000)")
+    wear.add_argument("--ack-delays", nargs="+", type=int, default=[0, 5, 50], help="of the subscriber, ms (0 5 50)")
     start = parser.add_argument_group("start")
     start.add_argument("--messages", type=int, default=1_700_000, help="messages that wait (1,700,000)")
     start.add_argument("--queues", type=int, default=1, help="sessions that they wait for (1)")
     start.add_argument("--rounds", type=int, default=3, help="starts, each after a kill (3)")
+    start.add_argument("--clean", action="store_true", help="stop the node gracefully instead of killing it")
     start.add_argument("--keep", type=pathlib.Path, metavar="DIRECTORY", help="keep the data here, and use it again")
     options = parser.parse_args()
+    if min(options.ack_delays) < 0:
+        parser.error("--ack-delays must not be negative")
     if options.queues < 1:
         parser.error("--queues takes at least 1")
     if not shutil.which(options.node):

@@ -19,6 +19,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 PAYLOAD = b"x" * 100
@@ -134,14 +135,27 @@ class Client:
             self._socket.sendall(packet(0x32, text(topic) + struct.pack("!H", index % 65_535 + 1) + payload))
         self._take(4 * min(count, window))
 
-    def receive(self, topic: str, payload: bytes, count: int) -> None:
-        """Takes this message so many times at QoS 1, and acknowledges each at once."""
+    def receive(self, topic: str, payload: bytes, count: int, delay: float) -> None:
+        """Receives this message `count` times at QoS 1, and acknowledges each `delay` seconds after it arrives."""
+
+        def acknowledge(puback: bytes, due: float) -> None:
+            time.sleep(max(0, due - time.monotonic()))
+            self._socket.sendall(puback)
+
         whole = packet(0x32, text(topic) + bytes(2) + payload)
         identifier = len(whole) - len(payload) - 2
-        for _ in range(count):
-            message = self._take(len(whole))
-            assert message.startswith(whole[:identifier]) and message.endswith(payload), "another packet came"
-            self._socket.sendall(packet(0x40, message[identifier : identifier + 2]))
+        delayed = []
+        with ThreadPoolExecutor(1) as sender:
+            for _ in range(count):
+                message = self._take(len(whole))
+                assert message.startswith(whole[:identifier]) and message.endswith(payload), "another packet came"
+                puback = packet(0x40, message[identifier : identifier + 2])
+                if delay:
+                    delayed.append(sender.submit(acknowledge, puback, time.monotonic() + delay))
+                else:
+                    self._socket.sendall(puback)
+        for acknowledgement in delayed:
+            acknowledgement.result()
 
     def close(self):
         self._socket.sendall(b"\xe0\x00")

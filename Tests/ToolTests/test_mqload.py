@@ -1,12 +1,17 @@
-"""mqload over TLS and WebSocket, against mosquitto."""
+"""The transports and measurement options of mqload."""
 
 import shutil
+import socket
+import subprocess
+import time
 from argparse import Namespace
+from contextlib import ExitStack
 
 import pytest
 
 from cells import Cell
-from compare import measure, start_mosquitto
+from cluster import packet, text
+from compare import make_mqload, measure, start_mosquitto
 
 MOSQUITTO = shutil.which("mosquitto", path="/usr/sbin:/usr/local/sbin:/usr/bin")
 
@@ -47,3 +52,45 @@ def test_memory_is_read_after_traffic():
 def test_resumption_needs_tls():
     with pytest.raises(SystemExit, match="--resume is for storm with --tls"):
         load("storm --ws --resume")
+
+
+@pytest.mark.parametrize("qos, response", [(1, 0x40), (2, 0x50)])
+def test_acknowledgements_are_delayed_and_stay_in_order(qos, response):
+    with socket.create_server(("127.0.0.1", 0)) as server, ExitStack() as stack:
+        arguments = f"pair -p 1 --ack-delay 20 --timeout 600 -H 127.0.0.1:{server.getsockname()[1]}"
+        process = stack.enter_context(subprocess.Popen([make_mqload(False), *arguments.split()]))
+        stack.callback(process.kill)
+        subscriber = stack.enter_context(server.accept()[0])
+        stream = stack.enter_context(subscriber.makefile("rb"))
+        for reply in (b"\x20\x02\x00\x00", b"\x90\x03\x00\x01\x02"):
+            stream.read(stream.read(2)[1])
+            subscriber.sendall(reply)
+        identifiers = [bytes([0, number]) for number in range(1, 101)]
+        for _ in range(3):
+            began = time.monotonic()
+            subscriber.sendall(b"".join(packet(0x30 | qos << 1, text("t") + each) for each in identifiers))
+            assert stream.read(400) == b"".join(packet(response, each) for each in identifiers)
+            # A lower bound, which a slow machine cannot violate.
+            assert time.monotonic() - began >= 0.02
+
+
+@pytest.mark.parametrize("qos", [1, 2])
+def test_acknowledgement_latency_is_reported(qos):
+    figures = load(f"pair -p 2 -n 100 -q {qos} --ack-delay 5")
+    assert 0 < figures["ack_us_p50"] <= figures["ack_us_p99"] <= figures["ack_us_max"]
+
+
+def test_offline_subscribers_fetch_their_queues():
+    figures = load("pair -p 2 -n 100 -q 1 --keep --offline")
+    assert (figures["measured"], figures["unit"], figures["delivered"]) == (100, "message queued", 100)
+
+
+def test_an_unreachable_rate_ends_without_loss():
+    figures = load("pair -p 1 -q 1 -w 1 -r 2M -d 0.1 --warmup-time 0.1 --skip-late")
+    assert figures["sent"] == figures["expected"] == figures["delivered"]
+
+
+@pytest.mark.parametrize("option", ["--ack-delay -1", "--ack-delay 5ms", "--warmup-time 1", "--offline"])
+def test_invalid_options_are_rejected(option):
+    with pytest.raises(SystemExit, match=f"mqload: {option.split()[0]} "):
+        load(f"pair {option}")
