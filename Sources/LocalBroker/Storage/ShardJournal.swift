@@ -46,9 +46,10 @@ struct ShardJournal {
     fileprivate var hasUndeferred: Bool = false
     /// The last ticket that every deferred promise must wait for.
     fileprivate var barrier: UInt64 = 0
-    /// Link positions, one for each peer, up to which every delivery is finished or submitted. They cause no write of
-    /// their own: a peer does not resend what was acknowledged, and a restarted node lets it resume further on.
-    private var positions: [PeerPosition] = []
+    /// Link positions, one for each peer, up to which every delivery is finished or submitted. They can wait for another
+    /// write: a peer does not resend what was acknowledged, and a restarted node lets it resume further on.
+    fileprivate var positions: [PeerPosition] = []
+    fileprivate var isPositionTimerArmed: Bool = false
     /// Promises of earlier ticks whose deliveries are not deferred any more.
     fileprivate var earlierPromises: [StoragePromise] = []
     /// This tick has a change that must be stored at once, and in order with all others.
@@ -216,12 +217,25 @@ extension Shard {
             self.journal.isUrgent = false
             self.journal.hasUndeferred = false
             self.journal.urgency = .lazy
+            if !self.journal.isPositionTimerArmed, !self.journal.positions.isEmpty { self.armPositionTimer() }
         }
         guard !self.journal.isEmpty else { return }
         guard let storage = self.shared.storage else {
             preconditionFailure("without a storage nothing is to be stored")
         }
         storage.submit(self.journal.takeSubmission(shard: self.index), from: self.index)
+    }
+
+    /// Bounds what a peer repeats after a crash here if its link acknowledgements were lost.
+    private func armPositionTimer() {
+        self.journal.isPositionTimerArmed = true
+        self.eventLoop.assumeIsolated().scheduleTask(in: WriteSchedule.lazyTime * 2) { [weak self] in
+            self?.journal.isPositionTimerArmed = false
+            guard let self, !self.isStopping, !self.journal.positions.isEmpty else { return }
+            self.journal.appendPositions()
+            self.journal.urgency = .immediate
+            self.beginTick()
+        }
     }
 
     /// Sends the answers whose messages have all been acknowledged before they were stored.

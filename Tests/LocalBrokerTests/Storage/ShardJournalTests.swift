@@ -61,7 +61,12 @@ struct ShardJournalTests {
     }
 
     /// Runs a broker with the subscribers "fast" and "slow". Returns the progress after each write, including the last.
-    private func run(_ body: @escaping @Sendable (Driver) throws -> Void) async throws -> [Progress] {
+    ///
+    /// - Parameter expected: must be stored before the broker is stopped.
+    private func run(
+        until expected: Progress? = nil,
+        _ body: @escaping @Sendable (Driver) throws -> Void
+    ) async throws -> [Progress] {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage, shards: 1)) { broker in
             let peer = try await broker.attachPeer("b")
@@ -70,6 +75,10 @@ struct ShardJournalTests {
                 let client = try await broker.connect(name, keeps: true)
                 try await client.subscribe(name)
                 clients.append(client)
+            }
+            // An unconfirmed write from the setup would delay the link acknowledgements.
+            await withCheckedContinuation { (continuation: CheckedContinuation<Void, Never>) in
+                peer.broker.linkLoop.execute { peer.broker.linkShard.whenStored { continuation.resume() } }
             }
             try await broker.broker.linkLoop.submit {
                 let driver = Driver(peer)
@@ -80,8 +89,15 @@ struct ShardJournalTests {
                 driver.shard.handInJournal()
                 try body(driver)
             }.get()
+            if let expected {
+                try await eventually("the changes are stored") { self.progress(of: storage).last == expected }
+            }
             withExtendedLifetime(clients) {}
         }
+        return self.progress(of: storage)
+    }
+
+    private func progress(of storage: FaultyStorage) -> [Progress] {
         var progress = Progress()
         return storage.writes.map { write in
             for case .put(let value) in write {
@@ -106,6 +122,14 @@ struct ShardJournalTests {
             #expect(driver.released == [1, 2])
         }
         #expect(progress.last == Progress(deliveries: 0, position: 2))
+    }
+
+    @Test("a link position is stored even if no other write follows")
+    func idlePosition() async throws {
+        _ = try await self.run(until: Progress(deliveries: 0, position: 1)) { driver in
+            driver.receive(for: "fast")
+            try driver.acknowledge(by: "fast")
+        }
     }
 
     @Test("a slow subscriber does not end deferral for others, and the link waits for its message")
