@@ -81,7 +81,8 @@ def gateway(*arguments):
 
 
 def test_wear_counts_what_a_node_writes_when_it_stops():
-    delivered, waiting = table(gateway("wear", "--seconds", "0.5", "--delays", "default"))
+    delivered, *delayed, waiting = table(gateway("wear", "--seconds", "0.5", "--delays", "default"))
+    assert [row[1] for row in delayed] == ["10 acknowledged after 5 ms", "10 acknowledged after 50 ms"]
     assert (delivered[1], waiting[1]) == ("10 delivered at once", "10 waiting")
     in_all, before_the_stop = (int(figure.replace(",", "")) for figure in waiting[2:])
     assert in_all > before_the_stop

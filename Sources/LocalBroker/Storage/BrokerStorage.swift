@@ -96,7 +96,7 @@ struct BrokerStorage: Sendable {
             case .directory(let path):
                 let storage = try await SQLiteStorage.open(directory: path)
                 if let damage = storage.damage { Self.report(damage, configuration.logger) }
-                if storage.lacksLog { Self.reportMissingLog(of: path, configuration.logger) }
+                if let name = storage.missingLog { Self.reportMissingLog(name, of: path, configuration.logger) }
                 return try await BrokerStorage(storage, configuration, damage: storage.damage, at: now)
             case .custom(let storage):
                 return try await BrokerStorage(storage, configuration, damage: nil, at: now)
@@ -128,7 +128,7 @@ struct BrokerStorage: Sendable {
         )
     }
 
-    private static func reportMissingLog(of path: String, _ logger: Logger) {
+    private static func reportMissingLog(_ name: String, of path: String, _ logger: Logger) {
         let file = "\(path)/\(SQLiteStorage.fileName)"
         logger.warning(
             """
@@ -136,7 +136,7 @@ struct BrokerStorage: Sendable {
             to recover them, stop this node and copy the data again with 'node backup', or copy all files while the \
             source node is stopped
             """,
-            metadata: ["file": "\(file)", "missing": "\(file)-wal"]
+            metadata: ["file": "\(file)", "missing": "\(path)/\(name)"]
         )
     }
 

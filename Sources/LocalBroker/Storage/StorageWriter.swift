@@ -93,7 +93,9 @@ final class StorageWriter: Sendable {
         self.logger = logger
         // A write delay already spaces the commits, and a write to memory is too cheap to wait for.
         let spacesCommits: Bool = delayMilliseconds == 0 && !(storage is MemoryStorage)
-        let schedule: WriteSchedule = WriteSchedule(adaptsToLoad: adaptsToLoad, spacesCommits: spacesCommits)
+        // With a write delay, a deletion must not be lazy: it cancels a write that a publisher is waiting for.
+        let adapts: Bool = adaptsToLoad && delayMilliseconds == 0
+        let schedule: WriteSchedule = WriteSchedule(adaptsToLoad: adapts, spacesCommits: spacesCommits)
         self.state = Mutex(State(schedule: schedule, submissions: SubmissionQueue(shards: shards)))
     }
 

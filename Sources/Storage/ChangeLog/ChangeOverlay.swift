@@ -54,8 +54,13 @@ struct ChangeOverlay: Sendable {
         for (topic, stamp) in self.deletedRetained { deletions.append(.deleteRetained(topic: topic, stamp: stamp)) }
         var rows: [StorageChange] = []
         rows.reserveCapacity(self.count)
-        for table in self.tables {
-            for entry in table.values where !self.isVoid(entry) { rows.append(entry.change) }
+        let retained: Int = Self.index(.retained)
+        for index in self.tables.indices where index != retained {
+            for entry in self.tables[index].values where !self.isVoid(entry) { rows.append(entry.change) }
+        }
+        // Salvage loses the whole range of topics that a corrupt page spans, so similar topics should share a page.
+        for (_, entry) in self.tables[retained].sorted(by: { $0.key < $1.key }) where !self.isVoid(entry) {
+            rows.append(entry.change)
         }
         return [deletions, rows].filter { !$0.isEmpty }
     }
