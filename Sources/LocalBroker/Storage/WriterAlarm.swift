@@ -30,6 +30,8 @@ final class WriterAlarm: Sendable {
 
     /// Only the writer's task may call this and `cancel`.
     func set(_ deadline: NIODeadline, on loop: any EventLoop) {
+        // Such a timer would suppress all immediate wake-ups until its loop, which may be a busy shard's, has run it.
+        guard deadline > .distantPast else { return self.wake() }
         guard !self.fires(by: deadline) else { return }
         self.cancel()
         // Recorded first, because the timer may fire on another thread before `scheduleTask` returns.

@@ -137,6 +137,16 @@ struct LazyWriteTests {
         }
     }
 
+    @Test("an immediate wake-up does not depend on the timer's loop", .timeLimit(.minutes(5)))
+    func immediateWakeUp() async {
+        let loop = NIOAsyncTestingEventLoop()
+        let alarm = WriterAlarm()
+        alarm.set(.distantPast, on: loop)
+        alarm.wake(by: .distantPast)
+        for await _ in alarm.wakeUps { break }
+        await loop.shutdownGracefully()
+    }
+
     @Test("the storage thread runs its task and its timers")
     func thread() async {
         await StorageThread.run { loop in
