@@ -79,6 +79,25 @@ struct TestBroker {
         return nil
     }
 
+    /// Waits until all route changes are applied and every routed message has reached its sessions.
+    ///
+    /// An acknowledgement means only that the message is in the mailboxes of its receivers' shards. A shard may read its
+    /// sockets first, so a later packet from another connection can overtake the message.
+    func settle() async throws {
+        let broker: Broker = self.broker
+        let drained = broker.linkLoop.makePromise(of: Void.self)
+        broker.linkLoop.execute { ShardDrain.run(from: broker.linkShard) { drained.succeed(()) } }
+        try await drained.futureResult.get()
+        try await eventually("route changes are applied") { broker.shared.routes.poll() }
+    }
+
+    /// Waits until the broker has noticed that a client's connection is closed. Until then it still sends messages there.
+    func waitUntilOffline(_ id: String, sourceLocation: SourceLocation = #_sourceLocation) async throws {
+        try await eventually("the client is offline", sourceLocation: sourceLocation) {
+            try await self.shard(of: id) == nil
+        }
+    }
+
     /// Sessions that exist, connected or not.
     var sessionCount: Int { self.broker.shared.directory.count }
 

@@ -189,7 +189,8 @@ struct SteeringTests {
                         let client = try await broker.client()
                         try await client.send(.connect(.test("c", keeps: true)))
                         _ = try await client.next()
-                        try await client.abort()
+                        // The broker may have closed it already.
+                        try? await client.abort()
                     }
                 }
                 for number in 0..<100 {

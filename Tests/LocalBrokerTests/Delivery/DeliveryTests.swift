@@ -37,11 +37,14 @@ struct DeliveryTests {
             properties.contentType = "text/plain"
             properties.userProperties = [UserProperty("k", "v"), UserProperty("k", "w")]
             properties.messageExpiryInterval = 100
+            let start = ContinuousClock.now
             try await publisher.publish("t", "x", properties: properties)
             let message = try await subscriber.nextMessage()
             #expect(message.properties.contentType == "text/plain")
             #expect(message.properties.userProperties == properties.userProperties)
-            #expect((98...100).contains(message.properties.messageExpiryInterval ?? 0))
+            let elapsed: Int64 = start.duration(to: .now).components.seconds
+            let expected: ClosedRange<UInt32> = UInt32(clamping: 98 - elapsed)...100
+            #expect(expected.contains(message.properties.messageExpiryInterval ?? 0))
         }
     }
 

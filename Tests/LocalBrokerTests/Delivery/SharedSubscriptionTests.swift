@@ -100,6 +100,7 @@ struct SharedSubscriptionTests {
             for index in 0..<10 { try await other.expectMessage("t/1", "\(index)") }
             try await other.disconnect()
             #expect(try await eventually { broker.sessionCount == 2 })
+            try await broker.settle()
             try await publisher.publish("t/1", "alone")
             let back = try await broker.reconnect("kept")
             try await back.expectMessage("t/1", "alone")
@@ -167,6 +168,7 @@ struct SharedSubscriptionTests {
             try await client.subscribe(self.filter)
             let publisher = try await broker.connect("p")
             for text in ["1", "2"] { try await publisher.publish("t/1", text) }
+            try await broker.settle()
             let id = try await client.expectMessage("t/1", "1", acknowledges: false)
             try await client.send(.unsubscribe(Unsubscribe(packetID: 7, filters: [self.filter])))
             try await client.expect(.unsubAck(UnsubAck(packetID: 7, reasons: [.success])))

@@ -219,6 +219,7 @@ struct ClientEventTests {
             try await TestBroker.run(.test { $0.access.passwordFile = path }) { broker in
                 let events = Self.read(broker, .refused)
                 try await broker.expectRefused(.credentials("alice", "wrong"), .badUserNameOrPassword)
+                try await events.expect("refused: c, 0x86")
                 await broker.broker.setAccepting(false)
                 try await broker.expectRefused(.credentials("alice", "alicepw", id: "d"), .serverUnavailable)
                 try await events.expect("refused: c, 0x86", "refused: d, 0x88")

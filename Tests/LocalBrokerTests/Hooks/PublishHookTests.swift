@@ -347,6 +347,8 @@ extension Broker {
                     withMessage(topic: topic, payload: payload, qos: .atMostOnce) {
                         _ = shard.delivery.publish($0, from: nil, publisher: nil, scope: .everyone)
                     }
+                    // Otherwise the message that the hook is deciding on could overtake this one.
+                    shard.delivery.postOutboxes()
                     done.resume()
                 }
             )

@@ -40,6 +40,7 @@ struct WillHookTests {
                 let client = try await broker.connect("c", will: Will(topic: topic, payload: Array("x".utf8)))
                 try await client.abort()
                 try await eventually("the client is gone") { broker.sessionCount == 1 }
+                try await broker.settle()
             }
             try await subscriber.expectMessage("changed", "x!", .atMostOnce)
             try await subscriber.expectMessage("w/a", "x", .atMostOnce)

@@ -274,6 +274,7 @@ struct MessageLimitTests {
             if isAway { try await client.disconnect() }
             let publisher = try await broker.connect("p")
             for number in 0..<10 { try await publisher.publish("t", "\(number)") }
+            try await broker.settle()
             if isAway {
                 client = try await broker.reconnect("a")
             } else {

@@ -32,6 +32,9 @@ struct StrangerTests {
             // 256 KiB are announced.
             let beginning: [UInt8] = [0x10, 0xFC, 0xFF, 0x0F] + Array(repeating: 0, count: 20_000)
             try await wire.send(beginning)
+            try await eventually("the bytes are read") {
+                await broker.statistics.bytesReceived >= UInt64(beginning.count)
+            }
             let early = try await broker.connect("early")
             #expect(!wire.isClosed)
             try await broker.setMemory(level: 1, refusesClients: true)

@@ -25,8 +25,10 @@ struct SharePeerTests {
         _ qos: QoS = .atLeastOnce,
         retain: Bool = false
     ) async throws {
+        try await broker.settle()
         for index in 0..<3 {
             try await broker.connect("\(name)\(index)").publish("t", "\(index)", qos, retain: retain)
+            try await broker.settle()
         }
     }
 

@@ -26,6 +26,7 @@ struct SessionTests {
             try await client.send(.ack(Ack(.pubRec, packetID: second)))
             try await client.expect(.ack(Ack(.pubRel, packetID: second)))
             try await client.abort()
+            try await broker.waitUntilOffline("a")
             try await publisher.publish("t", "4")
 
             client = try await broker.reconnect("a", version)
@@ -39,6 +40,7 @@ struct SessionTests {
             try await client.expectMessage("t", "4")
             try await client.expect(.ack(Ack(.pubRel, packetID: third)))
             try await client.send(.ack(Ack(.pubComp, packetID: third)))
+            try await client.expectNothing()
             try await client.abort()
 
             client = try await broker.reconnect("a", version)
@@ -57,6 +59,7 @@ struct SessionTests {
                 try await client.expectMessage("t", "\(index)", acknowledges: false)
             }
             try await client.abort()
+            try await broker.waitUntilOffline("a")
             try await publisher.publish("t", "5")
             client = try await broker.reconnect("a") { $0.receiveMaximum = 1 }
             for index in 1...4 {
@@ -153,11 +156,14 @@ struct SessionTests {
                 for client in clients {
                     group.addTask {
                         guard case .connAck = try await client.next() else { return 0 }
+                        var isSettled = false
                         repeat {
+                            // Only a response after the last takeover identifies the survivor.
+                            isSettled = try await broker.isSettled(opened: 60)
                             // It fails where the broker has closed the connection meanwhile.
                             try? await client.send(.pingReq)
                             guard try await client.next() == .pingResp else { return 0 }
-                        } while try await !broker.isSettled(opened: 60)
+                        } while !isSettled
                         return 1
                     }
                 }
@@ -258,6 +264,7 @@ struct SessionTests {
             var client = try await broker.connect("a", keeps: true)
             try await client.subscribe("t")
             try await client.abort()
+            try await broker.waitUntilOffline("a")
             var properties = Properties()
             properties.messageExpiryInterval = 0
             try await publisher.publish("t", "over", properties: properties)

@@ -38,6 +38,8 @@ struct StoredSessionTests {
                     try await publisher.publish("b", "x")
                     try await publisher.publish("a/b", "y", .exactlyOnce)
                     try await client.expectMessage("a/b", "y", .exactlyOnce)
+                    // The broker must read the PUBCOMP before it stops.
+                    try await client.expectNothing()
                 }
             }
         }
@@ -85,6 +87,7 @@ struct StoredSessionTests {
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             // The one that is connected gets all.
             let client = try await broker.reconnect("b")
+            try await broker.settle()
             let publisher = try await broker.connect("p")
             for number in 0..<4 {
                 try await publisher.publish("t", "\(number)")
@@ -295,6 +298,7 @@ struct StoredSessionTests {
         let storage = FaultyStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             let client = try await broker.connect("c")
+            try await eventually("both writes of the start are complete") { storage.writes.count >= 2 }
             storage.hold()
             try await client.subscribe("t")
             try await broker.connect("p").publish("t", "x")

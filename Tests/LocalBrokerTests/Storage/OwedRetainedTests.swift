@@ -55,6 +55,8 @@ struct OwedRetainedTests {
             let client = try await broker.connect("c", keeps: true) { $0.receiveMaximum = 1 }
             try await client.subscribe("t/#", qos)
             received += try await self.take(100, from: client)
+            // The next message shows that the broker has read the last acknowledgement.
+            _ = try await client.nextMessage()
         }
         #expect(try await self.owed(storage).first??.isEmpty == false)
         try await TestBroker.run(self.configuration(storage)) { broker async throws in

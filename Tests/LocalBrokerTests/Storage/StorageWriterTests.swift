@@ -40,7 +40,7 @@ struct StorageWriterTests {
             bench.storage.error = error
             bench.submit(1)
             #expect(try await eventually { bench.answers(to: 1) == [false] })
-            #expect(try await eventually { bench.storage.attempts > 2 })
+            #expect(try await eventually { bench.writer.statistics.failures > 2 })
             bench.storage.error = nil
             #expect(try await eventually { try await bench.isStored(1) })
             bench.submit(2)

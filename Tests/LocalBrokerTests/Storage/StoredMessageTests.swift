@@ -267,7 +267,7 @@ struct StoredMessageTests {
             try await client.subscribe("t", .exactlyOnce)
             let publisher = try await broker.connect("p")
             // A start writes who the node is, and then that it has the sessions.
-            #expect(try await eventually { storage.attempts == 2 })
+            #expect(try await eventually { storage.writes.count == 2 })
             storage.hold()
             for qos in [QoS.atLeastOnce, .exactlyOnce] {
                 try await publisher.publish("t", "x", qos)

@@ -68,6 +68,11 @@ extension CrossingTests {
             copies.hold()
             let (publisher, answer) = try await broker.connected(.test("p", keeps: true))
             #expect(answer.sessionPresent)
+            // The wait for the replica must not time out on a slow machine.
+            _ = try await broker.connection(of: "p") { (connection: Connection) -> Void in
+                guard let session = connection.session, session.copyAwaitedUntil != .distantPast else { return }
+                session.copyAwaitedUntil = session.copyAwaitedUntil + .hours(1)
+            }
             try await publisher.send(.message("t", "first"))
             try await publisher.send(.message("t", "second", .exactlyOnce, id: 1))
             try await subscriber.expectMessage("t", "first", .atMostOnce)

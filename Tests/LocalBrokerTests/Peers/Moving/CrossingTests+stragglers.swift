@@ -149,6 +149,8 @@ extension CrossingTests {
                 _ = try await straggler.publish("t", "the old owner's \(round)")
                 _ = try await other.publish("t", "\(round)")
                 try await client.expectMessage("t", "\(round)")
+                // The broker must read the PUBACK before the takeover.
+                try await client.expectNothing()
                 // Connections go to the shards in turn.
                 client = try await broker.client()
                 try await client.send(.connect(.test("s", keeps: true)))

@@ -75,13 +75,17 @@ struct CrossingTests {
             let publishers = [
                 try await broker.connect("p0"), try await broker.connect("p1"), try await broker.connect("p2"),
             ]
-            for (index, publisher) in publishers.enumerated() { try await publisher.publish("t", "own \(index)") }
+            for (index, publisher) in publishers.enumerated() {
+                try await publisher.publish("t", "own \(index)")
+                try await broker.settle()
+            }
             _ = try await peer.publish("t", "b before")
             try await departure.run { $0.onMarker(from: peer.slot) }
             _ = try await peer.publish("t", "b after")
             _ = try await other.publish("t", "c before")
             try await departure.run { $0.onMarker(from: nil) }
             for publisher in publishers { try await publisher.publish("t", "own after") }
+            try await broker.settle()
             try await departure.run { $0.onMarker(from: other.slot) }
             let image = try await departure.capture()
             #expect(self.payloads(image) == ["own 0", "own 1", "own 2", "b before", "c before"])
