@@ -191,6 +191,8 @@ struct ClusterServiceTests {
         publisher.publish("r/1", "new", qos: 1, retain: true)
         publisher.publish("r/2", "gone", qos: 1, retain: true)
         publisher.publish("r/2", "", qos: 1, retain: true)
+        // The count is already 1 after the first message.
+        #expect(try await eventually { b.broker.retained.tombstoneCount == 1 })
         #expect(try await eventually { b.broker.retained.count == 1 })
         let c = try await TestNode.start("c", seed: b)
         #expect(try await eventually { c.broker.retained.count == 1 && c.broker.retained.tombstoneCount == 1 })

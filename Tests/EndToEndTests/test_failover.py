@@ -1,14 +1,29 @@
 """A node dies, and its clients find their sessions at another one."""
 
+import contextlib
 import threading
+import time
 
 import pytest
 
 from dunlin import Client, scaled, unique, until
 from released_data import Message, Session
 from test_node_status import routed
-from test_replicas import in_step
+from test_replicas import in_step, keep_session
 from tiers import full_only
+
+# The longest time that a CONNACK waits for the client's will to be replicated.
+WILL_WAIT_SECONDS = 1
+
+
+@contextlib.contextmanager
+def wills_replicated(node):
+    """The node's replica has the wills of the clients that connect in this block. Prompt CONNACKs guarantee that."""
+    began = time.monotonic()
+    yield
+    if time.monotonic() - began >= WILL_WAIT_SECONDS:
+        # The SUBACK of a persistent session waits for all earlier writes.
+        keep_session(node)
 
 
 def flags(tmp_path, name, has_data):
@@ -111,9 +126,8 @@ def test_wills_of_a_killed_nodes_clients_are_published_once(nodes):
     with Client(others[0]) as watcher:
         with routed(*nodes):
             watcher.subscribe(f"{topic}/#", 1)
-        clients = [
-            Client(first, will={"topic": f"{topic}/{number}", "payload": str(number), "qos": 1}) for number in range(3)
-        ]
+        with wills_replicated(first):
+            clients = [Client(first, will={"topic": f"{topic}/{n}", "payload": str(n), "qos": 1}) for n in range(3)]
         first.kill()
         assert sorted(watcher.payloads(3)) == ["0", "1", "2"]
         first.start()
@@ -138,7 +152,8 @@ def test_the_will_of_a_client_without_a_session_comes_before_it_says_that_it_is_
     until(lambda: in_step(first), f"{first.name} has a backup")
     with Client(second) as watcher:
         watcher.subscribe(f"{topic}/#", 1)
-        old.append(device(first, "late"))
+        with wills_replicated(first):
+            old.append(device(first, "late"))
         getattr(first, fault)()
         with device(second, "early") as early, device(second, "late") as late:
             for client in (early, late):

@@ -172,7 +172,12 @@ struct CopyingTests {
             )
         } else {
             try await owner.loop.submit { owner.state.value.backups?.stop() }.get()
-            #expect(try await eventually { try await tell(batch).isEmpty })
+            let isOutdated = try await eventually {
+                // The replica may have batches whose confirmations had not reached the primary.
+                let held = try await backup.loop.submit { backup.state.value.failover.keeper?.batch(of: "a") }.get()
+                return try await tell(held ?? batch).isEmpty
+            }
+            #expect(isOutdated)
         }
         for keeper in nodes { await keeper.node.stop() }
     }
@@ -266,7 +271,7 @@ struct CopyingTests {
         try await self.load(nodes[0].node, seed: 5)
         #expect(try await eventually { await nodes[0].backups() == [other.name] })
         #expect(try await eventually { try await other.hasCopy(of: nodes[0]) })
-        #expect(try await full.store(of: "a")?.status == nil)
+        #expect(try await eventually { try await full.store(of: "a")?.status == nil })
         for keeper in nodes { await keeper.node.stop() }
     }
 

@@ -114,6 +114,8 @@ struct TakeoverTests {
                     let before = next.messageCount
                     _ = try await eventually(within: 2) { next.messageCount > before + 20 }
                 }
+                // The moves do not guarantee that every publisher has made progress.
+                for publisher in publishers { _ = try await eventually { publisher.completed > 80 } }
             } catch {
                 Issue.record("move \(moves): \(error)")
             }
