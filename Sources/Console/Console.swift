@@ -172,7 +172,7 @@ public final class Console: Service {
         await self.stop()
     }
 
-    /// Closes the port.
+    /// Closes the port. Pending responses get up to three seconds to complete.
     public func stop() async {
         await self.state.withLock { $0.server.take() }?.stop()
     }

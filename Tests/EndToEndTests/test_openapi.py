@@ -6,7 +6,6 @@ from dunlin import Client
 from openapi import DOCUMENT, PATHS, SOURCE, resolved, validate_response
 from test_api_actions import do, token_of
 from test_console import FREE, ask
-from test_node_status import wait_for_links
 
 
 def test_a_node_serves_the_source_file(cluster):
@@ -31,10 +30,8 @@ def test_schemas_are_valid_and_define_their_required_properties():
 
 
 def test_responses_to_actions_match_their_schemas(cluster):
-    # A peer and two remaining clients keep the node draining. Otherwise it could exit before it has responded.
-    node = cluster.node(ports=FREE, flags=["--drain-time", "3600", "--shards", "1"])
-    wait_for_links(node, cluster.node(join=[node]))
-    with Client(node), Client(node), Client(node, client_id="known") as client:
+    node = cluster.node(ports=FREE)
+    with Client(node, client_id="known") as client:
         client.publish("known", "x", qos=1, retain=True)
         for method, target in [
             ("DELETE", "message?topic=known"),

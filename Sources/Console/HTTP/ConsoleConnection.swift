@@ -14,6 +14,8 @@ final class ConsoleConnection: ChannelInboundHandler, RemovableChannelHandler {
         var answer = TimeAmount.seconds(30)
         /// How long a connection may be idle. Prometheus asks every minute or more often.
         var idle = TimeAmount.seconds(300)
+        /// How long a stopping server waits for pending responses.
+        var stop: TimeAmount = .seconds(3)
     }
 
     /// All requests are small.
@@ -34,7 +36,9 @@ final class ConsoleConnection: ChannelInboundHandler, RemovableChannelHandler {
     private var grant: AccessGrant?
     /// The last response has been written, and further input is discarded.
     private var isClosing: Bool = false
-    private(set) var isAnswering = false
+    private(set) var isAnswering = false {
+        didSet { self.connections.finishDrainIfIdle() }
+    }
     /// Where the client is.
     private(set) var host: String?
 

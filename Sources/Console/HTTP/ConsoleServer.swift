@@ -8,10 +8,19 @@ import NIOPosix
 final class ConsoleServer: Sendable {
     private let group: MultiThreadedEventLoopGroup
     private let channel: any Channel
+    private let connections: NIOLoopBoundBox<OpenConnections>
+    private let stopTime: TimeAmount
 
-    private init(group: MultiThreadedEventLoopGroup, channel: any Channel) {
+    private init(
+        group: MultiThreadedEventLoopGroup,
+        channel: any Channel,
+        connections: NIOLoopBoundBox<OpenConnections>,
+        stopTime: TimeAmount
+    ) {
         self.group = group
         self.channel = channel
+        self.connections = connections
+        self.stopTime = stopTime
     }
 
     var address: SocketAddress? { self.channel.localAddress }
@@ -52,7 +61,7 @@ final class ConsoleServer: Sendable {
                     }
                 }
                 .bind(host: host, port: port).get()
-            return ConsoleServer(group: group, channel: channel)
+            return ConsoleServer(group: group, channel: channel, connections: connections, stopTime: times.stop)
         } catch {
             // This fails only if the group is shut down already.
             try? await group.shutdownGracefully()
@@ -60,10 +69,11 @@ final class ConsoleServer: Sendable {
         }
     }
 
-    /// Closes the port and all connections.
+    /// Closes the port, waits for pending responses, and closes all connections.
     func stop() async {
-        // Both fail only if that has happened already.
+        // These fail only if the server has stopped already.
         try? await self.channel.close().get()
+        try? await self.channel.eventLoop.flatSubmit { self.connections.value.drain(within: self.stopTime) }.get()
         try? await self.group.shutdownGracefully()
     }
 }
@@ -77,6 +87,7 @@ final class OpenConnections {
 
     let loop: any EventLoop
     private var open: [ConsoleConnection] = []
+    private var drained: EventLoopPromise<Void>?
 
     init(_ loop: any EventLoop) {
         self.loop = loop
@@ -99,6 +110,22 @@ final class OpenConnections {
 
     func leave(_ connection: ConsoleConnection) {
         self.open.removeAll { $0 === connection }
+        self.finishDrainIfIdle()
+    }
+
+    /// Succeeds when no response is pending, or after `time`.
+    func drain(within time: TimeAmount) -> EventLoopFuture<Void> {
+        let drained: EventLoopPromise<Void> = self.loop.makePromise()
+        let timer: Scheduled<Void> = self.loop.scheduleTask(in: time) { drained.succeed(()) }
+        self.drained = drained
+        self.finishDrainIfIdle()
+        return drained.futureResult.always { _ in timer.cancel() }
+    }
+
+    func finishDrainIfIdle() {
+        guard let drained = self.drained, !self.open.contains(where: { $0.isAnswering }) else { return }
+        self.drained = nil
+        drained.succeed(())
     }
 
     /// The connection is not idle any more.
