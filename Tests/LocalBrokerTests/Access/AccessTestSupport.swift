@@ -40,10 +40,11 @@ final class DecisionClock: Sendable {
 
     /// The time of all that are waited for is over.
     ///
+    /// - Parameter isDone: checked on each timer's loop just before it fires.
     /// - Returns: the times they had.
-    func end() -> [TimeAmount] {
+    func end(unless isDone: @escaping @Sendable () -> Bool = { false }) -> [TimeAmount] {
         self.waits.withLock { waits in
-            for wait in waits { wait.loop.execute(wait.onOver) }
+            for wait in waits { wait.loop.execute { if !isDone() { wait.onOver() } } }
             return waits.map(\.time)
         }
     }

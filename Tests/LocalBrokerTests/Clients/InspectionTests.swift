@@ -61,12 +61,18 @@ struct InspectionTests {
     @Test("the busiest clients come first")
     func busiest() async throws {
         try await TestBroker.run { broker in
-            // Rates are averaged over the age of a connection, so the busier client connects later.
             _ = try await broker.connect("silent")
             let quiet = try await broker.connect("quiet")
             let loud = try await broker.connect("loud")
             for _ in 0..<20 { try await loud.publish("t", String(repeating: "x", count: 1000), .atLeastOnce) }
             try await quiet.publish("t", String(repeating: "x", count: 600), .atLeastOnce)
+            // Rates are averaged over the age of a connection. A start in the future gives all of them the same age.
+            let future = BrokerShared.wallClock() + 86_400_000
+            for shard in broker.broker.shards {
+                try await shard.eventLoop.submit {
+                    for session in shard.value.delivery.slots { session?.since = future }
+                }.get()
+            }
             let query = ClientQuery(countMax: 2)
             let first = try await broker.broker.busiest(.received, query)
             #expect(first.map(\.client.id) == ["loud", "quiet"])

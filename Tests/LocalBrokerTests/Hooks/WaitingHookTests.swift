@@ -236,7 +236,8 @@ struct WaitingHookTests {
             try await subscriber.expectMessage("h/3", "x")
             try await eventually("the time is over") {
                 if broker.hookFailures == 1 { return true }
-                _ = clock.end()
+                // A timer that fires again after the failure would also time out the next message.
+                _ = clock.end(unless: { broker.hookFailures > 0 })
                 return false
             }
             if version == .v5 {

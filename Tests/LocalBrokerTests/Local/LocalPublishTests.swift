@@ -197,16 +197,23 @@ struct LocalPublishTests {
                 try await peer.subscribe("t")
                 try await peer.setCongested(true)
                 try await broker.broker.publish(Message("t", "1", qos: .atLeastOnce))
-                try await withThrowingTaskGroup { group in
-                    group.addTask { try await broker.broker.publish(Message("t", "2", qos: .atLeastOnce)) }
-                    // Others go on.
-                    let other = try await broker.connect("o")
-                    for _ in 0..<20 { try await other.publish("u", "x") }
-                    #expect(try await peer.records().map(\.payload) == ["1"])
-                    if stops { await broker.broker.closeClients() } else { try await peer.setCongested(false) }
-                    try await group.waitForAll()
-                }
-                #expect(try await peer.records().map(\.payload) == ["1", "2"])
+                try await eventually("the peer is sent the message") { try await peer.records().count == 1 }
+                // Submitted directly, because a task that calls `publish` might not start before the stop.
+                var records = ByteBuffer()
+                let refusal = broker.broker.shared.localEncoder.append(
+                    Message("t", "2", qos: .atLeastOnce),
+                    to: &records
+                )
+                try #require(refusal == nil)
+                let receipt = LocalReceipt()
+                await broker.broker.submit(records, of: ClientID(text: ""), receipt)
+                // Others go on.
+                let other = try await broker.connect("o")
+                for _ in 0..<20 { try await other.publish("u", "x") }
+                #expect(try await peer.records().map(\.payload) == ["1"])
+                if stops { await broker.broker.closeClients() } else { try await peer.setCongested(false) }
+                try await receipt.result()
+                #expect(try await eventually { try await peer.records().map(\.payload) == ["1", "2"] })
             }
         }
     }
@@ -225,7 +232,7 @@ struct LocalPublishTests {
                 try await peer.setCongested(false)
                 try await group.waitForAll()
             }
-            #expect(try await peer.records().map(\.payload) == ["1", "2"])
+            #expect(try await eventually { try await peer.records().map(\.payload) == ["1", "2"] })
         }
     }
 

@@ -151,6 +151,8 @@ struct RoutingThreadTests {
         let reads = Atomic<Int>(0)
         let writers: [@Sendable () -> Void] = (0..<2).map { writer in
             {
+                // The writers could otherwise finish before any reader has started.
+                while reads.load(ordering: .relaxed) == 0 {}
                 let id = UInt32(writer + 1)
                 for round in 0..<3000 {
                     let isOn = round % 2 == 0
@@ -191,7 +193,6 @@ struct RoutingThreadTests {
         while !table.poll() {}
         #expect(halves.load(ordering: .relaxed) == 0)
         #expect(publishedCount.load(ordering: .relaxed) == 6000)
-        #expect(reads.load(ordering: .relaxed) > 0)
         #expect(table.statistics().routeCount == 0)
     }
 
