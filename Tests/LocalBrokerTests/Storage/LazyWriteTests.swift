@@ -34,6 +34,8 @@ private final class ManualWriter: Sendable {
         try await body(bench)
         bench.writer.finish()
         await task.value
+        // A testing loop that is shutting down would drop the pending cancellation of the timer and leak its promise.
+        await bench.loop.run()
         await bench.loop.shutdownGracefully()
     }
 
