@@ -63,6 +63,27 @@ struct CheckerTests {
         #expect(simulation.findings.map(\.cause) == [expected])
     }
 
+    @Test(
+        "orphaned routes explain a duplicate only without replicas and soon after a missed migration",
+        arguments: ["orphaned", "replicated", "old", "other peer", "same session"]
+    )
+    func orphanedRoutes(variant: String) throws {
+        let simulation = try self.simulation(hasReplicas: variant == "replicated")
+        let age: UInt64 = variant == "old" ? 5 : 1
+        let time: UInt64 = simulation.time.now - age * Self.second
+        simulation.ledger.clients[0].visits = [
+            .init(node: 0, epoch: 0, time: time - 1, connectedAt: time - 1),
+            .init(node: 2, epoch: 2, time: time, connectedAt: time),
+        ]
+        simulation.faults.noteSeparation(of: 0, from: variant == "other peer" ? 3 : 1, isDeclared: true, at: time)
+        simulation.ledger.deaths[2] = time + 1
+        if variant != "same session" { simulation.ledger.clients[0].generationAt = time + 2 }
+        self.receive(0, in: simulation)
+        _ = simulation.checkDuplicate(self.receive(0, in: simulation), of: 0)
+        let expected: Finding.Cause? = variant == "orphaned" ? .historyLost : nil
+        #expect(simulation.findings.map(\.cause) == [expected])
+    }
+
     @Test("a crash explains a QoS 1 duplicate only within the settling time", arguments: [false, true])
     func crash(isEarly: Bool) throws {
         let simulation = try self.simulation(qos: .atLeastOnce)

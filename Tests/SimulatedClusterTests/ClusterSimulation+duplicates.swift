@@ -1,6 +1,7 @@
 import NIOCore
 import Protocol
 
+@testable import DunlinClusterCore
 @testable import LocalBroker
 
 /// The duplicate rule: a client receives a message twice only for a named cause.
@@ -32,6 +33,7 @@ extension ClusterSimulation {
         if self.ledger.mayBePublishedTwice(first.message, for: client) { return .resent }
         if self.isUnsettled(first, of: client) { return .unsettled }
         guard self.weather != .links else { return nil }
+        if !self.hasReplicas, self.mayMatchOrphanedRoutes(message, of: client) { return .historyLost }
         guard self.faults.hasFault(since: message.sentAt) else {
             // Until two sessions are merged, both queue new messages. Without replicas these have no identities.
             let mayBeMerging: Bool = self.faults.hasFault(since: message.sentAt - Self.acquaintance)
@@ -44,6 +46,27 @@ extension ClusterSimulation {
         if self.ledger.isShared(message.topic, by: client) { return .reassigned }
         guard self.hasReplicas else { return self.ledger.clients[client].isSplit ? .historyLost : nil }
         return self.historyGap(of: client, first, second)
+    }
+
+    /// Whether a message may have been queued both in the client's new session and by the `OrphanedRoutes` of its former
+    /// one: the publisher's node missed a migration, and the session was then lost with the destination.
+    private func mayMatchOrphanedRoutes(_ message: ClusterLedger.Message, of client: Int) -> Bool {
+        guard self.clients[client].isKept else { return false }
+        let record = self.ledger.clients[client]
+        let visits: [ClusterLedger.Visit] = record.visits.filter(\.isConnected)
+        // The source requests the marker at its second check. Noticing the failure and the round trip take extra time.
+        let lifetime: UInt64 = 2 * UInt64(OrphanedRoutes.interval.nanoseconds) + FaultHistory.second
+        for (source, destination) in zip(visits, visits.dropFirst()) where source.node != destination.node {
+            guard let migratedAt = destination.connectedAt, let death = self.ledger.deaths[destination.epoch],
+                death < record.generationAt, death < message.sentAt,
+                message.sentAt < self.ledger.deaths[source.epoch, default: .max]
+            else { continue }
+            for separation in self.faults.separated(from: destination.time, to: migratedAt)
+            where separation.observer == source.node && separation.target == message.node {
+                if message.sentAt < max(death, separation.end) + lifetime { return true }
+            }
+        }
+        return false
     }
 
     /// The longest time from a QoS 1 receipt until its deletion is stored and replicated, if nothing fails.
