@@ -134,6 +134,20 @@ let package = Package(
             ],
             swiftSettings: settings
         ),
+        .target(
+            name: "DunlinBridgeCore",
+            dependencies: ["DunlinClient", "Protocol", "Support", nioCore, dequeModule],
+            path: "Sources/BridgeCore",
+            swiftSettings: settings
+        ),
+        .target(
+            name: "DunlinBridge",
+            dependencies: [
+                "DunlinBridgeCore", "DunlinClient", "LocalBroker", "Protocol", "Support", nioCore, nioPosix, logging,
+            ],
+            path: "Sources/Bridge",
+            swiftSettings: settings
+        ),
         // Questions to a running node and their answers.
         .target(
             name: "DunlinControl",
@@ -145,8 +159,8 @@ let package = Package(
         .target(
             name: "Dunlin",
             dependencies: [
-                "DunlinControl", "LocalBroker", "Protocol", "Cluster", "Gossip", "Support", nioCore, logging,
-                serviceLifecycle,
+                "DunlinBridge", "DunlinBridgeCore", "DunlinControl", "LocalBroker", "Protocol", "Cluster", "Gossip",
+                "Support", nioCore, logging, serviceLifecycle,
             ],
             swiftSettings: settings
         ),
@@ -232,6 +246,14 @@ let package = Package(
             name: "SimulatedClusterTests",
             dependencies: ["TestSupport", "Cluster", "LocalBroker", "Protocol", nioCore, logging],
             swiftSettings: settings
+        ),
+        .testTarget(
+            name: "BridgeTests",
+            dependencies: [
+                "TestSupport", "DunlinBridge", "DunlinBridgeCore", "DunlinClient", "LocalBroker", "Protocol", nioCore,
+                nioPosix, nioEmbedded, logging,
+            ],
+            swiftSettings: testSettings
         ),
         .testTarget(
             name: "DunlinTests",

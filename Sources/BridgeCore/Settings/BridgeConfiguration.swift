@@ -1,0 +1,107 @@
+/// The settings of a bridge, which forwards topics between this node and another MQTT broker.
+public struct BridgeConfiguration: Hashable, Sendable {
+    /// The MQTT version used with the remote broker.
+    public enum Version: String, Hashable, Sendable, CaseIterable {
+        /// MQTT 5, falling back to 3.1.1.
+        case automatic = "auto"
+        case v5 = "5"
+        case v311 = "3.1.1"
+        case v31 = "3.1"
+    }
+
+    /// Which messages are dropped when the queue is full.
+    public enum QueueFull: String, Hashable, Sendable, CaseIterable {
+        case dropOldest = "drop-oldest"
+        case dropNewest = "drop-newest"
+    }
+
+    /// A cloud service whose documented limits the bridge observes.
+    public enum Service: String, Hashable, Sendable, CaseIterable {
+        case aws
+        case eventGrid = "event-grid"
+        case iotHub = "iot-hub"
+        /// An ordinary broker.
+        case generic = "none"
+    }
+
+    /// Identifies the bridge and its queue in the cluster.
+    public var name: String
+    /// The remote broker's `mqtt`, `mqtts`, `ws` or `wss` URLs, tried in order.
+    public var addresses: [String]
+    /// The client identifier at the remote broker.
+    public var clientID: String
+    /// Rules for local messages that are sent to the remote broker.
+    public var outgoing: [BridgeRule] = []
+    /// Rules for remote messages that are published locally.
+    public var incoming: [BridgeRule] = []
+    /// Rules for both directions, written like outgoing rules.
+    public var both: [BridgeRule] = []
+    /// Whether outgoing messages are raised to their rule's QoS. If false, that QoS is a maximum.
+    public var upgradesQoS: Bool = true
+    /// Whether outgoing messages keep their retain flag.
+    public var forwardsRetain: Bool = true
+
+    public var userName: String?
+    public var password: String?
+    /// A file that contains the password. It is read before each connection attempt.
+    public var passwordFile: String?
+    /// A PEM file or directory with the trusted certificate authorities; nil for those of the system.
+    public var authorityFile: String?
+    /// The client certificate with its chain, in PEM.
+    public var certificateFile: String?
+    public var privateKeyFile: String?
+    /// The name that the remote certificate must have; nil for the host of the address.
+    public var serverName: String?
+    /// Protocols offered through ALPN.
+    public var applicationProtocols: [String] = []
+
+    public var version: Version = .automatic
+    /// Whether MQTT 3 connections first try the bridge bit, which prevents echoes and preserves retain flags.
+    public var triesBridgeProtocol: Bool = true
+    public var keepAliveSeconds: Int = 60
+    /// How long the remote broker keeps the session; 0 for a clean session.
+    public var sessionExpirySeconds: Int = 604_800
+
+    /// The size of the queue; nil for 1 GiB, or 64 MiB without a data directory. With 0, nothing is queued while the
+    /// bridge is disconnected.
+    public var queueBytes: Int?
+    public var queueFull: QueueFull = .dropOldest
+    /// How long after its publication a queued message expires; nil for no limit.
+    public var queueAgeSeconds: Int?
+    /// The number of unacknowledged outgoing messages; nil for the remote's limit, or 20 with MQTT 3.
+    public var maximumInflight: Int?
+    /// The largest outgoing packet, in bytes; nil for the remote's limit.
+    public var maximumPacketSize: Int?
+    /// The number of outgoing messages per second; nil for no limit.
+    public var messageRate: Int?
+    /// The longest pause between connection attempts.
+    public var maximumRetrySeconds: Int = 60
+    /// How long the bridge waits for an acknowledgement before it reconnects.
+    public var acknowledgementTimeoutSeconds: Int = 60
+
+    /// A remote topic with a retained `1` while the bridge is connected, and `0` otherwise.
+    public var stateTopic: String?
+    /// A local topic with the same values.
+    public var localStateTopic: String?
+    /// Nil to recognize the service by its host name.
+    public var service: Service?
+    /// The source IP address of connections; nil for any.
+    public var bindAddress: String?
+    /// The names of the nodes that may run the bridge; empty for all.
+    public var nodes: [String] = []
+
+    /// Creates a bridge with default settings. It needs at least one rule.
+    public init(
+        name: String,
+        to addresses: [String],
+        clientID: String,
+        outgoing: [BridgeRule] = [],
+        incoming: [BridgeRule] = []
+    ) {
+        self.name = name
+        self.addresses = addresses
+        self.clientID = clientID
+        self.outgoing = outgoing
+        self.incoming = incoming
+    }
+}
