@@ -1,0 +1,119 @@
+"""A backlog crosses a bridge completely and in order while gateways fail."""
+
+import contextlib
+import random
+import shutil
+
+import pytest
+
+from bridges import (
+    Inbox,
+    Uplink,
+    configure,
+    expect_numbers,
+    remote_broker,
+    send_numbers,
+    wait_for_bridge,
+    wait_for_subscription,
+)
+from dunlin import scaled
+from outage import Hosts
+from power import Disk
+from test_failover_rounds import wait_for_copies
+from test_node_status import wait_for_routes
+from tiers import full_only
+
+NUMBERS = range(scaled(3_000, 72_000))
+KILLS = scaled(2, 8)
+SIZE = 100
+TOPICS = {"out": "plant/data", "in": "commands/data"}
+
+
+def settings(uplink, qos):
+    return {"to": uplink.url, "out": [{"topics": "plant/#", "qos": qos}], "in": [{"topics": "commands/#", "qos": qos}]}
+
+
+def ends(direction, gateway, remote):
+    """The source and the destination."""
+    return (gateway, remote) if direction == "out" else (remote, gateway)
+
+
+def budget(generator):
+    """A number of bytes that cannot carry the whole backlog, even if it is granted before every kill."""
+    share = len(NUMBERS) * SIZE // KILLS
+    return generator.randrange(share // 2, share)
+
+
+@pytest.mark.parametrize("direction", TOPICS)
+@pytest.mark.parametrize(
+    ("kind", "qos"), [("mosquitto", 2), ("dunlin", 2), full_only("mosquitto", 1), full_only("dunlin", 1)]
+)
+def test_backlog_survives_kills_and_power_losses(cluster, tmp_path, seed, kind, qos, direction):
+    generator = random.Random(seed)
+    disk = Disk(tmp_path / "gateway")
+    with remote_broker(kind, tmp_path) as remote, Uplink(remote) as uplink:
+        flags = ["--data", str(disk.data), "--max-queued-messages", "1000000"]
+        flags += configure(tmp_path / "dunlin.yaml", hq=settings(uplink, qos))
+        gateway = cluster.node(flags=flags, environment=disk.environment)
+        wait_for_subscription(remote, gateway, "commands/probe")
+        source, destination = ends(direction, gateway, remote)
+        inbox = Inbox(destination, TOPICS[direction])
+        uplink.fail()
+        send_numbers(source, TOPICS[direction], NUMBERS, qos, SIZE)
+        gateway.kill()
+
+        for kill in range(KILLS):
+            uplink.restore(budget(generator))
+            gateway.start()
+            uplink.wait_until_exhausted()
+            gateway.kill()
+            if kill % 2:
+                disk.cut(seed, 0)
+
+        uplink.restore()
+        gateway.start()
+        expect_numbers(inbox.collect(source, destination, qos), NUMBERS, qos)
+        wait_for_bridge(gateway, state="connected", queued_messages=0, rejected=0, dropped=0)
+
+
+@pytest.mark.parametrize("network", [2], indirect=True)
+@pytest.mark.parametrize("direction", TOPICS)
+@pytest.mark.parametrize(
+    ("kind", "failure"),
+    [("mosquitto", "host"), full_only("mosquitto", "process"), full_only("dunlin", "host"), ("dunlin", "process")],
+)
+def test_backlog_survives_the_destruction_of_the_active_gateway(
+    cluster, network, tmp_path, seed, kind, failure, direction
+):
+    with contextlib.ExitStack() as stack:
+        remote = stack.enter_context(remote_broker(kind, tmp_path))
+        uplinks = {f"n{host.number}": stack.enter_context(Uplink(remote, host.prefix, 1883)) for host in network.hosts}
+        flags = ["--max-queued-messages", "1000000"]
+        flags += configure(tmp_path / "dunlin.yaml", hq=settings(uplinks["n1"], 2))
+        hosts = Hosts(cluster, network, tmp_path, flags)
+        nodes = hosts.start(2)
+        name = wait_for_bridge(nodes[0], state="connected")["node"]
+        active, partner = sorted(nodes, key=lambda node: node.name != name)
+        wait_for_subscription(remote, active, "commands/probe")
+        source, destination = ends(direction, active, remote)
+        inbox = Inbox(destination, TOPICS[direction])
+        wait_for_routes(*nodes)
+        for uplink in uplinks.values():
+            uplink.fail()
+        send_numbers(source, TOPICS[direction], NUMBERS, 2, SIZE)
+        wait_for_copies(nodes)
+
+        name = wait_for_bridge(nodes[0], state="connecting")["node"]
+        active, partner = sorted(nodes, key=lambda node: node.name != name)
+        uplinks[active.name].restore(budget(random.Random(seed)))
+        uplinks[active.name].wait_until_exhausted()
+        if failure == "host":
+            active.pause()
+            hosts.power_off(active)
+        else:
+            active.kill()
+        shutil.rmtree(hosts.data[active])
+        uplinks[partner.name].restore()
+
+        wait_for_bridge(partner, node=partner.name, state="connected", queued_messages=0)
+        expect_numbers(inbox.collect(*ends(direction, partner, remote), 2), NUMBERS, 2)
