@@ -10,8 +10,8 @@ import Darwin
 #endif
 
 /// Why there is no connection, in words.
-enum ConnectionFailure {
-    static func text(_ error: any Error) -> String {
+package enum ConnectionFailure {
+    package static func text(_ error: any Error) -> String {
         switch error {
         case let error as NIOConnectionError:
             // One for each address of the name. The last is as good as any.

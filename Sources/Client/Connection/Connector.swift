@@ -1,6 +1,4 @@
 import NIOCore
-import NIOPosix
-import NIOSSL
 import Protocol
 import Support
 
@@ -9,13 +7,17 @@ struct Connector: Sendable {
     private struct Interrupted: Error {}
 
     private let configuration: MQTTClientConfiguration
-    /// Nil if no address needs one.
-    private let context: NIOSSLContext?
+    private let transport: ClientTransport
     private let eventLoop: any EventLoop
 
     init(_ configuration: MQTTClientConfiguration, on eventLoop: any EventLoop) throws(MQTTError) {
         self.configuration = configuration
-        self.context = configuration.servers.contains(where: \.isEncrypted) ? try configuration.tls.context() : nil
+        self.transport = try ClientTransport(
+            for: configuration.servers,
+            tls: configuration.tls,
+            localAddress: configuration.localAddress,
+            timeoutSeconds: configuration.responseSeconds
+        )
         self.eventLoop = eventLoop
     }
 
@@ -69,11 +71,8 @@ struct Connector: Sendable {
                 reason: (error as? MQTTError)?.reason
             )
         }
-        let context: NIOSSLContext? = server.isEncrypted ? self.context : nil
         let ended: EventLoopFuture<ConnectionEnding> = self.eventLoop.flatSubmit {
-            ConnectionAttempt(shell.value, server, connect, login, tlsContext: context).run(
-                on: self.open(server, addresses)
-            )
+            ConnectionAttempt(shell.value, server, connect, login, transport: self.transport).run(addresses)
         }
         return (try? await ended.get()) ?? ConnectionEnding("the event loop has shut down")
     }
@@ -137,20 +136,5 @@ struct Connector: Sendable {
             connect.properties.authenticationData = try await login.begin()
             return (connect, login)
         }
-    }
-
-    private func open(_ server: ServerAddress, _ addresses: ResolvedAddresses) -> EventLoopFuture<any Channel> {
-        var bootstrap = ClientBootstrap(group: self.eventLoop)
-            .connectTimeout(.seconds(Int64(self.configuration.responseSeconds)))
-        if let address = self.configuration.localAddress {
-            do {
-                bootstrap = bootstrap.bind(to: try SocketAddress(ipAddress: address, port: 0))
-            } catch {
-                return self.eventLoop.makeFailedFuture(error)
-            }
-        }
-        if server.transport == .unixSocket { return bootstrap.connect(unixDomainSocketPath: server.path) }
-        return bootstrap.channelOption(.tcpOption(.tcp_nodelay), value: 1).resolver(addresses)
-            .connect(host: server.host, port: server.port)
     }
 }

@@ -1,15 +1,16 @@
-import NIOCore
+package import NIOCore
 import NIOPosix
 
 /// The addresses of a host that have not been tried yet.
 ///
 /// As a resolver, it lets NIO race TCP connections to them (RFC 8305).
-struct ResolvedAddresses: Resolver, Sendable {
+package struct ResolvedAddresses: Resolver, Sendable {
     private var addresses: [SocketAddress]
     private let eventLoop: any EventLoop
 
     /// The result is empty for a Unix socket.
-    static func resolve(_ server: ServerAddress, on eventLoop: any EventLoop) async throws -> ResolvedAddresses {
+    package static func resolve(_ server: ServerAddress, on eventLoop: any EventLoop) async throws -> ResolvedAddresses
+    {
         guard server.transport != .unixSocket else { return ResolvedAddresses(addresses: [], eventLoop: eventLoop) }
         let resolver: NIORandomizedDNSResolver = NIORandomizedDNSResolver(loop: eventLoop)
         // The AAAA query starts the lookup for both families.
@@ -24,20 +25,20 @@ struct ResolvedAddresses: Resolver, Sendable {
     }
 
     /// - Returns: whether the address was removed and others remain.
-    mutating func remove(_ address: SocketAddress) -> Bool {
+    package mutating func remove(_ address: SocketAddress) -> Bool {
         guard self.addresses.contains(address) else { return false }
         self.addresses.removeAll { $0 == address }
         return !self.addresses.isEmpty
     }
 
-    func initiateAQuery(host: String, port: Int) -> EventLoopFuture<[SocketAddress]> {
+    package func initiateAQuery(host: String, port: Int) -> EventLoopFuture<[SocketAddress]> {
         self.eventLoop.makeSucceededFuture(self.addresses.filter { $0.protocol == .inet })
     }
 
-    func initiateAAAAQuery(host: String, port: Int) -> EventLoopFuture<[SocketAddress]> {
+    package func initiateAAAAQuery(host: String, port: Int) -> EventLoopFuture<[SocketAddress]> {
         self.eventLoop.makeSucceededFuture(self.addresses.filter { $0.protocol == .inet6 })
     }
 
     /// Both queries complete immediately, so there is nothing to cancel.
-    func cancelQueries() {}
+    package func cancelQueries() {}
 }

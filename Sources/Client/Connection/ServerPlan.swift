@@ -80,7 +80,7 @@ struct ServerPlan {
 extension ServerAddress {
     /// Servers that this one names: hosts with ports, between spaces. They are spoken to in the same way, and have certificates with
     /// the same name.
-    func others(in text: String) -> [ServerAddress] {
+    package func others(in text: String) -> [ServerAddress] {
         text.split(separator: " ").compactMap { text in
             guard let place = HostPort(argument: String(text)) else { return nil }
             var other = ServerAddress(

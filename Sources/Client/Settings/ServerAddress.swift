@@ -100,7 +100,7 @@ public struct ServerAddress: Hashable, Sendable, CustomStringConvertible, Expres
         }
     }
 
-    var isEncrypted: Bool { self.transport == .tls || self.transport == .secureWebSocket }
+    package var isEncrypted: Bool { self.transport == .tls || self.transport == .secureWebSocket }
 
     /// As people write it, with the port.
     public var description: String {

@@ -1,0 +1,160 @@
+package import NIOCore
+import NIOSSL
+import NIOTLS
+
+/// Receives the outcome of a `TransportAttempt`, on its event loop.
+package protocol TransportDelegate: AnyObject {
+    /// Handlers added to the pipeline can now exchange MQTT bytes. Throwing fails the attempt.
+    func onTransportReady(_ channel: any Channel) throws
+    /// The attempt failed before it was ready. Called at most once.
+    func onTransportFailed(_ text: String, in layer: TransportAttempt.Layer)
+    /// The time for all handshakes has passed on a channel that is ready and still open.
+    func onHandshakeDeadline()
+}
+
+/// Takes one socket through TCP, TLS and the WebSocket upgrade. Owned by the event loop on which it is started.
+///
+/// Each layer is added only when the one below it is ready, so nothing is sent to an unverified server. An error, a
+/// closed socket, the deadline or `cancel()` ends the attempt at any stage.
+package final class TransportAttempt: ChannelInboundHandler {
+    package typealias InboundIn = NIOAny
+
+    package enum Layer: Sendable {
+        case socket
+        case tls
+        case webSocket
+    }
+
+    private enum Stage {
+        case opening(Layer)
+        /// The delegate's handlers report the end of the connection.
+        case ready
+        case failed
+    }
+
+    /// The address that accepted the TCP connection, if any.
+    package private(set) var address: SocketAddress?
+
+    private let transport: ClientTransport
+    private let server: ServerAddress
+    /// Retained until the attempt fails or the channel closes.
+    private var delegate: (any TransportDelegate)?
+    private var stage: Stage = .opening(.socket)
+    private var channel: (any Channel)?
+
+    package init(_ transport: ClientTransport, to server: ServerAddress) {
+        self.transport = transport
+        self.server = server
+    }
+
+    package func start(_ addresses: ResolvedAddresses, on eventLoop: any EventLoop, delegate: any TransportDelegate) {
+        guard case .opening(.socket) = self.stage else { return }
+        self.delegate = delegate
+        self.transport.openSocket(to: self.server, addresses, on: eventLoop).assumeIsolated().whenComplete { result in
+            do {
+                try self.onConnected(try result.get())
+            } catch {
+                self.fail(error)
+            }
+        }
+    }
+
+    /// Abandons an attempt that is not ready yet, without telling the delegate.
+    package func cancel() {
+        guard case .opening = self.stage else { return }
+        self.stage = .failed
+        self.delegate = nil
+        self.channel?.close(promise: nil)
+    }
+
+    package func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        guard case .opening(.tls) = self.stage, case .handshakeCompleted? = event as? TLSUserEvent else {
+            return context.fireUserInboundEventTriggered(event)
+        }
+        do {
+            try self.nameCheck.verify(try context.pipeline.syncOperations.nioSSL_peerCertificate(), from: self.address)
+            try self.onStreamReady(context.channel)
+        } catch {
+            self.fail(error)
+        }
+    }
+
+    package func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        if case .ready = self.stage { return context.fireErrorCaught(error) }
+        self.fail(error)
+    }
+
+    private var nameCheck: ServerNameCheck { ServerNameCheck(self.server, self.transport.tls) }
+
+    private func onConnected(_ channel: any Channel) throws {
+        guard case .opening(.socket) = self.stage else { return channel.close(promise: nil) }
+        self.channel = channel
+        self.address = channel.remoteAddress
+        let timeout: TimeAmount = self.transport.timeout
+        let timer: Scheduled<Void> = channel.eventLoop.assumeIsolated().scheduleTask(in: timeout) { self.onDeadline() }
+        channel.closeFuture.assumeIsolated().whenComplete { _ in
+            timer.cancel()
+            self.onClosed()
+        }
+        try channel.pipeline.syncOperations.addHandler(self)
+        guard self.server.isEncrypted else { return try self.onStreamReady(channel) }
+        guard let tlsContext = self.transport.tlsContext else { return self.end("the TLS settings were not loaded") }
+        self.stage = .opening(.tls)
+        try channel.pipeline.syncOperations.addHandler(
+            try NIOSSLClientHandler(context: tlsContext, serverHostname: self.nameCheck.indicatedName),
+            position: .first
+        )
+    }
+
+    private func onStreamReady(_ channel: any Channel) throws {
+        switch self.server.transport {
+        case .tcp, .tls, .unixSocket:
+            try self.finish(channel)
+        case .webSocket, .secureWebSocket:
+            self.stage = .opening(.webSocket)
+            let upgrade: WebSocketUpgrade = WebSocketUpgrade(
+                self.server,
+                onSuccess: { try self.finish(channel) },
+                onFailure: { self.fail($0) }
+            )
+            try upgrade.start(on: channel)
+        }
+    }
+
+    private func finish(_ channel: any Channel) throws {
+        guard case .opening = self.stage else { return }
+        try self.delegate?.onTransportReady(channel)
+        if case .opening = self.stage { self.stage = .ready }
+    }
+
+    private func onDeadline() {
+        switch self.stage {
+        case .opening(.tls): self.end("timed out waiting for the TLS handshake")
+        case .opening(.webSocket): self.end("timed out waiting for the WebSocket upgrade")
+        case .ready: self.delegate?.onHandshakeDeadline()
+        case .opening(.socket), .failed: break
+        }
+    }
+
+    private func onClosed() {
+        var text: String = "the server closed the connection"
+        if case .opening(.webSocket) = self.stage { text += " during the WebSocket upgrade; check the port" }
+        self.end(text)
+        self.delegate = nil
+    }
+
+    private func fail(_ error: any Error) {
+        let text: String = ConnectionFailure.text(error)
+        self.end(self.channel == nil ? "cannot connect: \(text)" : text)
+    }
+
+    private func end(_ text: String) {
+        guard case .opening(let layer) = self.stage else { return }
+        let delegate: (any TransportDelegate)? = self.delegate
+        self.cancel()
+        delegate?.onTransportFailed(text, in: layer)
+    }
+}
+
+@available(*, unavailable)
+extension TransportAttempt: Sendable {}
