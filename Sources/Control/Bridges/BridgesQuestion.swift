@@ -1,0 +1,136 @@
+package import Cluster
+import NIOCore
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// Asks one node about its bridges. Nodes exchange it to decide which of them runs each bridge.
+///
+/// `BridgeListQuestion` combines the answers for operators.
+package struct BridgesQuestion: ControlQuestion {
+    package static let command: String = "local-bridges"
+
+    package enum State: String, Codable, CaseIterable, Sendable {
+        /// The node runs the bridge.
+        case connected, connecting
+        /// The node has the bridge's session but not its settings.
+        case orphaned
+        /// The node has the bridge's settings but does not run it.
+        case standby
+    }
+
+    /// One bridge on one node.
+    package struct Item: Codable, Equatable, Sendable {
+        package typealias State = BridgesQuestion.State
+
+        package var name: String
+        package var node: String
+        package var state: State
+        package var address: String?
+        /// May contain text from the remote broker.
+        package var error: String?
+        package var queuedMessages: Int
+        package var queuedBytes: Int
+        package var sent: UInt64
+        package var received: UInt64
+        package var rejected: UInt64
+        package var dropped: UInt64
+        /// Identifies the settings; nil for an orphan. This and the following fields are only sent between nodes.
+        package var fingerprint: String?
+        /// How long every connection attempt has failed in the network; nil if they do not.
+        package var networkFailureSeconds: Int?
+        package var holdsSession: Bool?
+
+        package init(
+            name: String,
+            node: String,
+            state: State,
+            address: String? = nil,
+            error: String? = nil,
+            queuedMessages: Int = 0,
+            queuedBytes: Int = 0,
+            sent: UInt64 = 0,
+            received: UInt64 = 0,
+            rejected: UInt64 = 0,
+            dropped: UInt64 = 0,
+            fingerprint: String? = nil,
+            networkFailureSeconds: Int? = nil,
+            holdsSession: Bool? = nil
+        ) {
+            self.name = name
+            self.node = node
+            self.state = state
+            self.address = address
+            self.error = error
+            self.queuedMessages = queuedMessages
+            self.queuedBytes = queuedBytes
+            self.sent = sent
+            self.received = received
+            self.rejected = rejected
+            self.dropped = dropped
+            self.fingerprint = fingerprint
+            self.networkFailureSeconds = networkFailureSeconds
+            self.holdsSession = holdsSession
+        }
+
+        package enum CodingKeys: String, CodingKey {
+            case name, node, state, address, error, sent, received, rejected, dropped, fingerprint
+            case queuedMessages = "queued_messages"
+            case queuedBytes = "queued_bytes"
+            case networkFailureSeconds = "network_failure_seconds"
+            case holdsSession = "holds_session"
+        }
+
+        /// The item without the fields that only nodes exchange.
+        package var published: Item {
+            Item(
+                name: self.name,
+                node: self.node,
+                state: self.state,
+                address: self.address,
+                error: self.error,
+                queuedMessages: self.queuedMessages,
+                queuedBytes: self.queuedBytes,
+                sent: self.sent,
+                received: self.received,
+                rejected: self.rejected,
+                dropped: self.dropped
+            )
+        }
+    }
+
+    package struct Answer: Codable, Equatable, Sendable {
+        package var items: [Item]
+
+        package init(items: [Item]) {
+            self.items = items
+        }
+    }
+
+    package init() {}
+
+    /// The question as `ClusterService.ask` sends it.
+    package static var request: [UInt8] {
+        // A question without fields can always be encoded.
+        (try? ControlMessage.encode(ControlMessage.Question(command: Self.command, body: Self()))) ?? []
+    }
+
+    /// - Returns: The peer's items, or nil if they are unknown. A release without bridges has no items.
+    package static func items(in peer: PeerAnswer) -> [Item]? {
+        switch peer.outcome {
+        case .silent, .unlinked: return nil
+        case .old: return []
+        case .answer(let line):
+            // An unreadable response counts as no response.
+            let response: ControlMessage.Answer<Answer>? = try? JSONDecoder().decode(
+                ControlMessage.Answer<Answer>.self,
+                from: Data(line.readableBytesView)
+            )
+            if response?.error?.hasSuffix("'\(Self.command)'") == true { return [] }
+            return response?.body?.items
+        }
+    }
+}
