@@ -16,7 +16,7 @@ package struct CheckQuestion: ControlQuestion {
     package struct Difference: Codable, Equatable, Sendable {
         package enum Kind: String, Codable, CaseIterable, Sendable {
             case rejected, dead, silent, unlinked, unknown, link, behind, table, retained, clock, backup, replicas,
-                backlog
+                backlog, bridge
         }
 
         package var kind: Kind
@@ -91,6 +91,13 @@ extension CheckQuestion.Answer {
             CheckQuestion.Difference($0, asked: node)
         }
         self.differencesCount = findings.count
+    }
+
+    /// Adds differences that were found outside `ClusterCheck`.
+    package mutating func add(_ differences: [CheckQuestion.Difference]) {
+        self.isEqual = self.isEqual && differences.isEmpty
+        self.differences += differences.prefix(CheckQuestion.differencesMax - self.differences.count)
+        self.differencesCount += differences.count
     }
 
     /// For people. Parts come from other nodes.
@@ -257,6 +264,7 @@ extension CheckQuestion.Difference.Kind {
             Restore or add nodes until the cluster has more nodes than the "replicas" setting. "node status" on the \
             affected node shows whether a replica is syncing.
             """
+        case .bridge: "Give all nodes the same \"bridges\" settings, and reload them with SIGHUP."
         case .backlog:
             """
             These messages are lost if the affected node stops. Restore the unreachable nodes, or run "node forget" \

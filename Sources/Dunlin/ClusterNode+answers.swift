@@ -54,6 +54,8 @@ extension ClusterNode {
             let score = await ring.statistics().healthScore
             return MembersQuestion.Answer(node: identity.name, healthScore: score, members: await ring.members())
         }
+        answers.add(BridgesQuestion.self) { _ in BridgesQuestion.Answer(items: await status.bridges()) }
+        answers.add(BridgeListQuestion.self) { _ in await BridgeSurvey.take(from: status).list }
         let feed: MemberFeed = self.memberFeed
         answers.add(DeadMembers.self) { _ in
             DeadMembers.Answer(await status.ring?.members() ?? [], feed.replacements.withLock { $0 })
@@ -63,18 +65,21 @@ extension ClusterNode {
             guard let cluster = status.cluster else {
                 throw ControlFailure("cluster links are disabled on this node (--link-port off)")
             }
+            async let bridges: BridgeSurvey = BridgeSurvey.take(from: status)
             let check: ClusterCheck = await cluster.check()
             let replacements: MemberReplacements = feed.replacements.withLock { $0 }
             let dead: [String] = try await DeadMembers.find(ring: ring, cluster: cluster, replacements)
             let members: [Member] = await ring.members()
             let isRejected: Bool = await ring.isRejected()
-            return CheckQuestion.Answer(
+            var answer: CheckQuestion.Answer = CheckQuestion.Answer(
                 node: identity.name,
                 check,
                 members: members,
                 dead: dead,
                 isRejected: isRejected
             )
+            answer.add(await bridges.differences)
+            return answer
         }
         answers.add(TraceQuestion.self) { question in
             guard let part = await broker.trace(question.id, after: question.after ?? 0) else {
@@ -141,6 +146,7 @@ extension ClusterNode {
         if let handler: ForgetQuestionHandler = self.forgetHandler {
             answers.add(ForgetLocallyQuestion.self) { await handler.answerLocally($0) }
         }
+        self.addBridgePlacement(to: &answers)
         self.cluster?.answerQuestions { [answers] question in
             ByteBuffer(
                 bytes: await answers.answer(Array(buffer: question), bytesMax: ControlMessage.peerAnswerBytesMax)

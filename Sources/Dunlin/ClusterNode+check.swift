@@ -9,6 +9,7 @@ extension ClusterNode {
     /// - Throws: the error that a start would end with.
     package static func check(_ configuration: ClusterNodeConfiguration) async throws {
         try configuration.validate()
+        try configuration.checkBridgeFiles()
         let secrets = try ClusterSecurity(configuration).readAtStart(logger: configuration.logger)
         let name = configuration.name ?? Self.defaultName(bind: configuration.bindHost)
         try await Broker.check(configuration.brokerConfiguration(defaultName: name))

@@ -95,7 +95,8 @@ extension ClusterNode {
             bootEpoch: self.broker.identity.bootEpoch,
             broker: self.broker,
             cluster: self.cluster,
-            ring: self.ring
+            ring: self.ring,
+            bridges: { [weak self] in await self?.bridgeItems() ?? [] }
         )
     }
 }

@@ -13,9 +13,10 @@ import urllib.parse
 
 import pytest
 
-from documentation import names, section
+from documentation import fields, names, section
 from dunlin import BINARY, ENVIRONMENT, PATIENCE, ROOT, Client, require, unique, until
 from measurements import record
+from openapi import validate_response
 
 TOKEN = "0123456789abcdef0123456789abcdef"
 RULES = ROOT / "deploy/prometheus/dunlin.rules.yml"
@@ -60,6 +61,34 @@ def nodes(shared_cluster, tmp_path_factory):
     return found
 
 
+@pytest.fixture
+def gateway(cluster):
+    """A node whose bridge cannot connect, because the remote port is bound but not listening."""
+    with socket.socket() as remote:
+        remote.bind(("127.0.0.1", 0))
+        url = f"mqtt://127.0.0.1:{remote.getsockname()[1]}"
+        flags = ["--uplink-to", url, "--uplink-client-id", "gateway", "--uplink-out", "plant/#"]
+        node = cluster.node(flags=flags, ports=FREE)
+        until(lambda: metrics(node).get('dunlin_bridge_connected{bridge="uplink"}') == 0, "the bridge runs")
+        yield node
+
+
+def test_a_disconnected_bridge_is_reported_as_documented_and_the_node_stays_ready(gateway):
+    def get(path):
+        status, text = ask(gateway, f"/api/v1{path}")
+        assert status == 200, text
+        validate_response("GET", path, status, json.loads(text))
+        return json.loads(text)
+
+    with Client(gateway) as client:
+        client.publish("plant/1", "x", qos=1)
+    until(lambda: metrics(gateway)['dunlin_bridge_queued_messages{bridge="uplink"}'] == 1, "the message is queued")
+    until(lambda: "error" in get("/bridges")["items"][0], "an attempt has failed")
+    assert fields(get("/bridges"), "items") == names(section("reference/admin-commands.md", "Bridges"), "field")
+    assert [(item["name"], item["state"]) for item in get("/status")["bridges"]] == [("uplink", "connecting")]
+    assert ask(gateway, "/readyz") == (200, "ok\n")
+
+
 def test_the_port_speaks_https_too(nodes):
     tls = ssl.create_default_context()
     tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
@@ -70,12 +99,12 @@ def test_the_port_speaks_https_too(nodes):
     connection.close()
 
 
-def test_each_metric_is_documented_and_each_documented_one_is_there(nodes):
+def test_each_metric_is_documented_and_each_documented_one_is_there(nodes, gateway):
     with Client(nodes[0]) as client:
         client.publish(unique("topic"), "x", qos=1)
         until(lambda: 'dunlin_peer_round_trip_seconds{peer="n2"}' in metrics(nodes[0]), "a round trip")
     documented = names(section("operations/monitoring.md", "Metrics"), "metric")
-    assert {series.partition("{")[0] for series in metrics(nodes[0])} == documented
+    assert {series.partition("{")[0] for series in metrics(nodes[0]) | metrics(gateway)} == documented
     used = re.findall(r"\b(?:dunlin|process)_[a-z_]+", RULES.read_text() + DASHBOARD.read_text())
     assert set(used) <= documented
 
@@ -237,8 +266,8 @@ def test_prometheus_reads_three_nodes(cluster, tmp_path):
         panels = json.loads(DASHBOARD.read_text())["panels"]
         for target in [target for panel in panels for target in panel["targets"]]:
             expression = target["expr"].replace("$job", "dunlin").replace("$__rate_interval", "5s")
-            # What is above 0 only if something is wrong, or is there with storage and copies only.
-            if "> 0" in expression or "storage" in expression or "replica" in expression:
+            # What is above 0 only if something is wrong, or is there with storage, replicas or bridges only.
+            if any(word in expression for word in ["> 0", "storage", "replica", "bridge"]):
                 continue
             until(lambda: query(expression), expression)  # noqa: B023
         assert query("ALERTS") == []

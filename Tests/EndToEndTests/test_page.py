@@ -268,6 +268,19 @@ def test_of_many_nodes_those_come_first_that_want_attention(pair, page):
 
 
 @WIDE
+def test_the_overview_lists_bridges_and_shows_remote_text_literally(pair, page):
+    bridge = {"name": "hq", "node": pair[0].name, "state": "connecting", "address": MARKUP, "error": MARKUP}
+    bridge |= {"queued_messages": 7200, "queued_bytes": 50_000, "sent": 1, "received": 2, "rejected": 3, "dropped": 4}
+    nodes = found(pair[0], "nodes")
+    nodes["items"][0]["bridges"] = [bridge]
+    page.route("**/api/v1/nodes", lambda route: route.fulfill(json=nodes))
+    page.route("**/api/v1/bridges", lambda route: route.fulfill(json={"items": [bridge], "nodes": []}))
+    page.goto(address(pair[0]))
+    cells = ["hq", pair[0].name, f"connecting{MARKUP}", MARKUP, "7,200 (50 KB)", "1", "2", "3", "4"]
+    expect(page.get_by_role("table", name="Bridges").get_by_role("cell")).to_have_text(cells)
+    expect(page.get_by_role("link", name="Bridge hq is not connected")).to_be_visible()
+
+
 @pytest.mark.parametrize(("skew_ms", "warns"), [(59_999, False), (60_000, False), (60_001, True), (-60_001, True)])
 def test_the_overview_warns_about_clock_skew_above_60_seconds(pair, page, skew_ms, warns):
     wait_for_links(*pair)

@@ -65,3 +65,25 @@ def test_rules_on_standard_metrics_match_only_the_documented_job(tmp_path, setup
 def test_the_survivors_raise_one_alert_for_a_dead_member(tmp_path, state, values, alerts):
     series = {f'dunlin_members{{job="dunlin",instance="{node}",state="{state}"}}': values for node in ["n1", "n2"]}
     expect_alerts(tmp_path, series, alerts)
+
+
+@pytest.mark.parametrize(
+    ("values", "alerts"),
+    [
+        pytest.param("1+0x2 0+0x7", ["DunlinBridgeDown"], id="down"),
+        pytest.param("1+0x7 0+0x2", [], id="short outage"),
+        pytest.param("0+0x7 stale", [], id="taken over"),
+    ],
+)
+def test_a_bridge_outage_is_not_hidden_by_another_gateway(tmp_path, values, alerts):
+    series = {
+        'dunlin_bridge_connected{job="dunlin",instance="n1",bridge="uplink"}': values,
+        'dunlin_bridge_connected{job="dunlin",instance="n2",bridge="uplink"}': "1+0x10",
+    }
+    expect_alerts(tmp_path, series, alerts)
+
+
+@pytest.mark.parametrize(("result", "fires"), [("sent", False), ("rejected", True), ("dropped", True)])
+def test_a_bridge_that_discards_messages_raises_an_alert(tmp_path, result, fires):
+    series = {f'dunlin_bridge_messages_total{{job="dunlin",bridge="uplink",result="{result}"}}': "0+1x10"}
+    expect_alerts(tmp_path, series, ["DunlinBridgeLosingMessages"] if fires else [])

@@ -56,6 +56,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is dropping messages because client queues are full; see its log."
+      - alert: DunlinBridgeDown
+        expr: dunlin_bridge_connected == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Bridge {{ $labels.bridge }} on {{ $labels.instance }} is down; run node bridges for the reason."
+      - alert: DunlinBridgeLosingMessages
+        expr: increase(dunlin_bridge_messages_total{result=~"rejected|dropped"}[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Bridge {{ $labels.bridge }} on {{ $labels.instance }} {{ $labels.result }} messages; see its log."
       - alert: DunlinMemoryShort
         expr: increase(dunlin_memory_alarms_total[10m]) > 0
         labels: {severity: warning}

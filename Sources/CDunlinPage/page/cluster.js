@@ -13,8 +13,13 @@ export async function membersOf(nodes, signal) {
   return nodes.some((item) => item.gossip) ? (await ask("members", {}, signal)).members : [];
 }
 
+/** One item per bridge. Makes no request if no node has a bridge. */
+export async function bridgesOf(nodes, signal) {
+  return nodes.some((item) => item.bridges) ? (await ask("bridges", {}, signal)).items : [];
+}
+
 /** What wants attention, the most urgent first. */
-export function findings(nodes, missing, members) {
+export function findings(nodes, missing, members, bridges = []) {
   const found = [];
   const add = (level, text, name) => found.push({ level, text, name, to: link("node", { name }) });
   for (const member of members) {
@@ -36,6 +41,11 @@ export function findings(nodes, missing, members) {
         add(2, texts.clockOff(node.name, peer.name), node.name);
       }
     }
+  }
+  for (const { name, node, state, error } of bridges) {
+    if (state === "connecting") add(1, words.bridges.down(name), node);
+    else if (state === "orphaned") add(2, words.bridges.orphaned(name), node);
+    else if (error) add(2, words.bridges.failing(name), node);
   }
   return found.sort((left, right) => left.level - right.level);
 }

@@ -1,7 +1,7 @@
 // Is the cluster whole, and what goes through it?
 
 import { ask } from "./api.js";
-import { findings, linkBetween, membersOf, Rates } from "./cluster.js";
+import { bridgesOf, findings, linkBetween, membersOf, Rates } from "./cluster.js";
 import { facts, fill, h, link, svg, table } from "./dom.js";
 import { amount, bytes, clock, count, duration, plural } from "./format.js";
 import { curve } from "./plot.js";
@@ -14,18 +14,19 @@ const mapMax = 8;
 const wellLevel = 3;
 
 export async function show(main, parameters, view) {
-  const [state, map, rates, events] = [h("div"), h("div"), h("div"), h("div")];
+  const [state, map, rates, bridgeTable, events] = [h("div"), h("div"), h("div"), h("div"), h("div")];
   const history = new Rates();
-  fill(main, state, h("div", { class: "grid" }, map, rates), h("h2", {}, texts.events), events);
+  fill(main, state, h("div", { class: "grid" }, map, rates), bridgeTable, h("h2", {}, texts.events), events);
   view.title(words.views.overview);
   view.repeat(2, async () => {
     const answer = await ask("nodes", {}, view.signal);
-    const members = await membersOf(answer.items, view.signal);
+    const [members, bridges] = await Promise.all([membersOf(answer.items, view.signal), bridgesOf(answer.items, view.signal)]);
     history.add(answer.items, Date.now());
-    const found = findings(answer.items, answer.nodes, members);
+    const found = findings(answer.items, answer.nodes, members, bridges);
     showState(state, answer.items, found);
     showNodes(map, answer.items, members, found);
     showRates(rates, history, answer.items);
+    showBridges(bridgeTable, bridges);
   });
   view.repeat(5, async () => {
     const { items } = await ask("events", { limit: 8 }, view.signal);
@@ -118,6 +119,23 @@ function showRates(element, { history, totals }, nodes) {
     h("p", {}, h("a", { href: link("clients", { sort: "received" }) }, texts.whoSends)),
     facts([texts.dropped, texts.since(count(totals.dropped))], [texts.refused, texts.since(count(totals.refused))], [texts.memory, bytes(memory)])
   );
+}
+
+function showBridges(element, bridges) {
+  const labels = words.bridges;
+  const state = (bridge) => [
+    h("span", { class: bridge.state === "connected" ? "good" : "warn" }, labels.states[bridge.state]),
+    bridge.error && h("div", { class: "weak" }, bridge.error),
+  ];
+  const columns = [
+    [words.name, (bridge) => bridge.name],
+    [words.node, (bridge) => bridge.node],
+    [words.state, (bridge) => h("div", {}, state(bridge))],
+    [labels.address, (bridge) => bridge.address ?? "–"],
+    [labels.queued, (bridge) => `${count(bridge.queued_messages)} (${bytes(bridge.queued_bytes)})`, "number"],
+    ...["sent", "received", "rejected", "dropped"].map((name) => [labels[name], (bridge) => count(bridge[name]), "number"]),
+  ];
+  fill(element, bridges.length > 0 && [h("h2", {}, labels.title), table(labels.title, columns, bridges)]);
 }
 
 /** Each leads to its client, unless that is the one `here`. */

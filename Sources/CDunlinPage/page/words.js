@@ -107,6 +107,20 @@ export const words = {
     clockOff: (name, peer) => `The clocks of ${name} and ${nodeName(peer)} differ by more than a minute`,
   },
 
+  bridges: {
+    title: "Bridges",
+    states: { connected: "connected", connecting: "connecting", orphaned: "orphaned" },
+    address: "Remote broker",
+    queued: "Queued",
+    sent: "Sent",
+    received: "Received",
+    rejected: "Rejected",
+    dropped: "Dropped",
+    down: (name) => `Bridge ${name} is not connected`,
+    failing: (name) => `Bridge ${name} reports an error`,
+    orphaned: (name) => `Bridge ${name} is no longer configured, but its queue is still stored`,
+  },
+
   clientList: {
     title: "Clients",
     search: "Client ID (* is a wildcard)",

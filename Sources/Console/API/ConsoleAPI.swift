@@ -34,6 +34,7 @@ struct ConsoleAPI: Sendable {
             return ConsoleResponse(json: try await self.questions.ask(SettingsQuestion(), of: parameters["node"]))
         case .members: return ConsoleResponse(json: try await self.questions.ask(MembersQuestion()))
         case .check: return ConsoleResponse(json: try await self.questions.ask(CheckQuestion()))
+        case .bridges: return ConsoleResponse(json: try await self.questions.ask(BridgeListQuestion()))
         case .drain: return ConsoleResponse(json: try await self.drainVerdict(parameters["node"]))
         case .clients: return ConsoleResponse(json: try await self.clients(parameters))
         case .client: return ConsoleResponse(json: try await self.client(parameters))

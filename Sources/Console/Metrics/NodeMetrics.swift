@@ -25,6 +25,11 @@ struct NodeMetrics: Sendable {
 
     var all: [Metric] {
         self.ofProcess + self.ofBroker + self.ofStorage + self.ofGossip + self.ofLinks + self.ofPeers + self.ofReplicas
+            + self.ofBridges
+    }
+
+    private var ofBridges: [Metric] {
+        BridgeMetrics(items: self.status.bridges ?? []).all
     }
 
     private var ofProcess: [Metric] {

@@ -7,9 +7,7 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// Asks one node about its bridges. Nodes exchange it to decide which of them runs each bridge.
-///
-/// `BridgeListQuestion` combines the answers for operators.
+/// Asks one node about its bridges. `BridgeListQuestion` combines the answers for operators.
 package struct BridgesQuestion: ControlQuestion {
     package static let command: String = "local-bridges"
 
@@ -38,10 +36,8 @@ package struct BridgesQuestion: ControlQuestion {
         package var received: UInt64
         package var rejected: UInt64
         package var dropped: UInt64
-        /// Identifies the settings; nil for an orphan. This and the following fields are only sent between nodes.
+        /// Identifies the settings; nil for an orphan. This field and the next are only sent between nodes.
         package var fingerprint: String?
-        /// How long every connection attempt has failed in the network; nil if they do not.
-        package var networkFailureSeconds: Int?
         package var holdsSession: Bool?
 
         package init(
@@ -57,7 +53,6 @@ package struct BridgesQuestion: ControlQuestion {
             rejected: UInt64 = 0,
             dropped: UInt64 = 0,
             fingerprint: String? = nil,
-            networkFailureSeconds: Int? = nil,
             holdsSession: Bool? = nil
         ) {
             self.name = name
@@ -72,7 +67,6 @@ package struct BridgesQuestion: ControlQuestion {
             self.rejected = rejected
             self.dropped = dropped
             self.fingerprint = fingerprint
-            self.networkFailureSeconds = networkFailureSeconds
             self.holdsSession = holdsSession
         }
 
@@ -80,7 +74,6 @@ package struct BridgesQuestion: ControlQuestion {
             case name, node, state, address, error, sent, received, rejected, dropped, fingerprint
             case queuedMessages = "queued_messages"
             case queuedBytes = "queued_bytes"
-            case networkFailureSeconds = "network_failure_seconds"
             case holdsSession = "holds_session"
         }
 

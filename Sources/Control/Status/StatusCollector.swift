@@ -10,19 +10,22 @@ package struct StatusCollector: Sendable {
     package let broker: Broker
     package let cluster: ClusterService?
     package let ring: GossipNode?
+    package let bridges: @Sendable () async -> [BridgesQuestion.Item]
 
     package init(
         identity: IdentityQuestion.Answer,
         bootEpoch: UInt64,
         broker: Broker,
         cluster: ClusterService? = nil,
-        ring: GossipNode? = nil
+        ring: GossipNode? = nil,
+        bridges: @escaping @Sendable () async -> [BridgesQuestion.Item] = { [] }
     ) {
         self.identity = identity
         self.bootEpoch = bootEpoch
         self.broker = broker
         self.cluster = cluster
         self.ring = ring
+        self.bridges = bridges
     }
 
     /// Whether a mismatched key or certificate excludes the node from its cluster. Does not wait for a shard.
@@ -49,6 +52,8 @@ package struct StatusCollector: Sendable {
         )
         answer.node.isRejected = await Self.isRejected(ring: self.ring, cluster: self.cluster)
         answer.storage = self.broker.storageStatus.map { StorageSection($0) }
+        let bridges: [BridgesQuestion.Item] = await self.bridges()
+        answer.bridges = bridges.isEmpty ? nil : bridges.map(\.published)
         guard let ring = self.ring else { return answer }
         answer.gossip = GossipSection(members: members, statistics: await ring.statistics())
         guard let cluster = self.cluster else { return answer }

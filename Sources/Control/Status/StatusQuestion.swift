@@ -17,13 +17,17 @@ package struct StatusQuestion: ControlQuestion {
         package var links: LinksSection?
         /// nil if the node has no backups and keeps no copies.
         package var replicas: ReplicasSection?
+        /// This node's bridges, including those for which it is a standby; nil if it has none.
+        package var bridges: [BridgesQuestion.Item]?
 
         /// For people. Parts may come from other nodes.
         package var text: String {
             let sections: [(any StatusSection)?] = [
                 self.node, self.broker, self.storage, self.gossip, self.links, self.replicas,
             ]
-            return sections.compactMap { $0?.text }.joined(separator: "\n")
+            var texts: [String] = sections.compactMap { $0?.text }
+            if let bridges: [BridgesQuestion.Item] = self.bridges { texts.append(BridgeText.section(bridges)) }
+            return texts.joined(separator: "\n")
         }
     }
 }

@@ -1,0 +1,93 @@
+import Cluster
+import NIOCore
+
+/// Every node's answer to `BridgesQuestion`, from which `node bridges` and `node check` are computed.
+package struct BridgeSurvey: Sendable {
+    package typealias Item = BridgesQuestion.Item
+
+    private let node: String
+    /// The items of each node that responded, by node name.
+    private var reports: [String: [Item]]
+    private var missing: [BridgeListQuestion.MissingNode] = []
+
+    init(node: String, items: [Item], peers: [PeerAnswer]) {
+        self.node = node
+        self.reports = [node: items]
+        for peer in peers {
+            if let items: [Item] = BridgesQuestion.items(in: peer) {
+                self.reports[peer.name] = items
+            } else {
+                let reason: String =
+                    switch peer.outcome {
+                    case .silent: "silent"
+                    case .unlinked: "unlinked"
+                    case .old, .answer: "failed"
+                    }
+                self.missing.append(BridgeListQuestion.MissingNode(name: peer.name, answer: reason))
+            }
+        }
+    }
+
+    /// Asks this node and all its peers.
+    package static func take(from status: StatusCollector) async -> BridgeSurvey {
+        let peers: [PeerAnswer] = await status.cluster?.ask(ByteBuffer(bytes: BridgesQuestion.request)) ?? []
+        return BridgeSurvey(node: status.identity.name, items: await status.bridges(), peers: peers)
+    }
+
+    /// The items grouped by bridge in alphabetical order. Each group starts with the most active node.
+    private var bridges: [[Item]] {
+        let items: [Item] = self.reports.values.joined().sorted { ($0.rank, $0.node) < ($1.rank, $1.node) }
+        let groups: [String: [Item]] = Dictionary(grouping: items, by: \.name)
+        return groups.sorted { $0.key < $1.key }.map(\.value)
+    }
+
+    /// One item per bridge.
+    package var list: BridgeListQuestion.Answer {
+        BridgeListQuestion.Answer(node: self.node, items: self.bridges.map(Self.summary), nodes: self.missing)
+    }
+
+    private static func summary(of group: [Item]) -> Item {
+        var item: Item = group[0].published
+        if item.state == .standby {
+            item.state = .connecting
+            item.error = item.error ?? "no responding node runs this bridge; if this persists, check its \"nodes\" key"
+        }
+        // Part of the queue can be on another node during a takeover or after a partition.
+        for other in group.dropFirst() {
+            item.queuedMessages &+= other.queuedMessages
+            item.queuedBytes &+= other.queuedBytes
+        }
+        return item
+    }
+
+    /// The responding nodes whose settings for a bridge differ from those of its most active node.
+    package var differences: [CheckQuestion.Difference] {
+        let nodes: [String] = self.reports.keys.sorted()
+        return self.bridges.flatMap { (group: [Item]) -> [CheckQuestion.Difference] in
+            let reference: Item = group[0]
+            guard reference.state != .orphaned else { return [] }
+            return nodes.compactMap { (node: String) -> CheckQuestion.Difference? in
+                let message: String
+                if let item: Item = group.first(where: { $0.node == node && $0.state != .orphaned }) {
+                    guard item.fingerprint != reference.fingerprint else { return nil }
+                    message = "bridge \(reference.name) has different settings on \(node) and \(reference.node)"
+                } else {
+                    message = "bridge \(reference.name) is configured on \(reference.node) but not on \(node)"
+                }
+                return CheckQuestion.Difference(kind: .bridge, node: node, other: reference.node, message: message)
+            }
+        }
+    }
+}
+
+extension BridgesQuestion.Item {
+    /// Lower for a node that has more to do with the bridge.
+    fileprivate var rank: Int {
+        switch self.state {
+        case .connected: 0
+        case .connecting: 1
+        case .standby: self.holdsSession == true ? 2 : 3
+        case .orphaned: 4
+        }
+    }
+}

@@ -1,0 +1,37 @@
+import Support
+
+/// Formats bridges for a terminal. All text is escaped, because a remote broker can choose errors and addresses.
+enum BridgeText {
+    /// A heading and one row per bridge.
+    static func rows(_ items: [BridgesQuestion.Item]) -> [[String]] {
+        let heading: [String] = [
+            "name", "node", "state", "queued", "size", "sent", "received", "rejected", "dropped", "address",
+        ]
+        let rows: [[String]] = items.map { (item: BridgesQuestion.Item) -> [String] in
+            [
+                item.name.escaped, item.node.escaped, item.state.rawValue, "\(item.queuedMessages)",
+                StatusText.bytes(item.queuedBytes), "\(item.sent)", "\(item.received)", "\(item.rejected)",
+                "\(item.dropped)", item.address?.escaped ?? "-",
+            ]
+        }
+        return [heading] + rows
+    }
+
+    /// One line for each bridge that needs attention.
+    static func notes(_ items: [BridgesQuestion.Item]) -> [String] {
+        items.compactMap { (item: BridgesQuestion.Item) -> String? in
+            let name: String = item.name.escaped
+            guard item.state == .orphaned else { return item.error.map { "\(name): \($0.escaped)" } }
+            return """
+                \(name): not configured on \(item.node.escaped); configure it to send its queue, or discard the queue \
+                with DELETE /api/v1/client?id=$bridge/\(name)&session=end
+                """
+        }
+    }
+
+    /// The section of `node status`.
+    static func section(_ items: [BridgesQuestion.Item]) -> String {
+        let notes: String = Self.notes(items).map { "  \($0)\n" }.joined()
+        return "bridges\n" + StatusText.indented(Self.rows(items)) + notes
+    }
+}

@@ -1,0 +1,123 @@
+import Cluster
+import Foundation
+import NIOCore
+import Testing
+
+@testable import DunlinConsole
+@testable import DunlinControl
+
+@Suite("Bridge monitoring")
+struct BridgeMonitoringTests {
+    private typealias Item = BridgesQuestion.Item
+
+    private func item(_ node: String, _ state: Item.State, queued: Int = 0, settings: String = "same") -> Item {
+        Item(
+            name: "hq",
+            node: node,
+            state: state,
+            queuedMessages: queued,
+            fingerprint: state == .orphaned ? nil : settings,
+            holdsSession: queued > 0
+        )
+    }
+
+    private func survey(_ own: Item, _ others: Item..., peers: [PeerAnswer] = []) throws -> BridgeSurvey {
+        let answers = try others.map { item in
+            let line = try ControlMessage.encode(ControlMessage.Answer(body: BridgesQuestion.Answer(items: [item])))
+            return PeerAnswer(name: item.node, outcome: .answer(ByteBuffer(bytes: line)))
+        }
+        return BridgeSurvey(node: own.node, items: [own], peers: answers + peers)
+    }
+
+    @Test("a bridge is listed once, with its active node, all queues and no internal fields")
+    func list() throws {
+        let survey = try self.survey(self.item("a", .standby, queued: 2), self.item("b", .connected, queued: 3))
+        #expect(survey.list.items == [Item(name: "hq", node: "b", state: .connected, queuedMessages: 5)])
+        #expect(survey.differences.isEmpty)
+    }
+
+    @Test("a bridge that no node runs is connecting at the node with its session")
+    func withoutRunner() throws {
+        let survey = try self.survey(self.item("a", .standby), self.item("b", .standby, queued: 1))
+        let item = try #require(survey.list.items.first)
+        #expect(item.node == "b" && item.state == .connecting && item.error != nil)
+    }
+
+    @Test("an orphan passes the check, and the list explains how to remove it")
+    func orphan() throws {
+        let survey = try self.survey(self.item("a", .orphaned), peers: [PeerAnswer(name: "b", outcome: .old)])
+        #expect(survey.differences.isEmpty)
+        #expect(survey.list.text.contains("DELETE /api/v1/client?id=$bridge/hq&session=end"))
+    }
+
+    @Test("the check reports different and missing settings, including on earlier releases")
+    func differences() async throws {
+        let refusal = await ControlAnswers(release: "0.1.0").answer(BridgesQuestion.request)
+        let survey = try self.survey(
+            self.item("a", .standby, settings: "other"),
+            self.item("b", .connecting),
+            self.item("c", .orphaned),
+            peers: [PeerAnswer(name: "d", outcome: .answer(ByteBuffer(bytes: refusal)))]
+        )
+        let expected = [
+            "bridge hq has different settings on a and b", "bridge hq is configured on b but not on c",
+            "bridge hq is configured on b but not on d",
+        ]
+        #expect(survey.differences.map(\.message) == expected)
+        let tally = CheckQuestion.Tally(good: 4, all: 4)
+        var answer = CheckQuestion.Answer(
+            node: "a",
+            isEqual: true,
+            members: tally,
+            links: tally,
+            tables: tally,
+            retained: tally,
+            retainedMessages: 0,
+            differences: [],
+            differencesCount: 0
+        )
+        answer.add([])
+        #expect(answer.isEqual)
+        answer.add(survey.differences)
+        #expect(!answer.isEqual && answer.differencesCount == 3 && answer.text.contains("SIGHUP"))
+    }
+
+    @Test("nodes that do not respond are named and not compared")
+    func missingNodes() throws {
+        let peers = [
+            PeerAnswer(name: "b", outcome: .silent), PeerAnswer(name: "c", outcome: .unlinked),
+            PeerAnswer(name: "d", outcome: .answer(ByteBuffer(string: "{"))),
+        ]
+        let survey = try self.survey(self.item("a", .connected), peers: peers)
+        #expect(survey.list.nodes.map(\.answer) == ["silent", "unlinked", "failed"])
+        #expect(survey.list.text.contains("b did not respond") && survey.differences.isEmpty)
+    }
+
+    @Test("text from the remote broker is escaped for terminals")
+    func escaping() throws {
+        let item = Item(name: "hq", node: "a", state: .connecting, address: "x\u{1b}[2J", error: "no\n\u{9b}1m")
+        for text in [try self.survey(item).list.text, BridgeText.section([item])] {
+            #expect(text.contains(#"x\u{1b}[2J"#) && text.contains(#"hq: no\u{a}\u{9b}1m"#))
+        }
+    }
+
+    @Test("the connection gauge is 0 only during an outage")
+    func gauge() {
+        let items = [
+            self.item("a", .connected), self.item("a", .connecting), self.item("a", .standby, queued: 1),
+            self.item("a", .standby), self.item("a", .orphaned, queued: 1),
+        ]
+        let values = items.map { BridgeMetrics(items: [$0]).all[0].series.first?.value }
+        #expect(values == ["1", "0", "0", nil, nil])
+    }
+
+    @Test("counters are labelled by bridge and result, and absent without bridges")
+    func counters() {
+        let item = Item(name: "hq", node: "a", state: .connected, sent: 1, received: 2, rejected: 3, dropped: 4)
+        let text = BridgeMetrics(items: [item]).all.map(\.text).joined()
+        for (result, count) in zip(["sent", "received", "rejected", "dropped"], 1...) {
+            #expect(text.contains("dunlin_bridge_messages_total{bridge=\"hq\",result=\"\(result)\"} \(count)\n"))
+        }
+        #expect(BridgeMetrics(items: []).all.map(\.text).joined().isEmpty)
+    }
+}
