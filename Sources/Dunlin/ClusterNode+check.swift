@@ -9,9 +9,9 @@ extension ClusterNode {
     /// - Throws: the error that a start would end with.
     package static func check(_ configuration: ClusterNodeConfiguration) async throws {
         try configuration.validate()
-        try configuration.checkBridgeFiles()
         let secrets = try ClusterSecurity(configuration).readAtStart(logger: configuration.logger)
         let name = configuration.name ?? Self.defaultName(bind: configuration.bindHost)
+        try configuration.checkBridgeFiles(node: name)
         try await Broker.check(configuration.brokerConfiguration(defaultName: name))
         guard let port = configuration.gossipPort else { return }
         do {
