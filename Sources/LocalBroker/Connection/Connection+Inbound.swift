@@ -123,6 +123,9 @@ extension Connection {
             self.stall(.missingCopy)
             return false
         }
+        if packet.qos == .exactlyOnce, session.state.fingerprints != nil {
+            BridgeReceipts(shard: self.shard, session: session).onPublish(message, packetID: packet.packetID)
+        }
         guard
             message.topic.count <= self.shard.limits.uncheckedTopicBytes
                 || self.shard.isWithinLimits(topic: message.topic)
@@ -337,6 +340,9 @@ extension Connection {
             let isKnown = session.state.received.remove(ack.packetID)
             _ = session.state.unconfirmed.remove(ack.packetID)
             self.complete(ack.packetID, isKnown: isKnown, session)
+            if session.state.fingerprints != nil {
+                BridgeReceipts(shard: self.shard, session: session).onRelease(ack.packetID)
+            }
         }
     }
 

@@ -361,6 +361,7 @@ final class Connection: ChannelInboundHandler {
         self.scheduleSilenceCheck()
         self.rate = ClientRate(self.shard.shared.configuration, now: self.shard.now)
         session.state.log.onReconnect()
+        BridgeReceipts(shard: self.shard, session: session).onConnected()
         self.restoreGate(of: session)
         self.judgeMessages()
         if self.version == .v5 {

@@ -25,6 +25,8 @@ extension Delivery {
             packetID: packet.packetID,
             batch: session.state.storedNumber == 0 ? 0 : batch
         )
+        // A bridge's remote broker may have reused the identifier with another copy of the session.
+        if let fingerprint = session.state.fingerprints?.values[packet.packetID] { origin.publisher ^= fingerprint }
         if packet.isRepeated {
             origin.earlier = session.state.former?.messageSentAgain(packet.packetID)
         } else {

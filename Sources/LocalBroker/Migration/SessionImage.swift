@@ -20,6 +20,7 @@ import Protocol
 ///                 merge epoch u64
 ///                 ledger u8, if 1: `SessionLedger`; provisional u8, if 1: `ProvisionalSession`
 ///                 `NumberRuns`                                             the history, which may be empty
+///                 count u16, { packet identifier u16, fingerprint u64 }    only if there are `ReceiptFingerprints`
 /// filter, key     length u16, bytes
 /// ```
 ///
@@ -90,6 +91,7 @@ enum SessionImage {
         state.provisional?.encode(into: &buffer)
         let history: NumberRuns = state.history?.all ?? NumberRuns()
         history.encode(into: &buffer)
+        state.fingerprints?.encode(into: &buffer)
         return buffer
     }
 
@@ -234,6 +236,10 @@ enum SessionImage {
         if isProvisional { state.provisional = ProvisionalSession.decode(&bytes) }
         guard let history = NumberRuns.decode(&bytes) else { return false }
         if !history.isEmpty { state.history = DeliveryHistory(history) }
+        if bytes.readableBytes > 0 {
+            guard let fingerprints = ReceiptFingerprints.decode(&bytes) else { return false }
+            state.fingerprints = fingerprints
+        }
         return isProvisional == (state.provisional != nil)
     }
 

@@ -166,6 +166,8 @@ struct SessionState: Sendable {
     /// The epoch at which the client may last have received messages ahead of the queue, from a merged copy or past the
     /// `WillGate`; 0 if never. Queued wills that were superseded by then are not sent.
     var mergeEpoch: UInt64 = 0
+    /// Nil unless the session belongs to a bridge.
+    var fingerprints: ReceiptFingerprints?
 }
 
 /// A client's session. Owned by the event loop of the shard that holds it.

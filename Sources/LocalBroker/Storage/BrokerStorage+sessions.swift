@@ -42,9 +42,13 @@ extension BrokerStorage {
         if shared.configuration.standsIn != nil { wallLead -= StandInSettings.clockError }
         let standsIn: StandInSettings? = shared.configuration.standsIn
         var histories: StoredHistories = StoredHistories()
+        var fingerprints: StoredFingerprints = StoredFingerprints()
         var marks: [String: String] = [:]
         try await self.forEach(.settings) { value in
-            if case .setting(let setting) = value { histories.add(setting) }
+            if case .setting(let setting) = value {
+                histories.add(setting)
+                fingerprints.add(setting)
+            }
             guard case .setting(let mark) = value, mark.name.hasPrefix(ProvisionalSession.settingPrefix) else { return }
             marks[mark.name] = mark.value
         }
@@ -123,6 +127,7 @@ extension BrokerStorage {
             if existing == nil,
                 let claim = shared.directory.claim(session.clientID, shard: shard, userName: session.state.userName)
             {
+                session.state.fingerprints = fingerprints.take(session: number, client: session.clientID)
                 parts[shard].append((session, claim.owner))
                 if let mark = session.state.provisional?.setting(ofSession: number, client: session.clientID),
                     marks.removeValue(forKey: mark.name) != mark.value
@@ -138,7 +143,7 @@ extension BrokerStorage {
                 self.submit(session.state.log.endOfSession(number))
             }
         }
-        for name in histories.unusedNames { self.submit(.delete(.setting(name))) }
+        for name in histories.unusedNames + fingerprints.unusedNames { self.submit(.delete(.setting(name))) }
         for name in marks.keys { self.submit(.delete(.setting(name))) }
         let servedGroups = Set(sessions.values.lazy.flatMap(\.session.servedGroups))
         for (shard, part) in zip(shards, parts) {

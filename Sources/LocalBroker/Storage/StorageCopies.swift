@@ -62,7 +62,7 @@ extension StorageKey {
         switch self {
         case .setting(let name):
             name.hasPrefix(PeerPosition.settingPrefix) || name.hasPrefix(ProvisionalSession.settingPrefix)
-                || name.hasPrefix(HistoryRow.settingPrefix)
+                || name.hasPrefix(HistoryRow.settingPrefix) || name.hasPrefix(StoredFingerprints.settingPrefix)
         case .retained: false
         case .session, .subscription, .message, .delivery, .receipt, .will: true
         }

@@ -1,0 +1,26 @@
+package import NIOCore
+
+/// What a node knows about the other nodes that may run a bridge, and so may use its remote session.
+package struct PeerActivity: Equatable, Sendable {
+    /// The cluster has, or has had, another member that may run the bridge.
+    package var hasPeers: Bool
+    /// This process saw another node run the bridge before it started the current runner.
+    package var isTakeover: Bool
+    /// Such a member is unreachable now, and has neither left, been forgotten, nor refused a connection.
+    package var isPeerUnreachable: Bool
+    /// When a member was last unreachable in that way, or ran the bridge at the same time as this node.
+    package var lastContested: NIODeadline?
+
+    /// The defaults describe a single node.
+    package init(
+        hasPeers: Bool = false,
+        isTakeover: Bool = false,
+        isPeerUnreachable: Bool = false,
+        lastContested: NIODeadline? = nil
+    ) {
+        self.hasPeers = hasPeers
+        self.isTakeover = isTakeover
+        self.isPeerUnreachable = isPeerUnreachable
+        self.lastContested = lastContested
+    }
+}

@@ -1,0 +1,106 @@
+package import NIOCore
+
+/// Decides which packet identifiers a bridge releases at the remote before it publishes at QoS 2.
+///
+/// During a partition, two copies of the local session take turns on one remote session. If one publishes under an
+/// identifier that the other has not released, the remote discards one of the two messages. Releasing an identifier
+/// never loses a message, but duplicates it if it is then retransmitted. A copy therefore releases its own identifiers
+/// only if another copy may have reused them.
+package struct SessionRecovery: Sendable {
+    /// The local session at the start of a remote connection.
+    package struct LocalState: Sendable {
+        /// The session has been used with this remote session before.
+        package var isPaired: Bool
+        /// The identifiers of queued QoS 2 messages that the remote may have, oldest first.
+        package var packetIDs: [UInt16]
+        /// The queue has dropped messages, which an earlier process may have sent.
+        package var hasDropped: Bool
+
+        package init(isPaired: Bool, packetIDs: [UInt16], hasDropped: Bool) {
+            self.isPaired = isPaired
+            self.packetIDs = packetIDs
+            self.hasDropped = hasDropped
+        }
+    }
+
+    private enum Scope {
+        case nothing
+        case foreign
+        case all
+    }
+
+    private static let unansweredMax: Int = 3
+    /// How long bytes from the remote may have been in transit.
+    private static let transitMax: TimeAmount = .seconds(60)
+
+    private let sendsExactlyOnce: Bool
+    private let packetIDMax: UInt16
+    /// The last time at which the remote is known to have held only this copy's identifiers.
+    private var exclusiveAt: NIODeadline?
+    /// Nil between connections, and during one that skipped a necessary sweep.
+    private var connectedAt: NIODeadline?
+    /// A sweep of all identifiers was necessary and has not finished.
+    private var owesFullSweep: Bool = false
+    private var unansweredSweeps: Int = 0
+
+    /// - Parameter sendsExactlyOnce: the bridge has an outgoing QoS 2 rule.
+    package init(sendsExactlyOnce: Bool, packetIDMax: UInt16 = .max) {
+        self.sendsExactlyOnce = sendsExactlyOnce
+        self.packetIDMax = packetIDMax
+    }
+
+    /// The remote does not answer PUBREL for unknown identifiers, so the next connection goes without a sweep.
+    package var isSweepRefused: Bool { self.unansweredSweeps >= Self.unansweredMax }
+
+    /// Clean Start is the last resort, because it also discards the messages that the remote has queued.
+    package func needsCleanStart(isPaired: Bool) -> Bool { !isPaired && self.isSweepRefused }
+
+    /// Returns the sweep that must finish before this connection publishes, if any.
+    ///
+    /// - Parameter peers: must have been determined after the remote's CONNACK.
+    package mutating func onConnected(
+        isSessionPresent: Bool,
+        local: LocalState,
+        peers: PeerActivity,
+        now: NIODeadline
+    ) -> ReleaseSweep? {
+        let scope: Scope = self.sendsExactlyOnce && isSessionPresent ? self.scope(local, peers) : .nothing
+        self.owesFullSweep = scope == .all
+        guard scope != .nothing, !self.isSweepRefused else {
+            self.connectedAt = scope == .nothing ? now : nil
+            self.unansweredSweeps = 0
+            return nil
+        }
+        self.connectedAt = now
+        return ReleaseSweep(
+            from: max(1, local.packetIDs.first ?? 1),
+            keeping: scope == .all ? [] : Set(local.packetIDs),
+            packetIDMax: self.packetIDMax
+        )
+    }
+
+    /// - Parameters:
+    ///   - sweep: the final state of the sweep that `onConnected` returned.
+    ///   - lastHeard: when the remote last sent anything. A second connection would have displaced this one.
+    package mutating func onDisconnected(sweep: ReleaseSweep?, lastHeard: NIODeadline) {
+        guard let connectedAt = self.connectedAt.take() else { return }
+        if let sweep, !sweep.isFinished {
+            self.unansweredSweeps = sweep.hasAnswer ? 0 : self.unansweredSweeps + 1
+            return
+        }
+        self.unansweredSweeps = 0
+        self.owesFullSweep = false
+        self.exclusiveAt = lastHeard > connectedAt + Self.transitMax ? lastHeard - Self.transitMax : connectedAt
+    }
+
+    private func scope(_ local: LocalState, _ peers: PeerActivity) -> Scope {
+        guard local.isPaired, !self.owesFullSweep else { return .all }
+        if let exclusiveAt = self.exclusiveAt {
+            let wasContested: Bool = peers.lastContested.map { $0 > exclusiveAt } ?? false
+            return peers.isPeerUnreachable || wasContested ? .all : .nothing
+        }
+        // After a takeover, both copies have the oldest messages under the same identifiers. After a restart they may not.
+        if peers.isPeerUnreachable, !peers.isTakeover { return .all }
+        return peers.hasPeers || local.hasDropped ? .foreign : .nothing
+    }
+}

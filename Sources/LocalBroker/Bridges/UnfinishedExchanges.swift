@@ -1,0 +1,49 @@
+import NIOCore
+import Protocol
+
+/// The outgoing QoS 2 messages of a bridge session that the remote broker may already have.
+///
+/// Storage does not record that a message was sent. After a restart or failover, the whole first window counts.
+package struct UnfinishedExchanges: Sendable {
+    /// Oldest first. If the window reaches into storage, this includes further identifiers.
+    package var packetIDs: [UInt16] = []
+    /// Messages that may have been sent were dropped or have expired, so the session will not release them.
+    package var hasDropped: Bool = false
+}
+
+extension UnfinishedExchanges {
+    init(of state: SessionState, window: Int, nowMilliseconds: UInt64) {
+        self.init()
+        let log: OutboundLog = state.log
+        var remaining: Int = window
+        for entry in log.entries where entry.qos == .exactlyOnce && entry.state != .done && entry.packetID != 0 {
+            if entry.state == .waiting {
+                guard remaining > 0 else { break }
+                if let ledger = state.ledger, ledger.isRestored, !ledger.mayHaveSent(entry.packetID) { continue }
+                var expiry: UInt32?
+                log.withBytes(of: entry) {
+                    expiry = MessageRecord.read($0)?.remainingExpiry(nowMilliseconds: nowMilliseconds)
+                }
+                guard expiry != 0 else {
+                    self.hasDropped = true
+                    continue
+                }
+            }
+            if entry.state != .awaitingComplete { remaining -= 1 }
+            self.packetIDs.append(entry.packetID)
+        }
+        if remaining > 0, log.tail.count > 0 { self.addTail(of: log, window: window) }
+    }
+
+    /// Identifiers are consecutive, except that a failover skips some. Counting from both ends covers one such gap.
+    private mutating func addTail(of log: OutboundLog, window: Int) {
+        let cycle: Int = Int(UInt16.max)
+        // The most entries that `OutboundLog` has in flight, including finished ones.
+        let count: Int = min(log.tail.count, max(1_024, 2 * window))
+        let fromHead: Int? = log.entries.last.map { Int($0.packetID) } ?? log.tail.firstRestoredID.map { Int($0) - 1 }
+        let fromEnd: Int = Int(log.lastPacketID) + cycle - log.tail.count % cycle
+        for previous in [fromHead, fromEnd].compactMap({ $0 }) {
+            for offset in 0..<count { self.packetIDs.append(UInt16((previous + offset) % cycle + 1)) }
+        }
+    }
+}
