@@ -58,7 +58,7 @@ private final class Drain {
         self.shard = shard
         self.time = time
         self.servers = servers
-        self.connections = shard.connections.keys.sorted()
+        self.connections = shard.connections.filter { !$0.value.isBridgeLink }.keys.sorted()
         self.done = done
         shard.isDraining = true
     }

@@ -68,7 +68,8 @@ extension Broker {
             packetIDsAhead: Self.packetIDsAhead + Self.packetIDsOfTurn * UInt16(min(turn, 3)),
             willsHeldSeconds: willsHeldSeconds,
             former: former,
-            batch: batch
+            batch: batch,
+            bridges: self.shared.bridges
         )
         return configuration
     }
@@ -88,4 +89,6 @@ struct StandInSettings: Sendable {
     var former: FormerNodes
     /// The last batch in the replica.
     var batch: UInt64 = 0
+    /// The host's, so that reloads apply here too.
+    var bridges: BridgeRegistry?
 }

@@ -94,6 +94,8 @@ public struct BrokerConfiguration: Sendable {
     /// Whether status and `$SYS` have the storage's figures. Not where it is in memory and only feeds copies at other
     /// nodes: then nothing outlives the process.
     package var showsStorage = true
+    /// The policies of bridge sessions at the start, by bridge name.
+    package var bridgePolicies: [String: BridgeSessionPolicy] = [:]
     /// Set for a broker that stands in for a dead node.
     var standsIn: StandInSettings?
     /// The name that other nodes know the broker by. Nil for the one in the storage, or `defaultName` if there is none.

@@ -24,6 +24,9 @@ final class BrokerShared: Sendable {
     let startedAt = NIODeadline.now()
     let directory = SessionDirectory()
     let stragglers = Stragglers()
+    let bridges: BridgeRegistry
+    /// The bridge sessions whose state is on its way to a new slot, by bridge name.
+    let bridgeHandOvers: Mutex<[String: BridgeSessionStatus]> = Mutex([:])
     let reconciliation: ReconciliationState = ReconciliationState()
     let wills: WillRegistry = WillRegistry()
     /// The first shard's stream of message identities. Those of the other shards follow.
@@ -98,6 +101,7 @@ final class BrokerShared: Sendable {
         self.clock = clock
         self.wallClock = wallClock
         self.boot = boot
+        self.bridges = configuration.standsIn?.bridges ?? BridgeRegistry(configuration.bridgePolicies)
         self.firstStream = seed >> 2 + 1
         self.reconciliation.isEnabled.store(configuration.standsIn != nil, ordering: .relaxed)
         self.access = access

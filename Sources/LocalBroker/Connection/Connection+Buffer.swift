@@ -39,6 +39,7 @@ extension Connection {
     /// here.
     var isTaking: Bool {
         self.isWritable && self.outbound.readableBytes < Self.flushThreshold && self.core.phase == .connected
+            && !self.isParked
     }
 
     /// Bytes that wait for the end of the tick or for the socket.

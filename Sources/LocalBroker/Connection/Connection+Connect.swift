@@ -10,6 +10,7 @@ extension Connection {
         self.version = connect.version
         self.shard.statistics.connectsReceived &+= 1
         self.core.onConnectTaken()
+        if let name = self.listener.bridgeName { return self.acceptBridge(named: name, connect) }
         self.inboundPacketSizeMax = self.shard.shared.configuration.maximumPacketSize
         let configuration = self.shard.shared.configuration
         guard self.shard.shared.takesClients.load(ordering: .relaxed) else {

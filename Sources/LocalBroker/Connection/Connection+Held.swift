@@ -73,6 +73,7 @@ extension Connection {
         {
             return
         }
+        if self.isBridgeLink, kind != .pubAck, awaits.storage { self.shard.journal.skipsWriteDelay = true }
         var held = self.held.take() ?? HeldAnswers()
         held.answers.append(
             HeldAnswers.Answer(

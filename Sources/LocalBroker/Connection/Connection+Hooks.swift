@@ -9,6 +9,7 @@ extension Connection {
     /// The hooks of a client; nil if there are none.
     @inline(__always)
     func hooks(of access: ClientAccess) -> ClientHooks? {
+        guard !self.isBridgeLink else { return nil }
         if access.mayHaveHooks { access.set(ClientHooks(self.shard.shared.configuration.hooks)) }
         return access.hooks
     }

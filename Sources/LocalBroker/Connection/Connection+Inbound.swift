@@ -100,6 +100,7 @@ extension Connection {
     ) throws(ProtocolError) -> Bool {
         var message = message
         if publish.topicAlias != 0 { try self.resolveAlias(of: publish, in: &message) }
+        if self.isBridgeLink, !self.admitFromBridge(&message, PublishedPacket(publish)) { return true }
         if self.checksMessages { try self.applyListenerPolicy(to: &message) }
         if message.isClosed(to: session.clientID) {
             guard !self.waitsForHook() else { return false }
@@ -377,7 +378,7 @@ extension Connection {
     // MARK: DISCONNECT
 
     private func onDisconnect(_ disconnect: Disconnect) throws(ProtocolError) {
-        if let expiry = disconnect.properties.sessionExpiryInterval, let session = self.session {
+        if let expiry = disconnect.properties.sessionExpiryInterval, let session = self.session, !session.isBridge {
             // A session that ends with its connection cannot be prolonged. (MQTT 5, section 3.14.2.2.2)
             guard expiry == 0 || session.state.expirySeconds != 0 else {
                 throw ProtocolError(

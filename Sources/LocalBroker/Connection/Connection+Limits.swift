@@ -7,6 +7,7 @@ extension Connection {
 
     /// Counts the connection. If a limit is exceeded by far it is closed, else the client is refused after its CONNECT.
     func enter() {
+        guard !self.isBridgeLink else { return }
         self.admission = Admitted(limit: self.shard.shared.admission.enter(self.listener))
         guard self.admission?.limit == .accept else { return }
         self.shard.note(.accept, self.metadata)
@@ -87,7 +88,7 @@ extension Connection {
 
     /// Disconnects the client, as its queue is full, after the current publish.
     func condemn() {
-        guard !self.isCondemned, self.isOpen else { return }
+        guard !self.isCondemned, self.isOpen, !self.isBridgeLink else { return }
         self.isCondemned = true
         self.shard.note(.queue, self.metadata)
         let bound = NIOLoopBound(self, eventLoop: self.shard.eventLoop)

@@ -55,6 +55,7 @@ extension Connection {
     }
 
     func logTakeover(of session: Session, by newcomer: Newcomer) {
+        guard !self.isBridgeLink else { return }
         switch self.report(.takenOver, of: session) {
         case .event:
             self.log(.info, "session taken over: the same client ID connected \(newcomer)", in: \.takeoverLines)

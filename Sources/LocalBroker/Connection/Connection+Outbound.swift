@@ -143,8 +143,10 @@ extension Connection {
             session.state.log.sendNextAgain { entry, record in self.sendAgain(entry, record) }
         }
         if session.mayBeReplaying { self.advanceWillGate(by: 0, of: session) }
+        if self.isBridgeLink { session.state.log.updateGaps() }
         while self.isTaking, session.state.log.canSend(window: session.window) {
             session.state.log.sendNext { entry, record in self.send(entry, record, isDuplicate: false) }
+            if self.isBridgeLink { session.state.log.updateGaps() }
             if session.mayBeReplaying { self.advanceWillGate(by: 1, of: session) }
         }
         if self.queueFilter != nil, !session.state.log.hasUnsent { self.queueFilter = nil }
@@ -155,7 +157,7 @@ extension Connection {
 
     /// Frees the packet identifiers that only another session of the client had in use. They stay owed until PUBCOMP.
     func sendOwedReleases() {
-        guard let session = self.session, session.state.owedReleases.count > 0 else { return }
+        guard let session = self.session, session.state.owedReleases.count > 0, !self.isParked else { return }
         for packetID in session.state.owedReleases.all {
             if session.state.log.find(packetID) != nil {
                 _ = session.state.owedReleases.remove(packetID)
@@ -166,7 +168,7 @@ extension Connection {
     }
 
     /// Sends PUBREL for an identifier that the client may hold, although no message in flight has it.
-    private func freePacketID(_ packetID: UInt16) {
+    func freePacketID(_ packetID: UInt16) {
         guard !self.releasedUnknown.contains(packetID) else { return }
         _ = self.releasedUnknown.insert(packetID)
         self.acknowledge(.pubRel, packetID, .success)
@@ -216,6 +218,9 @@ extension Connection {
         }
         let expiry = message.remainingExpiry(nowMilliseconds: self.shard.nowMilliseconds)
         if expiry == 0, !isDuplicate {
+            if entry.qos == .exactlyOnce, self.session?.bridge?.needsRelease() == true {
+                self.freePacketID(entry.packetID)
+            }
             self.shard.statistics.droppedExpired += 1
             self.noteDropped(.expired)
             return false

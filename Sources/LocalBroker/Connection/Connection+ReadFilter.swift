@@ -60,7 +60,7 @@ extension Shard {
     private func readableWhileAway(_ session: Session) -> ReadableTopics {
         let access = self.shared.access
         // Rights that come with credentials are known only when the client is back.
-        guard session.feed == nil, !access.mayGrant else { return .all }
+        guard session.feed == nil, !session.isBridge, !access.mayGrant else { return .all }
         // The listener of a restored or migrated session is not known. It queues what any listener's ACL allows, and
         // the queue is filtered when the client reconnects.
         let acls: [AccessFile] = session.listener.map { [$0.configuration.aclFile] } ?? access.listeners.possibleACLs

@@ -31,6 +31,9 @@ final class Connection: ChannelInboundHandler {
     var changesTopics: Bool
     /// Whether its messages have a mount point, or may be of a kind that is not served.
     let checksMessages: Bool
+    /// It is the broker's end of a `BridgeLink`, which is sent no messages while it is parked.
+    let isBridgeLink: Bool
+    @exclusivity(unchecked) var isParked: Bool = false
     var version = ProtocolVersion.v311
     /// The socket did not take all of the last write. NIO holds the next piece, and nothing may overtake it.
     var hasUnsent = false
@@ -140,6 +143,7 @@ final class Connection: ChannelInboundHandler {
         self.delivery = shard.delivery
         self.listener = listener
         self.isBare = listener.isBare
+        self.isBridgeLink = listener.bridgeName != nil
         self.changesTopics = listener.mountPoint != nil
         self.checksMessages = listener.checksMessages
         self.lastRead = shard.now
@@ -210,7 +214,7 @@ final class Connection: ChannelInboundHandler {
     /// A client that sends requests and never reads the answers would make its buffer grow without end.
     private func checkBacklog() {
         let limit = self.shard.shared.configuration.maximumQueuedBytes + Self.maximumAnswerBytes
-        guard self.backlog > limit, self.isOpen else { return }
+        guard self.backlog > limit, self.isOpen, !self.isBridgeLink else { return }
         self.log(.info, "disconnecting client: it is not reading responses, and its send buffer is full")
         self.disconnect(.quotaExceeded)
     }
@@ -359,12 +363,12 @@ final class Connection: ChannelInboundHandler {
         guard self.isOpen else { return }
         self.logConnected()
         self.scheduleSilenceCheck()
-        self.rate = ClientRate(self.shard.shared.configuration, now: self.shard.now)
+        if !self.isBridgeLink { self.rate = ClientRate(self.shard.shared.configuration, now: self.shard.now) }
         session.state.log.onReconnect()
         BridgeReceipts(shard: self.shard, session: session).onConnected()
         self.restoreGate(of: session)
         self.judgeMessages()
-        if self.version == .v5 {
+        if self.version == .v5, !self.isBridgeLink {
             self.receivedLimit = session.state.received.count + Int(self.shard.shared.configuration.receiveMaximum)
         }
         self.sendOwedReleases()

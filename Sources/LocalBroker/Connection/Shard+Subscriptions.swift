@@ -57,6 +57,7 @@ extension Shard {
         let isBridge = session.connection?.connect.isBridge ?? false
         var options = SubscriptionOptions(qos: 0, noLocal: isBridge, retainAsPublished: isBridge)
         options.isStored = session.state.storedNumber != 0
+        options.isBridge = session.isBridge
         options.isKept = session.state.expirySeconds > 0
         options.needsNoRepeated = session.state.needsNoRepeated
         return options
@@ -103,6 +104,7 @@ extension Shard {
 
     /// The limit that keeps a session from one more subscription; nil if there is none.
     private func refusal(of filter: [UInt8], for session: Session) -> ReasonCode? {
+        guard !session.isBridge else { return nil }
         let limit = self.shared.configuration.maximumSubscriptions
         let bytesMax = self.shared.configuration.maximumSubscriptionBytes
         let isMemoryShort = self.limits.refusesClients

@@ -32,6 +32,8 @@ extension Delivery {
             self.awaited.storage = self.shared.storage != nil
             self.shard.addPublisher(publisher, to: &message)
             outcome.isTaken = self.shard.storeRetained(&message, isOwnWill: scope == .everyone && message.id.isWill)
+            // A bridge would retry a refused message forever, so it is delivered without being retained.
+            if publisher?.isBridge == true { outcome.isTaken = true }
             // MQTT 5 can tell the publisher that the message was refused, and so can the application be. Then nobody gets it.
             if !outcome.isTaken,
                 publisher?.isApplication == true || message.qos != .atMostOnce && source?.version == .v5
@@ -124,7 +126,10 @@ extension Delivery {
                 continue
             }
             guard let session = self.slots[Int(receiver.slot)] else { continue }
-            if route.options.noLocal, session === publisher { continue }
+            if route.options.noLocal, session === publisher {
+                if session.isBridge { self.shard.reconciler.histories.exclude(message.id, from: session) }
+                continue
+            }
             if receiver.isAwaited { self.awaited.storage = true }
             self.deliver(message, to: session, receiver: receiver, isShared: isShared)
         }
@@ -173,7 +178,10 @@ extension Delivery {
                     continue
                 }
                 guard let session = self.slots[Int(receiver.slot)] else { continue }
-                if route.options.noLocal, session === publisher { continue }
+                if route.options.noLocal, session === publisher {
+                    if session.isBridge { self.shard.reconciler.histories.exclude(message.id, from: session) }
+                    continue
+                }
                 if receiver.isAwaited { self.awaited.storage = true }
                 if isOnly {
                     self.receivers.append(receiver)
@@ -370,5 +378,6 @@ extension Outbox.Receiver {
         )
         let isAwaited = route.subscriber.isPeer ? route.options.isKept : route.options.isStored
         self.isAwaited = isAwaited && self.qos != .atMostOnce
+        if route.options.isBridge { self.qos = asked }
     }
 }

@@ -25,6 +25,9 @@ extension Delivery {
         }
         if let hook, !hook.allows(message, to: session, nowMilliseconds: self.shard.nowMilliseconds) { return }
         let retain = receiver.retainAsPublished && message.retain
+        if let queue = BridgeQueue(session, shard: self.shard) {
+            return queue.deliver(message, subscribed: receiver.qos, retain: retain)
+        }
         if session.mayBeReplaying, self.putBehindRetained(message, for: session, receiver, retain: retain) { return }
         guard receiver.qos == .atMostOnce, !self.queuesAtMostOnce(session) else {
             self.enqueue(
@@ -119,7 +122,13 @@ extension Delivery {
             self.shard.reconciler.histories.startLedger(of: session)
         }
         let size = message.payload.count
-        guard self.shard.hasRoom(for: size, in: session) || self.shard.makeRoom(for: size, in: session) else { return }
+        if let queue = BridgeQueue(session, shard: self.shard) {
+            guard queue.makeRoom(for: message) else { return }
+        } else {
+            guard self.shard.hasRoom(for: size, in: session) || self.shard.makeRoom(for: size, in: session) else {
+                return
+            }
+        }
         if session.state.storedNumber != 0, self.shard.continuesInTail(session) {
             self.shard.enqueueInTail(message, for: session, qos, retain, subscriptionIdentifier, share)
         } else if self.sendAtOnce(message, to: session, qos, retain, subscriptionIdentifier, share) {
@@ -144,6 +153,7 @@ extension Delivery {
         }
         guard let connection = session.connection else { return }
         connection.pump()
+        guard !session.isBridge else { return }
         if message.id.isWill { connection.closeWillGate(of: session) }
         if session.state.log.waitingCount > 0 { self.noteStuck() }
         self.slowPublishers(connection, backlog: session.state.log.byteCount)
@@ -178,7 +188,7 @@ extension Delivery {
         connection.sendAtOnce(message, header, share: share, storedAs: number, of: session)
         if number != 0 { self.shard.storeLastDelivery(message, of: session) }
         connection.messageCongestion.end()
-        self.slowPublishers(connection, backlog: session.state.log.byteCount)
+        if !session.isBridge { self.slowPublishers(connection, backlog: session.state.log.byteCount) }
         return true
     }
 

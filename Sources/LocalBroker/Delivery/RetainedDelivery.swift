@@ -22,6 +22,7 @@ extension Connection {
     func pumpRetained() {
         guard let session = self.session, !self.isReplaying, self.retainedGate?.pausesQueue != true else { return }
         self.whileReplaying {
+            if let queue = BridgeQueue(session, shard: self.shard) { return queue.queueRetained(through: self) }
             self.sendRetainedChunks(to: session)
             self.updateGate(of: session)
         }

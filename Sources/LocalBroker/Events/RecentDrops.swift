@@ -22,6 +22,7 @@ extension Shard {
 
     /// Messages for a client were dropped.
     func noteDropped(_ count: Int = 1, of session: Session, _ cause: DroppedMessages.Cause) {
+        session.bridge?.countDropped(count)
         if self.notes(.dropped) {
             self.noteEvent(DroppedMessages(clientID: session.clientID.text, count: count, cause: cause))
         }

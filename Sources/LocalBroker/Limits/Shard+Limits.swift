@@ -21,6 +21,14 @@ extension Shard {
 
     /// Whether an authenticated client may have a session now. If not, it has been refused.
     func allowsConnect(of connection: Connection, _ request: SessionRequest) -> Bool {
+        if connection.isBridgeLink { return true }
+        guard !request.clientID.isBridge else {
+            connection.refuse(
+                .clientIdentifierNotValid,
+                "client refused: client IDs that begin with $bridge/ are reserved"
+            )
+            return false
+        }
         guard !self.shared.keptOut.withLock({ $0.contains(request.clientID, now: self.now) }) else {
             connection.refuse(.banned, "client refused: temporarily banned", .info)
             return false
@@ -36,6 +44,7 @@ extension Shard {
     /// If there are too many sessions, a client without one is granted one that ends with its connection. That breaks
     /// no promise, while ending another client's session would.
     func limitSessions(_ connection: Connection, _ request: inout SessionRequest) {
+        guard !connection.isBridgeLink else { return }
         guard request.expirySeconds > 0, self.shared.directory.count > self.shared.configuration.maximumSessions
         else { return }
         request.expirySeconds = 0
@@ -72,6 +81,7 @@ extension Shard {
 
     /// Drops messages beyond the limits, after a part of the tail was read into memory.
     func trim(_ session: Session) {
+        if let queue = BridgeQueue(session, shard: self) { return queue.trim() }
         let configuration = self.shared.configuration
         guard configuration.queueFullPolicy == .dropOldest else { return }
         self.dropOldest(of: session) {

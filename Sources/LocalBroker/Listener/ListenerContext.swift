@@ -19,6 +19,8 @@ final class ListenerContext: Sendable {
     let connectSizeMax: Int
     /// Whether messages are written a few times a second, and not at once.
     let isPaced: Bool
+    /// Set for the link of a bridge, which has no socket.
+    let bridgeName: String?
     /// Open connections, whether they have sent something or not.
     let openConnections = Atomic<Int>(0)
 
@@ -26,14 +28,18 @@ final class ListenerContext: Sendable {
     init(
         _ configuration: BrokerConfiguration.Listener,
         of broker: BrokerConfiguration,
-        isPaced: Bool = false
+        isPaced: Bool = false,
+        bridgeName: String? = nil
     ) throws(TLSFileError) {
         self.isPaced = isPaced
+        self.bridgeName = bridgeName
         self.configuration = configuration
         self.mountPoint = configuration.mountPoint.flatMap { MountPoint($0) }
         self.checksMessages =
             self.mountPoint != nil || configuration.maximumQoS < .exactlyOnce || !broker.allowsRetained
-        self.connectSizeMax = min(broker.maximumConnectSize, broker.maximumPacketSize)
+            || bridgeName != nil
+        self.connectSizeMax =
+            bridgeName == nil ? min(broker.maximumConnectSize, broker.maximumPacketSize) : FrameScanner.packetSizeMax
         self.origins = WebSocketOrigins(configuration, of: broker)
         if let options = configuration.tls {
             self.tls = try TLSContext(options, isWebSocket: configuration.webSocket != nil)
@@ -48,7 +54,9 @@ final class ListenerContext: Sendable {
     var isBare: Bool { self.writesToSocket && !self.configuration.acceptsProxyProtocol }
 
     /// Whether the socket sends exactly what `Connection` writes.
-    var writesToSocket: Bool { self.configuration.tls == nil && self.configuration.webSocket == nil }
+    var writesToSocket: Bool {
+        self.configuration.tls == nil && self.configuration.webSocket == nil && self.bridgeName == nil
+    }
 
     /// Puts the handlers of a new connection into its channel, from the socket inwards.
     func addHandlers(to channel: any Channel, shard: Shard) throws {

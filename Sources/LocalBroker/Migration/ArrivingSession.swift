@@ -36,7 +36,8 @@ package final class ArrivingSession {
     /// - Returns: false if it is longer than any session can be.
     package func add(_ part: ByteBuffer) -> Bool {
         self.image.writeImmutableBuffer(part)
-        return self.image.readableBytes <= SessionImage.bytesMax(self.shard.shared.configuration)
+        let extra: Int = BridgeQueue(self.session, shard: self.shard)?.extraImageBytes ?? 0
+        return self.image.readableBytes <= SessionImage.bytesMax(self.shard.shared.configuration) + extra
     }
 
     /// Decodes the session: all parts are here.

@@ -36,13 +36,17 @@ final class PageSink {
             self.target = .staged(StagedQueue(head, for: session, claim: claim, shard: shard))
             mayRelease = claim.isNew && hasStorage && head.state.expirySeconds > 0
         } else {
-            self.target = .merged(PagedMerge(head.state, into: session, claim: claim, shard: shard))
+            self.target = .merged(
+                PagedMerge(head.state, queuedBytes: head.queuedBytes, into: session, claim: claim, shard: shard)
+            )
             mayRelease = session.state.storedNumber != 0 && session.state.expirySeconds > 0
         }
         self.shard = shard
         self.session = session
         self.shares = head.shares
-        self.bytesMax = max(SessionImage.bytesMax(shard.shared.configuration), hasStorage ? 2 * head.queuedBytes : 0)
+        let extra: Int = BridgeQueue(session, shard: shard)?.extraImageBytes ?? 0
+        let imageBytes: Int = SessionImage.bytesMax(shard.shared.configuration) + extra
+        self.bytesMax = max(imageBytes, hasStorage ? 2 * head.queuedBytes : 0)
         self.syncBytes = head.releases && mayRelease ? min(Self.syncBytesMax, head.queuedBytes / 8) : nil
     }
 

@@ -25,7 +25,7 @@ extension SessionMigration {
             as: session.subscriberID,
             isStored: self.shard.shared.storage != nil
         )
-        self.shard.shared.routes.apply(operations, published: published)
+        self.shard.shared.routes.apply(session.marked(operations), published: published)
         return ArrivingSession(session, crossing, shard: self.shard)
     }
 

@@ -95,9 +95,10 @@ extension SessionMigration {
         _ subscriptionIdentifier: UInt32,
         _ share: UInt16
     ) {
+        let bytesMax: Int = session.isBridge ? BridgeQueue.transientBytes : self.shard.limits.queuedBytesMax
         guard crossing.side == .departing,
-            crossing.keptCount < self.shard.shared.configuration.maximumQueuedMessages,
-            crossing.keptBytes + message.payload.count < self.shard.limits.queuedBytesMax
+            session.isBridge || crossing.keptCount < self.shard.shared.configuration.maximumQueuedMessages,
+            crossing.keptBytes + message.payload.count < bytesMax
         else { return }
         let isRest: Bool = crossing.isOfStraggler(
             self.shard.delivery.nodeAtHand,

@@ -69,7 +69,7 @@ final class StagedQueue {
     /// Turns the pages of an interrupted migration into a session with routes. The caller must store the result.
     func keep() -> SessionState {
         self.shard.forgetWill(of: self.holder)
-        self.shard.shared.routes.apply(self.head.routes)
+        self.shard.shared.routes.apply(self.holder.marked(self.head.routes))
         self.holder.lacksEarlier(self.shard.shared)
         var state: SessionState = self.holder.state
         state.history = self.head.state.history

@@ -56,6 +56,16 @@ final class HistoryRecorder {
         self.onChanged(session, stream: delivery.id.stream)
     }
 
+    /// Records a bridge's own publication as delivered. Another copy of the session does not know the publisher, so a
+    /// merge would otherwise bypass No Local and send the message back to the remote.
+    @inline(never)
+    func exclude(_ id: MessageID, from session: Session) {
+        guard id.isPresent, self.isRecording || session.state.ledger != nil else { return }
+        self.startLedger(of: session)
+        session.state.addToHistory(id)
+        self.onChanged(session, stream: id.stream)
+    }
+
     /// Gives the session a ledger unless it has one, together with the acknowledgements and deliveries that precede it.
     func startLedger(of session: Session) {
         guard session.state.ledger == nil else { return }

@@ -25,12 +25,14 @@ final class PagedMerge {
     /// Messages that must not be sent until all packet identifiers in flight at the other copy have been released.
     private var withheld: OutboundLog = OutboundLog()
 
-    init(_ head: SessionState, into session: Session, claim: SessionClaim, shard: Shard) {
+    init(_ head: SessionState, queuedBytes: Int, into session: Session, claim: SessionClaim, shard: Shard) {
         var other: SessionState = head
         let obsolete: [FilterKey] = other.supersede(by: claim.lineage, settled: claim.filters)
         for filter in claim.filters.union(obsolete) { other.subscriptions[filter] = nil }
         shard.reconciler.histories.willMerge(other, into: session)
-        let mayShrink: Bool = shard.shared.configuration.queueFullPolicy == .dropOldest || shard.limits.queuesAtMostOnce
+        let mayShrink: Bool =
+            BridgeQueue(session, shard: shard)?.mayHaveShrunk(to: queuedBytes)
+            ?? (shard.shared.configuration.queueFullPolicy == .dropOldest || shard.limits.queuesAtMostOnce)
         self.shard = shard
         self.session = session
         self.merge = QueueMerge(of: other, into: session.state, extent: .pages(mayHaveShrunk: mayShrink))

@@ -19,6 +19,7 @@ extension Connection {
 
     /// Closes the gate if a resumed session has retained messages in its queue.
     func restoreGate(of session: Session) {
+        guard !session.isBridge else { return }
         self.restoreWillGate(of: session)
         if session.state.retainedCredit.count > 0 || session.state.log.entries.contains(where: { $0.retain }) {
             self.closeGateBehindQueue(of: session)
@@ -31,6 +32,7 @@ extension Connection {
     ///
     /// - Returns: nil if they have no retained messages to wait for.
     func beginPending(_ change: SubscriptionChange, of session: Session) -> RouteVisibility? {
+        guard !session.isBridge else { return nil }
         guard !change.retained.isEmpty, change.wantsStatus || !self.shard.shared.retained.isEmpty else { return nil }
         let routes: RouteVisibility = RouteVisibility()
         self.requireGate(for: session).pending.append(RetainedGate.Pending(change: change, routes: routes))

@@ -185,6 +185,8 @@ final class Session {
     // What each message for the client needs, close together: see `Connection`.
 
     var phase: Phase
+    /// It is the local session of one of this cluster's bridges.
+    let isBridge: Bool
     /// False once it is known that no retained messages are waiting to be sent. Live messages check only this flag. It
     /// needs no exclusivity check, because every access is a single load or store.
     @exclusivity(unchecked) var mayBeReplaying: Bool = true
@@ -210,6 +212,8 @@ final class Session {
     let owner: SessionDirectory.Owner
     /// The session is a subscription of the application, and its messages go here.
     var feed: FeedOutlet?
+    /// Set if `isBridge` and the session has a slot.
+    var bridge: BridgeSession?
     /// The listener of the last connection; nil if the session was restored or has migrated since.
     var listener: ListenerContext?
     /// The last connection's will, while its delay runs. [MQTT-3.1.3-9]
@@ -267,6 +271,7 @@ final class Session {
         self.slot = slot
         self.owner = owner
         self.phase = phase
+        self.isBridge = clientID.isBridge
     }
 
     var subscriberID: SubscriberID { SubscriberID(shard: UInt16(self.owner.shard), slot: self.slot, kind: .session) }

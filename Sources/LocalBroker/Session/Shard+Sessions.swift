@@ -92,6 +92,10 @@ extension Shard {
         let slot = self.freeSlots.popLast() ?? UInt32(self.delivery.slots.count)
         let session = Session(clientID: clientID, slot: slot, owner: owner, phase: phase)
         session.since = self.shared.wallClock()
+        if session.isBridge {
+            session.bridge = BridgeSession(clientID, registry: self.shared.bridges)
+            self.bridgeSessions.append(session)
+        }
         for listing in self.listings { listing.newcomers.append(session) }
         if Int(slot) == self.delivery.slots.count {
             self.delivery.slots.append(session)
@@ -302,6 +306,7 @@ extension Shard {
             if ends { self.delivery.redistribute(session) }
             // Reply only when the end is stored: after a crash the session must not come back.
             self.afterStorage(ifNeeded: isStoredEnd) {
+                self.noteBridgeHandOver(of: session, isPending: !ends)
                 request.reply(ends ? nil : session.state)
                 self.forget(session)
             }
@@ -361,6 +366,7 @@ extension Shard {
     func forget(_ session: Session) {
         if self.delivery.slots[Int(session.slot)] === session { self.delivery.slots[Int(session.slot)] = nil }
         self.shared.stragglers.forget(session.subscriberID)
+        if session.isBridge { self.bridgeSessions.removeAll { $0 === session } }
         // Routes of the session that is being fetched may still name this slot. `forget` is called again after that.
         if !session.isUniting, !session.isSlotFree {
             session.isSlotFree = true

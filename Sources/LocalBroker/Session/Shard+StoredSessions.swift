@@ -120,7 +120,7 @@ extension Shard {
             operations.append(.subscribe(filter: filter.bytes, route))
             if share != nil { operations.append(.setAway(filter: filter.bytes, session.subscriberID, true)) }
         }
-        return operations
+        return session.marked(operations)
     }
 }
 

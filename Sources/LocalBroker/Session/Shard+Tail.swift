@@ -19,6 +19,9 @@ extension Shard {
     /// Whether the next message for a stored session belongs to its tail.
     @inline(never)
     func continuesInTail(_ session: Session) -> Bool {
+        if let memory = BridgeQueue(session, shard: self)?.tailThreshold {
+            return session.state.log.continuesInTail(memory: memory)
+        }
         let memory = self.shared.configuration.queueMemoryBytes
         return session.state.log.continuesInTail(
             memory: session.connection == nil ? memory : memory * Self.connectedFactor
@@ -72,7 +75,8 @@ extension Shard {
 
     @inline(never)
     private func readSome(of session: Session) {
-        let memory = self.shared.configuration.queueMemoryBytes
+        let bridge: BridgeQueue? = BridgeQueue(session, shard: self)
+        let memory: Int = bridge?.residentBytes ?? self.shared.configuration.queueMemoryBytes
         guard !session.isReadingTail, session.phase == .present,
             session.state.log.wantsPage(memory: memory) || !session.state.shares.isEmpty
         else { return }
@@ -82,12 +86,20 @@ extension Shard {
         let last = session.state.log.lastMessage
         let mailbox = self.shared.mailboxes[self.index]
         let bound = NIOLoopBound(session, eventLoop: self.eventLoop)
-        let bytesMax = session.connection == nil ? memory / 2 : memory * Self.pageFactor
+        let bytesMax: Int = bridge?.pageBytes ?? (session.connection == nil ? memory / 2 : memory * Self.pageFactor)
         let countMax = bytesMax / (tail.bytes / tail.count + OutboundLog.entryBytes) + 1
         self.read(
             TailRead(session: number, after: tail.after, countMax: countMax, bytesMax: bytesMax) { page in
                 mailbox.post(
-                    .command { $0.take(page, for: bound.value, number: number, after: tail.after, last: last) }
+                    .command { shard in
+                        // A read can precede replication. After a failover, the publisher would repeat a forwarded message.
+                        let awaitsReplica: Bool =
+                            bound.value.isBridge && shard.shared.storage?.hasCopies == true
+                            && page.contains { $0.delivery.qos == QoS.exactlyOnce.rawValue }
+                        shard.afterStorage(ifNeeded: awaitsReplica) {
+                            shard.take(page, for: bound.value, number: number, after: tail.after, last: last)
+                        }
+                    }
                 )
             }
         )

@@ -26,6 +26,8 @@ final class Shard {
     /// Listings of the clients that are in progress.
     var listings: [ClientListing] = []
     var freeSlots: [UInt32] = []
+    /// The sessions of bridges that have a slot.
+    var bridgeSessions: [Session] = []
     /// Changes of subscriptions that are not answered until the routing table has them.
     var awaitedRouteChanges = 0
     @exclusivity(unchecked) var spareChange: SubscriptionChange?

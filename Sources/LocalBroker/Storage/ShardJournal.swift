@@ -69,6 +69,7 @@ struct ShardJournal {
     fileprivate(set) var messageCount: UInt64 = 0
     /// Shards that must store this tick's messages for their sessions; one bit for each.
     var awaitedShards: UInt64 = 0
+    var skipsWriteDelay: Bool = false
     /// Arriving sessions that have got messages.
     var arriving: Set<UInt32> = []
     /// Sessions whose histories have changed since the last submission.
@@ -154,6 +155,7 @@ struct ShardJournal {
         submission.reads = exchange(&self.reads, with: [])
         submission.groups = exchange(&self.groups, with: [])
         submission.urgency = urgency
+        submission.skipsWriteDelay = exchange(&self.skipsWriteDelay, with: false)
         self.entries.reserveCapacity(submission.entries.count)
         guard !promises.isEmpty else { return submission }
         self.isUnconfirmed = false
@@ -367,7 +369,7 @@ extension Shard {
         guard let entry = session.state.log.last else { return }
         let delivery = Stored.Delivery(entry, session)
         // A share group's message may end here and begin at another member, which must be stored as one step.
-        if entry.qos == .atLeastOnce, entry.share == 0, session.connection != nil {
+        if entry.qos == .atLeastOnce, entry.share == 0, session.connection?.isParked == false {
             if self.now >= session.roundTrip.nextSample { self.beginSample(of: entry.message, session) }
             if session.roundTrip.value <= self.journal.policy.limit, !self.journal.isUrgent,
                 self.journal.deferred.add(

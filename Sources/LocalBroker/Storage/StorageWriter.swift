@@ -274,7 +274,9 @@ final class StorageWriter: Sendable {
             }
             let reads = arrived.flatMap(\.reads)
             // If all changes have been undone, there is nothing to wait for.
-            let mayWait = !mustWrite.anything && !mustWrite.now && reads.isEmpty && !pending.isEmpty
+            let mayWait =
+                !mustWrite.anything && !mustWrite.now && reads.isEmpty && !pending.isEmpty
+                && !submitted.contains { $0.skipsWriteDelay }
             guard let tickets = self.dueTickets(arrived, mayWait: mayWait, now: now),
                 mustWrite.anything || !pending.isEmpty || !tickets.isEmpty || !reads.isEmpty
             else { return nil }

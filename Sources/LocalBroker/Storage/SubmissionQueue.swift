@@ -23,6 +23,8 @@ struct StorageSubmission: Sendable {
     /// The groups that it belongs to.
     var groups: [StorageGroup] = []
     var urgency: WriteUrgency = .immediate
+    /// A bridge's QoS 2 exchange waits for it. The write delay would limit the bridge to one window per write.
+    var skipsWriteDelay: Bool = false
     /// The estimated disk space for its new messages. Set by the writer.
     var bytes: Int = 0
 }

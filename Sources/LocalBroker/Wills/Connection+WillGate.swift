@@ -5,7 +5,7 @@ import Protocol
 extension Connection {
     /// Makes QoS 0 messages wait for everything that is in the session's queue now.
     func closeWillGate(of session: Session) {
-        guard session.state.log.hasUnsent else { return }
+        guard session.state.log.hasUnsent, !session.isBridge else { return }
         let gate: WillGate = self.willGate ?? WillGate()
         self.willGate = gate
         gate.close(behind: session.state.log.waitingCount)

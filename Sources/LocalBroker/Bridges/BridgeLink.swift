@@ -1,0 +1,104 @@
+package import NIOCore
+package import Protocol
+
+/// A bridge's connection to its local session. It starts with CONNECT, like any other MQTT 5 connection.
+///
+/// Owned by the event loop that `Broker.bridgeEventLoop(for:)` returns.
+package final class BridgeLink {
+    /// Merging two copies of a session assumes that no more messages were in flight.
+    package static let windowMax: Int = 1_024
+
+    /// The bridge's end. Closing it leaves the session offline.
+    package let channel: any Channel
+    let connection: Connection
+
+    var shard: Shard { self.connection.shard }
+    /// Nil before CONNACK and after the end.
+    var session: Session? { self.connection.session }
+
+    init(name: String, window: Int, handler: any ChannelHandler, shard: Shard) throws {
+        guard !shard.isStopping else { throw ChannelError.ioOnClosedChannel }
+        var settings: BrokerConfiguration.Listener = BrokerConfiguration.Listener(name: "bridge", host: "", port: 0)
+        settings.aclFile = .off
+        settings.passwordFile = .off
+        let listener: ListenerContext = try ListenerContext(settings, of: shard.shared.configuration, bridgeName: name)
+        let (bridgeEnd, brokerEnd) = InProcessChannel.pair(on: shard.eventLoop)
+        self.channel = bridgeEnd
+        self.connection = Connection(shard: shard, listener: listener)
+        self.setWindow(window)
+        try brokerEnd.pipeline.syncOperations.addHandler(self.connection)
+        try bridgeEnd.pipeline.syncOperations.addHandler(handler)
+        brokerEnd.activate()
+        bridgeEnd.activate()
+    }
+
+    /// The session's subscriptions, sorted by filter. Those that begin with `$bridge/` match no messages.
+    package var subscriptions: [(filter: String, qos: QoS)] {
+        var all: [(filter: String, qos: QoS)] = []
+        for (filter, held) in self.session?.state.subscriptions ?? [:] {
+            all.append((String(decoding: filter.bytes, as: UTF8.self), QoS(rawValue: held.options.qos) ?? .atMostOnce))
+        }
+        return all.sorted { $0.filter < $1.filter }
+    }
+
+    /// Sets how many messages may be in flight. With 0 the link is parked: the broker only answers packets.
+    package func setWindow(_ window: Int) {
+        let wasParked: Bool = self.connection.isParked
+        self.connection.isParked = window <= 0
+        self.connection.connect.window = min(max(0, window), Self.windowMax)
+        guard let session = self.session else { return }
+        session.window = self.connection.connect.window
+        self.shard.beginTick()
+        if wasParked { self.connection.sendOwedReleases() }
+        self.connection.pump()
+    }
+
+    /// Forgets the identifiers of incoming QoS 2 messages, because the remote has lost its session and will reuse them.
+    ///
+    /// - Parameter done: called, possibly at once, when that is stored and replicated.
+    package func clearReceipts(then done: @escaping () -> Void = {}) {
+        guard let session = self.session else { return done() }
+        session.state.former = nil
+        session.state.unconfirmed = PacketIDSet()
+        guard session.state.received.count > 0 else { return done() }
+        for packetID in session.state.received.all {
+            _ = session.state.received.remove(packetID)
+            self.shard.forgetReceipt(packetID, of: session)
+        }
+        self.shard.whenStored(session, done)
+    }
+
+    /// Sends the retained messages of existing subscriptions again. Those that cannot be queued wait for the window.
+    package func resendRetained(filters: [String]) {
+        guard let session = self.session, let queue = BridgeQueue(session, shard: self.shard) else { return }
+        self.shard.beginTick()
+        for filter in filters { queue.restartRetained(Array(filter.utf8)) }
+        self.connection.pump()
+    }
+}
+
+@available(*, unavailable)
+extension BridgeLink: Sendable {}
+
+extension Connection {
+    /// Accepts the CONNECT of a bridge link, to which no authentication or limit applies.
+    func acceptBridge(named name: String, _ connect: Connect) {
+        self.inboundPacketSizeMax = FrameScanner.packetSizeMax
+        self.connect.isBridge = true
+        self.connect.requestedSessionExpiry = connect.properties.sessionExpiryInterval ?? 0
+        self.connect.grantedSessionExpiry = .max
+        let clientID: ClientID = ClientID(text: BridgeSession.prefix + name)
+        self.shard.attach(self, Shard.SessionRequest(clientID: clientID, isCleanStart: false, expirySeconds: .max))
+    }
+
+    /// Handles what would disconnect a client. The remote would resend such a message forever.
+    ///
+    /// - Returns: false if the message was refused.
+    func admitFromBridge(_ message: inout MessageView, _ packet: PublishedPacket) -> Bool {
+        if !self.shard.shared.configuration.allowsRetained { message.retain = false }
+        let size: Int = message.topic.count + message.properties.count + message.payload.count
+        guard size > self.shard.shared.configuration.maximumPacketSize else { return true }
+        self.refuse(packet, .implementationSpecificError, "the message is too large (setting: --max-packet-size)")
+        return false
+    }
+}

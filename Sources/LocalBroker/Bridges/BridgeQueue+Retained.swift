@@ -1,0 +1,62 @@
+import Protocol
+
+/// Retained messages join the end of a bridge's queue, even while it is parked. Live messages never wait for them: the
+/// store is read when a message is queued, so an older value cannot follow a newer one.
+extension BridgeQueue {
+    /// Queues the next retained messages. The position is stored with them, so a restart continues from there.
+    func queueRetained(through connection: Connection) {
+        for _ in 0..<RetainedDelivery.chunksPerTick {
+            guard let index = self.session.state.retained.firstIndex(where: { self.isReady($0, connection) }) else {
+                self.session.mayBeReplaying = !self.session.state.retained.isEmpty
+                return
+            }
+            self.session.state.retained.swapAt(0, index)
+            let replay: RetainedDelivery = self.session.state.retained[0]
+            let qos: QoS = QoS(rawValue: replay.options.qos) ?? .atMostOnce
+            let chunk: RetainedChunk<RetainedCursor> = self.nextChunk(of: replay)
+            self.shard.forEachMessage(in: chunk, of: replay, for: self.session) { message, _ in
+                if min(qos, message.qos) != .atMostOnce { self.countUnstored(MessageRecord.size(of: message)) }
+                self.deliver(message, subscribed: qos, retain: true)
+            }
+            self.shard.advanceReplay(of: self.session, to: chunk.next)
+        }
+        if !connection.isDirty { self.shard.markDirty(connection) }
+    }
+
+    /// Sends the retained messages of a subscription again, from the first one.
+    func restartRetained(_ filter: [UInt8]) {
+        guard let held = self.session.state.subscriptions[FilterKey(filter)] else { return }
+        self.session.state.retained.removeAll { $0.filter == filter }
+        self.session.state.retained.append(
+            RetainedDelivery(
+                filter: filter,
+                options: held.options,
+                subscriptionIdentifier: held.identifier,
+                isStored: self.session.state.storedNumber != 0
+            )
+        )
+        self.shard.storeSubscription(filter, held, of: self.session, retainedFrom: .start)
+        self.session.mayBeReplaying = true
+    }
+
+    /// Retained messages wait in the store for as long as they would be dropped or could displace the backlog.
+    private func isReady(_ replay: RetainedDelivery, _ connection: Connection) -> Bool {
+        guard let policy = self.bridge.policy else { return false }
+        guard replay.options.qos > 0 else { return connection.isTaking }
+        return (connection.isTaking || (policy.upgradesQoS && policy.queueBytes > 0))
+            && self.session.state.log.byteCount <= self.bytesMax / 2 && !self.bridge.unstored.isHigh
+            && !self.lacksMemory
+    }
+
+    private func nextChunk(of replay: RetainedDelivery) -> RetainedChunk<RetainedCursor> {
+        let chunk: RetainedChunk<RetainedCursor> = self.shard.nextChunk(of: replay)
+        let bytes: Int = chunk.entries.reduce(0) { $0 + $1.recordCount + MessageID.size }
+        guard bytes > min(self.bytesMax / 4, UnstoredBacklog.highBytes) else { return chunk }
+        return self.shard.shared.retainedMessages(
+            filter: replay.filter,
+            from: replay.cursor,
+            limit: 1,
+            nowMilliseconds: self.shard.nowMilliseconds
+        )
+    }
+}

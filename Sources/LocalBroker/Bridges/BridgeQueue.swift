@@ -1,0 +1,221 @@
+import Logging
+import NIOCore
+import Protocol
+import Support
+
+/// Applies a bridge's policy to the queue of its session. Created on demand, and confined to the shard's event loop.
+struct BridgeQueue {
+    /// A queue without storage is a single buffer, which cannot exceed 4 GiB including its unused parts.
+    private static let unstoredBytesMax: Int = 1 << 30
+    /// The limit while forwarding if the configured size is 0, and for what accumulates during a migration.
+    static let transientBytes: Int = 64 << 20
+    /// Multiples of `queueMemoryBytes`: enough for several full windows while a read is pending, and for bursts.
+    private static let residentFactor: Int = 16
+    private static let forwardingFactor: Int = 128
+    private static let excessPageBytesMax: Int = 4 << 20
+
+    let shard: Shard
+    let session: Session
+    let bridge: BridgeSession
+
+    /// Returns nil for the session of an ordinary client.
+    @inline(__always)
+    init?(_ session: Session, shard: Shard) {
+        guard session.isBridge, let bridge = session.bridge else { return nil }
+        self.shard = shard
+        self.session = session
+        self.bridge = bridge
+    }
+
+    var isForwarding: Bool { self.session.connection?.isParked == false }
+
+    // MARK: Sizes
+
+    /// An orphaned session has no limit, so a node that lacks the setting never trims the queue.
+    var bytesMax: Int {
+        let largest: Int = self.shard.shared.storage == nil ? Self.unstoredBytesMax : BrokerConfiguration.bytesMax
+        guard let bytes = self.bridge.policy?.queueBytes else { return largest }
+        return bytes == 0 ? Self.transientBytes : min(bytes, largest)
+    }
+
+    /// How much larger than a client's session this one may be when it arrives in memory.
+    var extraImageBytes: Int { 2 * min(self.bytesMax, Self.unstoredBytesMax) }
+
+    /// The tail is read when waiting messages take less than half of this.
+    var residentBytes: Int { self.shard.shared.configuration.queueMemoryBytes * Self.residentFactor }
+
+    /// The tail begins when waiting messages take this much memory.
+    var tailThreshold: Int {
+        guard self.isForwarding, self.shard.limits.memoryLevel == 0 else { return self.residentBytes }
+        return self.shard.shared.configuration.queueMemoryBytes * Self.forwardingFactor
+    }
+
+    /// The oldest messages must be read to be dropped, so pages grow until that keeps up with the publishers.
+    var pageBytes: Int {
+        let excess: Int = self.bridge.policy?.dropsOldest == true ? self.session.state.log.byteCount - self.bytesMax : 0
+        return self.residentBytes / 2 + min(max(0, excess), Self.excessPageBytesMax)
+    }
+
+    /// Whether another copy of the queue, of this size, may have dropped messages without a link.
+    func mayHaveShrunk(to bytes: Int) -> Bool {
+        guard let policy = self.bridge.policy else { return true }
+        return policy.maximumAgeSeconds != nil || (policy.dropsOldest && bytes > self.bytesMax / 2)
+    }
+
+    /// Memory pressure stops the growth of a queue that is not on disk, but never shortens it.
+    var lacksMemory: Bool {
+        self.shard.limits.memoryLevel > 0 && self.session.state.log.byteCount >= self.shard.limits.queuedBytesMax
+            && (self.shard.shared.storage == nil || !self.shard.shared.configuration.showsStorage)
+    }
+
+    // MARK: Adding
+
+    /// Takes a live or retained message.
+    ///
+    /// - Parameter subscribed: the highest QoS of the matching subscriptions.
+    @inline(never)
+    func deliver(_ message: MessageView, subscribed: QoS, retain: Bool) {
+        guard let policy = self.bridge.policy, !Self.matchesOnlyMarkers(message) else { return }
+        let qos: QoS = policy.upgradesQoS ? subscribed : min(subscribed, message.qos)
+        guard qos != .atMostOnce else {
+            if self.isForwarding { self.session.connection?.send(message, retain: retain, subscriptionIdentifier: 0) }
+            return
+        }
+        guard policy.queueBytes > 0 || self.isForwarding else { return self.bridge.countDropped(1) }
+        guard message.qos != .atMostOnce || self.admitUnacknowledged(message) else { return }
+        let delivery: Delivery = self.shard.delivery
+        var queued: MessageView = message
+        if qos > message.qos {
+            queued.qos = qos
+            // Merging two copies of the session removes duplicates by their identities.
+            if !queued.id.isPresent { delivery.identify(&queued) }
+        }
+        if let seconds = policy.maximumAgeSeconds {
+            let latest: UInt64 = self.shard.nowMilliseconds + UInt64(UInt32(clamping: seconds)) * 1_000
+            queued.expiry = message.expiry == 0 ? latest : min(message.expiry, latest)
+        }
+        // Other sessions must not share a modified record.
+        let isModified: Bool = queued.qos != message.qos || queued.expiry != message.expiry
+        if isModified { delivery.storedMessage = 0 }
+        delivery.enqueue(queued, for: self.session, qos: qos, retain: retain, subscriptionIdentifier: 0)
+        if isModified { delivery.storedMessage = 0 }
+    }
+
+    private static func matchesOnlyMarkers(_ message: MessageView) -> Bool {
+        message.topic.first == UInt8(ascii: "$") && message.topic.starts(with: BridgeSession.prefix.utf8)
+    }
+
+    /// Applies the backpressure and the space check that QoS 1 publishers get through their acknowledgements.
+    private func admitUnacknowledged(_ message: MessageView) -> Bool {
+        guard let storage = self.shard.shared.storage else { return true }
+        let size: Int = MessageRecord.size(of: message)
+        guard storage.space?.fits(bytes: SpaceEstimate.row(size)) != false, !self.bridge.unstored.isFull else {
+            self.noteDropped("storage is full, failing or too slow")
+            return false
+        }
+        self.countUnstored(size)
+        if self.bridge.unstored.slowsPublishers(now: self.shard.now) {
+            self.shard.delivery.stallRequest = .slowConsumer
+        }
+        return true
+    }
+
+    func countUnstored(_ size: Int) {
+        guard self.shard.shared.storage != nil, let bytes = self.bridge.unstored.add(size: size, now: self.shard.now)
+        else { return }
+        self.shard.whenStored {
+            self.bridge.unstored.onStored(bytes, now: self.shard.now)
+            self.session.connection?.pumpIfNeeded(self.session)
+        }
+    }
+
+    // MARK: Dropping
+
+    /// - Returns: false if the message itself was dropped.
+    @inline(never)
+    func makeRoom(for message: MessageView) -> Bool {
+        guard let policy = self.bridge.policy else { return true }
+        guard !self.lacksMemory else {
+            self.noteDropped("memory is low, and the queue is not on disk (setting: --data)")
+            return false
+        }
+        if policy.maximumAgeSeconds != nil { self.dropExpired() }
+        let allowed: Int = self.bytesMax - MessageRecord.size(of: message)
+        if self.session.state.log.byteCount <= allowed { return true }
+        // A message that exceeds the whole queue must not empty it.
+        let dropsOldest: Bool = policy.dropsOldest && allowed >= 0
+        if dropsOldest { self.dropOldest(above: allowed) }
+        self.shard.readTail(of: self.session)
+        // If the oldest messages are in storage, `trim` drops them when they have been read.
+        if dropsOldest, self.session.state.log.tail.count > 0 || self.session.state.log.byteCount <= allowed {
+            return true
+        }
+        self.noteDropped(Self.fullReason)
+        return false
+    }
+
+    /// Drops what the policy no longer allows, as far as it is in memory.
+    func trim() {
+        guard let policy = self.bridge.policy else { return }
+        if policy.maximumAgeSeconds != nil { self.dropExpired() }
+        if policy.dropsOldest, policy.queueBytes > 0 { self.dropOldest(above: self.bytesMax) }
+    }
+
+    private static let fullReason: String = "its queue is full (setting: queue-size)"
+
+    private func dropOldest(above bytes: Int) {
+        while self.session.state.log.byteCount > bytes, let entry = self.session.state.log.nextWaiting() {
+            self.drop(entry)
+            self.noteDropped(Self.fullReason)
+        }
+    }
+
+    private func dropExpired() {
+        while let entry = self.session.state.log.nextWaiting() {
+            var expiry: UInt64 = 0
+            self.session.state.log.withBytes(of: entry) { expiry = MessageRecord.read($0)?.expiry ?? 0 }
+            guard expiry != 0, expiry <= self.shard.nowMilliseconds else { return }
+            self.drop(entry)
+            self.shard.statistics.droppedExpired += 1
+            self.shard.noteDropped(of: self.session, .expired)
+        }
+    }
+
+    private func drop(_ oldest: OutboundLog.Entry) {
+        _ = self.session.state.log.dropOldestWaiting()
+        self.shard.storeChanges(of: self.session)
+        guard oldest.qos == .exactlyOnce, oldest.packetID != 0, self.bridge.needsRelease(),
+            self.session.state.log.find(oldest.packetID) == nil
+        else { return }
+        _ = self.session.state.owedReleases.insert(oldest.packetID)
+        if self.isForwarding { self.session.connection?.freePacketID(oldest.packetID) }
+    }
+
+    private func noteDropped(_ reason: String) {
+        self.shard.statistics.droppedQueueFull += 1
+        self.shard.noteDropped(of: self.session, .queueFull)
+        guard self.bridge.dropLines.take(self.shard.now) else { return }
+        self.shard.logger.warning(
+            "dropping messages for a bridge: \(reason)",
+            metadata: ["bridge": "\(self.bridge.name.logged)"]
+        )
+    }
+}
+
+@available(*, unavailable)
+extension BridgeQueue: Sendable {}
+
+extension OutboundLog {
+    /// The oldest waiting message, if it is in memory. Without `mutating`, each call would copy the log.
+    mutating func nextWaiting() -> Entry? {
+        self.heldWaitingCount > 0 ? self.entry(self.inFlight + self.dropped) : nil
+    }
+
+    /// Derives `hasGaps` from the identifiers, because it survives neither a restart nor a migration. A bridge can drop
+    /// so many messages that the next one has the identifier of one in flight.
+    mutating func updateGaps() {
+        guard self.inFlight > 0, let next = self.nextWaiting(), next.packetID != 0 else { return }
+        let cycle: Int = Int(UInt16.max)
+        self.hasGaps = (Int(next.packetID) + cycle - Int(self.entry(0).packetID)) % cycle != self.inFlight
+    }
+}

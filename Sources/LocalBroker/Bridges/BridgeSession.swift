@@ -1,0 +1,72 @@
+import NIOCore
+import Support
+import Synchronization
+
+/// The extra state of a bridge's local session. None of it is stored or migrates. Owned by the shard's event loop.
+final class BridgeSession {
+    /// Begins the client IDs of bridges, and the filters that they use as markers.
+    static let prefix: String = "$bridge/"
+
+    let name: String
+    var unstored: UnstoredBacklog = UnstoredBacklog()
+    var dropLines: Allowance = Allowance(in: .seconds(60))
+    /// Storage does not record what was sent, so the remote may hold the identifiers of this many waiting messages.
+    private var possiblySent: Int = BridgeLink.windowMax
+    private let registry: BridgeRegistry
+    private var cachedGeneration: Int = -1
+    private var cachedPolicy: BridgeSessionPolicy?
+
+    init(_ clientID: ClientID, registry: BridgeRegistry) {
+        self.name = String(decoding: clientID.text.utf8.dropFirst(Self.prefix.utf8.count), as: UTF8.self)
+        self.registry = registry
+    }
+
+    /// Nil if the session is orphaned: this node has no bridge with its name.
+    var policy: BridgeSessionPolicy? {
+        let generation: Int = self.registry.generation.load(ordering: .acquiring)
+        if generation != self.cachedGeneration {
+            self.cachedGeneration = generation
+            self.cachedPolicy = self.registry.policy(of: self.name)
+        }
+        return self.cachedPolicy
+    }
+
+    func countDropped(_ count: Int) {
+        self.registry.addDropped(count, of: self.name)
+    }
+
+    /// Whether the waiting QoS 2 message that is being discarded needs a PUBREL. Without one, the remote could mistake a
+    /// later message with the same identifier for a duplicate.
+    func needsRelease() -> Bool {
+        guard self.possiblySent > 0 else { return false }
+        self.possiblySent -= 1
+        return true
+    }
+}
+
+@available(*, unavailable)
+extension BridgeSession: Sendable {}
+
+extension ClientID {
+    var isBridge: Bool { self.text.utf8.starts(with: BridgeSession.prefix.utf8) }
+}
+
+extension Session {
+    /// Marks the routes of a bridge's session. Neither storage nor a `SessionImage` has that option.
+    func marked(_ operations: [RouteOperation]) -> [RouteOperation] {
+        guard self.isBridge else { return operations }
+        return operations.map { (operation: RouteOperation) -> RouteOperation in
+            guard case .subscribe(let filter, var route) = operation else { return operation }
+            route.options.isBridge = true
+            return .subscribe(filter: filter, route)
+        }
+    }
+}
+
+extension SubscriptionOptions {
+    /// The session is a bridge's. Its policy decides whether `qos` is a maximum, so a reload changes no routes.
+    var isBridge: Bool {
+        get { self.rawValue & 0b1000_0000 != 0 }
+        set { self.rawValue = self.rawValue & ~0b1000_0000 | (newValue ? 0b1000_0000 : 0) }
+    }
+}

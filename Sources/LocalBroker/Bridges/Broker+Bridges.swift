@@ -1,0 +1,116 @@
+package import NIOCore
+import Protocol
+import Synchronization
+
+/// The local sessions of bridges.
+extension Broker {
+    private func bridgeShard(for name: String) -> NIOLoopBound<Shard> {
+        let hash: UInt64 = ClientID(text: name).withBytes { StableHash.hash($0) }
+        return self.shards[Int(hash % UInt64(self.shards.count))]
+    }
+
+    package func bridgeEventLoop(for name: String) -> any EventLoop { self.bridgeShard(for: name).eventLoop }
+
+    /// Opens a link to the session `$bridge/NAME`. Must be called on `bridgeEventLoop(for:)`.
+    ///
+    /// - Parameter handler: reads and writes `ByteBuffer`s. Its `channelActive` is called before this returns.
+    /// - Throws: if the broker is stopping.
+    package func connectBridge(name: String, window: Int, handler: any ChannelHandler) throws -> BridgeLink {
+        try BridgeLink(name: name, window: window, handler: handler, shard: self.bridgeShard(for: name).value)
+    }
+
+    /// Replaces the policies, here and in promoted replicas. Sessions without one become orphaned.
+    package func setBridgePolicies(_ policies: [String: BridgeSessionPolicy]) async {
+        self.shared.bridges.replace(with: policies)
+        for shard in self.shards {
+            // This fails only if the loop has shut down.
+            try? await shard.eventLoop.submit { shard.value.applyBridgePolicies() }.get()
+        }
+    }
+
+    /// This node's bridge sessions, sorted by name.
+    package func bridgeSessions() async -> [BridgeSessionStatus] {
+        var sessions: [String: BridgeSessionStatus] = [:]
+        let shared: BrokerShared = self.shared
+        for shard in self.shards {
+            // This fails only if the loop has shut down.
+            let part: [BridgeSessionStatus]? = try? await shard.eventLoop.submit { shard.value.bridgeStatuses() }.get()
+            for status in part ?? [] { Self.add(status, to: &sessions) }
+            for status in shared.bridgeHandOvers.withLock({ Array($0.values) }) { Self.add(status, to: &sessions) }
+        }
+        return sessions.values.sorted { $0.name < $1.name }
+    }
+
+    /// A session that is being handed over has several parts, of which the largest is its queue.
+    private static func add(_ status: BridgeSessionStatus, to sessions: inout [String: BridgeSessionStatus]) {
+        guard let known = sessions.updateValue(status, forKey: status.name) else { return }
+        if known.queuedMessages > status.queuedMessages { sessions[status.name] = known }
+        sessions[status.name]?.isConnected = known.isConnected || status.isConnected
+    }
+
+    /// Retains `1` or `0` under `$SYS/broker/connection/CLIENT-ID/state` and under `localTopic`.
+    package func publishBridgeState(clientID: String, localTopic: String?, isConnected: Bool) async {
+        let shard: NIOLoopBound<Shard> = self.shards[Shard.linkShard]
+        let systemTopic: String = "$SYS/broker/connection/\(clientID)/state"
+        // This fails only if the loop has shut down.
+        try? await shard.eventLoop.submit {
+            shard.value.publishBridgeState(isConnected, to: systemTopic)
+            if let localTopic, localTopic != systemTopic { shard.value.publishBridgeState(isConnected, to: localTopic) }
+        }.get()
+    }
+}
+
+extension Shard {
+    fileprivate func applyBridgePolicies() {
+        self.beginTick()
+        for session in self.bridgeSessions where session.phase == .present {
+            BridgeQueue(session, shard: self)?.trim()
+            self.readTail(of: session)
+            session.connection?.pump()
+        }
+    }
+
+    fileprivate func bridgeStatuses() -> [BridgeSessionStatus] {
+        self.bridgeSessions.filter { $0.crossing?.isLeft != true }.compactMap { self.bridgeStatus(of: $0) }
+    }
+
+    private func bridgeStatus(of session: Session) -> BridgeSessionStatus? {
+        guard let name = session.bridge?.name else { return nil }
+        return BridgeSessionStatus(
+            name: name,
+            isConnected: session.connection != nil,
+            queuedMessages: session.state.log.waitingCount + session.state.log.unfinishedCount,
+            queuedBytes: session.state.log.byteCount,
+            dropped: self.shared.bridges.dropped(of: name)
+        )
+    }
+
+    /// Keeps a bridge's queue in the status while it is in a mailbox, where it would otherwise appear to be empty.
+    func noteBridgeHandOver(of session: Session, isPending: Bool) {
+        guard let status = self.bridgeStatus(of: session) else { return }
+        self.shared.bridgeHandOvers.withLock { $0[status.name] = isPending ? status : nil }
+    }
+
+    fileprivate func publishBridgeState(_ isConnected: Bool, to topic: String) {
+        let bytes: [UInt8] = Array(topic.utf8)
+        // A remote client ID may contain wildcards.
+        guard !self.isStopping, (1...Int(UInt16.max)).contains(bytes.count),
+            !bytes.contains(where: { "+#\0".utf8.contains($0) })
+        else { return }
+        self.beginTick()
+        let state: [UInt8] = [UInt8(ascii: isConnected ? "1" : "0")]
+        // Every receiver copies the message before these closures return.
+        bytes.withUnsafeBytes { (topic: UnsafeRawBufferPointer) -> Void in
+            state.withUnsafeBytes { (payload: UnsafeRawBufferPointer) -> Void in
+                let message: MessageView = MessageView(
+                    topic: topic,
+                    properties: UnsafeRawBufferPointer(start: nil, count: 0),
+                    payload: payload,
+                    qos: .atLeastOnce,
+                    retain: true
+                )
+                self.delivery.publish(message, from: nil, publisher: nil, scope: .everyone)
+            }
+        }
+    }
+}

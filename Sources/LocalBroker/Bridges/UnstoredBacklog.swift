@@ -1,0 +1,37 @@
+import NIOCore
+
+/// Bounds the memory of upgraded QoS 0 messages on their way to storage. Their publishers wait for no acknowledgement,
+/// and can be much faster than the disk.
+struct UnstoredBacklog {
+    /// Storage is asked for a confirmation after this many bytes.
+    static let stepBytes: Int = 256 << 10
+    static let highBytes: Int = 2 << 20
+    static let bytesMax: Int = 48 << 20
+    /// What the journal needs for a message besides its record.
+    static let overheadBytes: Int = 200
+    /// A failing disk must not hold up publishers for longer.
+    static let timeout: TimeAmount = .seconds(5)
+
+    private var requested: Int = 0
+    private var unrequested: Int = 0
+    private var lastProgress: NIODeadline = .distantPast
+
+    var isHigh: Bool { self.requested >= Self.highBytes }
+    var isFull: Bool { self.requested >= Self.bytesMax }
+
+    func slowsPublishers(now: NIODeadline) -> Bool { self.isHigh && now < self.lastProgress + Self.timeout }
+
+    /// - Returns: the bytes to pass to `onStored` once everything so far is stored; nil if there are too few.
+    mutating func add(size: Int, now: NIODeadline) -> Int? {
+        self.unrequested += size + Self.overheadBytes
+        guard self.unrequested >= Self.stepBytes else { return nil }
+        if self.requested == 0 { self.lastProgress = now }
+        self.requested += self.unrequested
+        return exchange(&self.unrequested, with: 0)
+    }
+
+    mutating func onStored(_ bytes: Int, now: NIODeadline) {
+        self.requested -= bytes
+        self.lastProgress = now
+    }
+}
