@@ -105,3 +105,19 @@ public struct BridgeConfiguration: Hashable, Sendable {
         self.incoming = incoming
     }
 }
+
+extension BridgeConfiguration: CustomStringConvertible, CustomReflectable {
+    /// The bridge's name and client identifier. It never includes the password.
+    public var description: String { "bridge \(self.name) (client ID \(self.clientID))" }
+
+    /// Keeps the password out of `dump`.
+    public var customMirror: Mirror {
+        Mirror(
+            self,
+            children: [
+                "name": self.name, "clientID": self.clientID, "outgoing": self.outgoing, "incoming": self.incoming,
+                "both": self.both,
+            ]
+        )
+    }
+}

@@ -1,0 +1,60 @@
+/// The topic filter on one side of a rule.
+struct TopicPattern: Equatable, Sendable {
+    private static let slash: UInt8 = UInt8(ascii: "/")
+    private static let plus: UInt8 = UInt8(ascii: "+")
+    private static let hash: UInt8 = UInt8(ascii: "#")
+
+    let bytes: [UInt8]
+    /// The text before, between and after the wildcards.
+    private let literals: [[UInt8]]
+
+    init(_ text: String) {
+        self.bytes = Array(text.utf8)
+        self.literals = self.bytes.split(omittingEmptySubsequences: false, whereSeparator: Self.isWildcard).map {
+            Array($0)
+        }
+    }
+
+    static func isWildcard(_ byte: UInt8) -> Bool { byte == Self.plus || byte == Self.hash }
+
+    /// Appends this pattern with each wildcard replaced by what the same wildcard of `source` matches in `topic`.
+    ///
+    /// `source` must match `topic` and have the same wildcards. The topic is a buffer so that parts are copied in bulk.
+    func expand(_ topic: UnsafeRawBufferPointer, matching source: TopicPattern, into result: inout [UInt8]) {
+        let wildcards: Int = self.literals.count - 1
+        var offset: Int = 0
+        for index in 0..<wildcards {
+            offset += source.literals[index].count
+            guard offset <= topic.count else {
+                // `a/#` also matches `a`, which maps to the parent level of the destination.
+                return result.append(contentsOf: self.literals[index].dropLast())
+            }
+            var end: Int = index == wildcards - 1 && self.bytes.last == Self.hash ? topic.count : offset
+            while end < topic.count, topic[end] != Self.slash { end += 1 }
+            result.append(contentsOf: self.literals[index])
+            result.append(contentsOf: UnsafeRawBufferPointer(rebasing: topic[offset..<end]))
+            offset = end
+        }
+        result.append(contentsOf: self.literals[wildcards])
+    }
+
+    /// Whether some topic matches both filters.
+    func overlaps(_ filter: TopicPattern) -> Bool {
+        if self.bytes.first == UInt8(ascii: "$"), filter.literals[0].isEmpty { return false }
+        if filter.bytes.first == UInt8(ascii: "$"), self.literals[0].isEmpty { return false }
+        var own: ArraySlice<UInt8> = self.bytes[...]
+        var other: ArraySlice<UInt8> = filter.bytes[...]
+        while own.first != Self.hash, other.first != Self.hash {
+            if own.first == Self.plus || other.first == Self.plus {
+                own = own.drop { $0 != Self.slash }
+                other = other.drop { $0 != Self.slash }
+            } else if own.isEmpty || other.isEmpty {
+                let rest: ArraySlice<UInt8> = own.isEmpty ? other : own
+                return rest.isEmpty || rest == [Self.slash, Self.hash]
+            } else if own.removeFirst() != other.removeFirst() {
+                return false
+            }
+        }
+        return true
+    }
+}

@@ -1,0 +1,45 @@
+import DunlinClient
+
+extension BridgeConfiguration.Service {
+    /// Recognizes a cloud service by its host name.
+    init(host: String) {
+        let labels: [Substring] = host.lowercased().split(separator: ".")
+        if labels.suffix(2) == ["amazonaws", "com"], labels.dropLast(3).last == "iot" {
+            self = .aws
+        } else if labels.suffix(3) == ["eventgrid", "azure", "net"] {
+            self = .eventGrid
+        } else if labels.suffix(2) == ["azure-devices", "net"] {
+            self = .iotHub
+        } else {
+            self = .generic
+        }
+    }
+}
+
+extension BridgeConfiguration {
+    /// The configured service, or else the first one that an address belongs to.
+    func resolvedService(_ servers: [ServerAddress]) -> Service {
+        self.service ?? servers.map { Service(host: $0.host) }.first { $0 != .generic } ?? .generic
+    }
+
+    /// The settings with the connection parameters that the service accepts.
+    func adjusted(for service: Service) -> BridgeConfiguration {
+        var result: BridgeConfiguration = self
+        result.service = service
+        let keepAlive: Int = self.keepAliveSeconds == 0 ? .max : self.keepAliveSeconds
+        switch service {
+        case .generic:
+            return result
+        case .aws:
+            result.keepAliveSeconds = min(max(keepAlive, 30), 1200)
+            result.sessionExpirySeconds = min(self.sessionExpirySeconds, 3600)
+        case .eventGrid:
+            result.keepAliveSeconds = min(keepAlive, 1160)
+            result.sessionExpirySeconds = min(self.sessionExpirySeconds, 8 * 3600)
+        case .iotHub:
+            result.version = .v311
+        }
+        result.triesBridgeProtocol = false
+        return result
+    }
+}

@@ -1,0 +1,106 @@
+package import DunlinClient
+import Protocol
+import Support
+
+/// A validated bridge configuration with everything that is derived from it.
+package struct BridgePlan: Sendable {
+    /// The settings, with the service resolved and the connection parameters adjusted to it.
+    package let configuration: BridgeConfiguration
+    package let servers: [ServerAddress]
+    /// The rules, with their QoS lowered to `limits.maximumQoS`.
+    package let rules: BridgeRules
+    package let limits: BridgeLimits
+    /// Settings that are valid but may not do what was intended.
+    package let warnings: [String]
+    /// Equal on nodes with equivalent settings. It excludes the password, file paths and the source address.
+    package let fingerprint: String
+
+    package init(_ configuration: BridgeConfiguration) throws(BridgeConfigurationError) {
+        try configuration.validate()
+        let servers: [ServerAddress] = try configuration.servers()
+        let service: BridgeConfiguration.Service = configuration.resolvedService(servers)
+        let adjusted: BridgeConfiguration = configuration.adjusted(for: service)
+        let limits: BridgeLimits = BridgeLimits(configuration, service: service)
+        let rules: BridgeRules = BridgeRules(configuration, maximumQoS: limits.maximumQoS)
+        self.configuration = adjusted
+        self.servers = servers
+        self.limits = limits
+        self.rules = rules
+        self.warnings =
+            Self.serviceWarnings(configuration, service, limits) + Self.connectionWarnings(adjusted, servers, rules)
+        self.fingerprint = Self.fingerprint(adjusted, servers)
+    }
+
+    private static func serviceWarnings(
+        _ wanted: BridgeConfiguration,
+        _ service: BridgeConfiguration.Service,
+        _ limits: BridgeLimits
+    ) -> [String] {
+        let rules: [BridgeRule] = wanted.outgoing + wanted.incoming + wanted.both
+        let highest: QoS = rules.map(\.qos).max() ?? .atMostOnce
+        let values: [(key: String, wanted: Int?, used: Int?)] = [
+            ("qos", Int(highest.rawValue), Int(min(highest, limits.maximumQoS).rawValue)),
+            ("keep-alive", wanted.keepAliveSeconds, wanted.adjusted(for: service).keepAliveSeconds),
+            ("message-rate", wanted.messageRate, limits.messageRate),
+            ("max-inflight", wanted.maximumInflight, limits.inflight),
+            ("max-packet-size", wanted.maximumPacketSize, limits.packetSize),
+        ]
+        var warnings: [String] = []
+        for case (let key, let wanted?, let used?) in values where wanted != used {
+            warnings.append("service \(service.rawValue) does not allow \(key) \(wanted); using \(used)")
+        }
+        return warnings
+    }
+
+    private static func connectionWarnings(
+        _ configuration: BridgeConfiguration,
+        _ servers: [ServerAddress],
+        _ rules: BridgeRules
+    ) -> [String] {
+        var warnings: [String] = []
+        let usesMQTT3: Bool = configuration.version == .v311 || configuration.version == .v31
+        if rules.mayEcho, usesMQTT3, !configuration.triesBridgeProtocol {
+            warnings.append(
+                """
+                incoming and outgoing rules overlap, so the remote broker echoes these messages once; use MQTT 5, \
+                try-private or separate topics
+                """
+            )
+        }
+        if Set(servers.map(\.isEncrypted)).count > 1 {
+            warnings.append("only some addresses use TLS; the others receive credentials and messages unencrypted")
+        }
+        let hasQoS2: Bool = (rules.outgoing.filters + rules.incoming.filters).contains { $0.qos == .exactlyOnce }
+        if hasQoS2, configuration.sessionExpirySeconds == 0 {
+            warnings.append(
+                "with session-expiry 0, QoS 2 messages can be lost or duplicated when the connection breaks; raise it"
+            )
+        }
+        return warnings
+    }
+
+    /// Nodes of different versions compare the result, so a new setting may only contribute when it is not the default.
+    private static func fingerprint(_ settings: BridgeConfiguration, _ servers: [ServerAddress]) -> String {
+        let texts: [String?] = [
+            settings.name, settings.clientID, settings.userName, settings.serverName, settings.version.rawValue,
+            settings.queueFull.rawValue, settings.stateTopic, settings.localStateTopic, settings.service?.rawValue,
+        ]
+        let numbers: [Int?] = [
+            settings.keepAliveSeconds, settings.sessionExpirySeconds, settings.queueBytes, settings.queueAgeSeconds,
+            settings.maximumInflight, settings.maximumPacketSize, settings.messageRate, settings.maximumRetrySeconds,
+            settings.acknowledgementTimeoutSeconds,
+        ]
+        let flags: [Bool] = [settings.upgradesQoS, settings.forwardsRetain, settings.triesBridgeProtocol]
+        var groups: [[String]] = [settings.applicationProtocols, Set(settings.nodes).sorted()]
+        groups.append(texts.map { $0 ?? "" })
+        groups.append(numbers.map { $0?.description ?? "" })
+        groups.append(flags.map(\.description))
+        // The query of a WebSocket URL may contain a token.
+        groups.append(servers.map { String($0.description.prefix { $0 != "?" }) })
+        for rules in [settings.outgoing, settings.incoming, settings.both] {
+            groups.append(rules.flatMap { [$0.topics, $0.destination ?? $0.topics, $0.qos.rawValue.description] })
+        }
+        let text: String = groups.map { $0.map { "\($0.utf8.count):\($0)" }.joined() }.joined(separator: ";")
+        return String(CRC32.checksum(text.utf8), radix: 16)
+    }
+}
