@@ -42,6 +42,7 @@ package struct SessionRecovery: Sendable {
     /// A sweep of all identifiers was necessary and has not finished.
     private var owesFullSweep: Bool = false
     private var unansweredSweeps: Int = 0
+    private var wasTakenOver: Bool = false
 
     /// - Parameter sendsExactlyOnce: the bridge has an outgoing QoS 2 rule.
     package init(sendsExactlyOnce: Bool, packetIDMax: UInt16 = .max) {
@@ -66,6 +67,7 @@ package struct SessionRecovery: Sendable {
     ) -> ReleaseSweep? {
         let scope: Scope = self.sendsExactlyOnce && isSessionPresent ? self.scope(local, peers) : .nothing
         self.owesFullSweep = scope == .all
+        self.wasTakenOver = false
         guard scope != .nothing, !self.isSweepRefused else {
             self.connectedAt = scope == .nothing ? now : nil
             self.unansweredSweeps = 0
@@ -93,8 +95,14 @@ package struct SessionRecovery: Sendable {
         self.exclusiveAt = lastHeard > connectedAt + Self.transitMax ? lastHeard - Self.transitMax : connectedAt
     }
 
+    /// The remote reported a second connection. It may come from a dead member that has restarted behind a partition.
+    package mutating func onTakenOver() {
+        self.wasTakenOver = true
+    }
+
     private func scope(_ local: LocalState, _ peers: PeerActivity) -> Scope {
         guard local.isPaired, !self.owesFullSweep else { return .all }
+        if self.wasTakenOver, peers.hasPeers { return .all }
         if let exclusiveAt = self.exclusiveAt {
             let wasContested: Bool = peers.lastContested.map { $0 > exclusiveAt } ?? false
             return peers.isPeerUnreachable || wasContested ? .all : .nothing

@@ -5,7 +5,7 @@ struct BridgeReceipts {
 
     /// Does nothing for an ordinary client.
     func onConnected() {
-        guard self.session.clientID.text.hasPrefix("$bridge/") else { return }
+        guard self.session.clientID.isBridge else { return }
         if self.session.state.fingerprints == nil { self.session.state.fingerprints = ReceiptFingerprints() }
         self.session.state.fingerprints?.onConnected()
     }

@@ -26,7 +26,7 @@ struct StoredFingerprints: Sendable {
 
     /// - Parameter client: an earlier release may have reused the session number for an ordinary client.
     mutating func take(session: UInt64, client: ClientID) -> ReceiptFingerprints? {
-        guard let values = self.sessions.removeValue(forKey: session), client.text.hasPrefix("$bridge/") else {
+        guard let values = self.sessions.removeValue(forKey: session), client.isBridge else {
             return nil
         }
         for packetID in values.keys { self.unusedNames.remove(Self.name(session: session, packetID: packetID)) }

@@ -7,7 +7,7 @@ import Protocol
 package struct UnfinishedExchanges: Sendable {
     /// Oldest first. If the window reaches into storage, this includes further identifiers.
     package var packetIDs: [UInt16] = []
-    /// Messages that may have been sent were dropped or have expired, so the session will not release them.
+    /// Messages that may have been sent were dropped or have expired, so the remote may still hold their identifiers.
     package var hasDropped: Bool = false
 }
 
@@ -45,5 +45,20 @@ extension UnfinishedExchanges {
         for previous in [fromHead, fromEnd].compactMap({ $0 }) {
             for offset in 0..<count { self.packetIDs.append(UInt16((previous + offset) % cycle + 1)) }
         }
+    }
+}
+
+extension BridgeLink {
+    /// - Parameter window: the largest window that an earlier connection can have had.
+    package func unfinishedExchanges(window: Int) -> UnfinishedExchanges {
+        guard let session = self.session, let name = session.bridge?.name else { return UnfinishedExchanges() }
+        self.shard.beginTick()
+        var exchanges: UnfinishedExchanges = UnfinishedExchanges(
+            of: session.state,
+            window: min(window, Self.windowMax),
+            nowMilliseconds: self.shard.nowMilliseconds
+        )
+        if self.shard.shared.bridges.dropped(of: name) > 0 { exchanges.hasDropped = true }
+        return exchanges
     }
 }

@@ -1,0 +1,83 @@
+import TestSupport
+import Testing
+
+@testable import LocalBroker
+
+@Suite("Incoming QoS 2 on a shared remote session")
+struct RecoveryIncomingTests {
+    private struct Copy {
+        var receipts: Set<UInt16> = []
+        var fingerprints = ReceiptFingerprints()
+    }
+
+    private static let count: UInt64 = 60
+    private let seeds: Range<UInt64> = 0..<TestEnvironment.scaled(100, full: 1_000)
+
+    /// A remote with seven identifiers and a window of three sends to a random copy on each connection.
+    private func delivered(seed: UInt64, copies count: Int, recovers: Bool = true, areEqual: Bool = false) -> [UInt64] {
+        var generator = SplitMix64(seed: seed)
+        var copies = Array(repeating: Copy(), count: count)
+        var delivered: [UInt64] = []
+        var received: Set<UInt64> = []
+        var completed: UInt64 = 0
+        while completed < Self.count {
+            let side = Int.random(in: 0..<count, using: &generator)
+            copies[side].fingerprints.onConnected()
+            var requests: [(message: UInt64, isRelease: Bool)] = []
+            var answers = requests
+            var next = completed
+            for _ in 0..<Int.random(in: 0..<40, using: &generator) where completed < Self.count {
+                while next < min(completed + 3, Self.count) {
+                    requests.append((next, received.contains(next)))
+                    next += 1
+                }
+                if requests.isEmpty || !answers.isEmpty && Bool.random(using: &generator) {
+                    let answer = answers.removeFirst()
+                    received.insert(answer.message)
+                    if answer.isRelease { completed += 1 } else { requests.append((answer.message, true)) }
+                    continue
+                }
+                let request = requests.removeFirst()
+                let packetID = UInt16(request.message % 7 + 1)
+                answers.append(request)
+                if request.isRelease {
+                    let freed = copies[side].fingerprints.onRelease(packetID)
+                    copies[side].receipts.subtract(recovers ? freed : [packetID])
+                } else {
+                    let match = copies[side].fingerprints.onPublish(
+                        packetID,
+                        fingerprint: areEqual ? 0 : request.message
+                    )
+                    if recovers, match == .different { copies[side].receipts.remove(packetID) }
+                    if copies[side].receipts.insert(packetID).inserted { delivered.append(request.message) }
+                }
+            }
+        }
+        return delivered
+    }
+
+    @Test("one copy neither loses nor duplicates, even if all payloads are equal", arguments: [false, true])
+    func oneCopy(areEqual: Bool) {
+        for seed in self.seeds {
+            #expect(self.delivered(seed: seed, copies: 1, areEqual: areEqual) == Array(0..<Self.count), "seed \(seed)")
+        }
+    }
+
+    @Test("two copies lose messages only without fingerprints")
+    func twoCopies() {
+        let all = Set(0..<Self.count)
+        for seed in self.seeds { #expect(Set(self.delivered(seed: seed, copies: 2)) == all, "seed \(seed)") }
+        #expect(self.seeds.contains { Set(self.delivered(seed: $0, copies: 2, recovers: false)) != all })
+    }
+
+    @Test("unresumed exchanges end when a new message is released")
+    func unresumed() {
+        var fingerprints = ReceiptFingerprints([1: 10, 2: 20, 3: 30])
+        fingerprints.onConnected()
+        #expect(fingerprints.onRelease(2) == [2])
+        #expect(fingerprints.onPublish(3, fingerprint: 30) == .same)
+        #expect(fingerprints.onPublish(4, fingerprint: 40) == .unknown)
+        #expect(fingerprints.onRelease(4) == [4, 1])
+        #expect(fingerprints.values == [3: 30])
+    }
+}

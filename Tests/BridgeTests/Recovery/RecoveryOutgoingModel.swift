@@ -1,0 +1,137 @@
+import NIOCore
+import TestSupport
+
+@testable import DunlinBridgeCore
+
+/// Copies of a local session that publish at QoS 2 to one remote session, over connections that can end at any packet.
+struct RecoveryOutgoingModel {
+    enum Remote: CaseIterable {
+        /// Delivers at PUBLISH, and ignores a PUBLISH with an unreleased identifier.
+        case dunlin
+        /// Delivers at PUBREL. A PUBLISH replaces the message with its identifier, and is discarded beyond the window.
+        case mosquitto
+    }
+
+    struct Entry {
+        var packetID: UInt16
+        var message: Int
+        var isReceived = false
+        /// False for a message that was queued after a failover.
+        var isInherited = true
+    }
+
+    struct Copy {
+        var queue: [Entry] = []
+        var lastPacketID: UInt16 = 0
+        var peers = PeerActivity()
+        var recovery = SessionRecovery(sendsExactlyOnce: true, packetIDMax: RecoveryOutgoingModel.packetIDMax)
+
+        /// The stored state in a new process.
+        func loaded(peers: PeerActivity) -> Copy {
+            Copy(queue: self.queue, lastPacketID: self.lastPacketID, peers: peers)
+        }
+
+        var local: SessionRecovery.LocalState {
+            let head = self.queue.prefix(self.queue.count(where: \.isReceived) + RecoveryOutgoingModel.window)
+            return .init(isPaired: true, packetIDs: head.filter(\.isInherited).map(\.packetID), hasDropped: false)
+        }
+    }
+
+    static let packetIDMax: UInt16 = 15
+    static let window = 3
+
+    private let remote: Remote
+    private let recovers: Bool
+    private var generator: SplitMix64
+    private var held: [UInt16: Int] = [:]
+    private(set) var now = NIODeadline.uptimeNanoseconds(0)
+    private(set) var published = 0
+    private(set) var delivered: [Int] = []
+
+    init(_ remote: Remote, seed: UInt64, recovers: Bool = true) {
+        self.remote = remote
+        self.recovers = recovers
+        self.generator = SplitMix64(seed: seed)
+    }
+
+    var lost: Set<Int> { Set(0..<self.published).subtracting(self.delivered) }
+
+    mutating func random(below limit: Int) -> Int { Int.random(in: 0..<limit, using: &self.generator) }
+
+    mutating func publish(at copy: inout Copy) {
+        for _ in 0..<self.random(below: 6) {
+            Self.enqueue(self.published, at: &copy)
+            self.published += 1
+        }
+    }
+
+    static func enqueue(_ message: Int, at copy: inout Copy) {
+        copy.lastPacketID = copy.lastPacketID % Self.packetIDMax + 1
+        copy.queue.append(Entry(packetID: copy.lastPacketID, message: message, isInherited: !copy.peers.isTakeover))
+    }
+
+    mutating func connectBriefly(_ copy: inout Copy) { self.connect(&copy, steps: self.random(below: 60)) }
+
+    /// Runs a connection until the queue is empty or `steps` packets have arrived. Returns whether it could publish.
+    @discardableResult
+    mutating func connect(_ copy: inout Copy, steps: Int = .max) -> Bool {
+        self.now = self.now + .seconds(1)
+        var sweep = copy.recovery.onConnected(
+            isSessionPresent: true,
+            local: copy.local,
+            peers: copy.peers,
+            now: self.now
+        )
+        if !self.recovers { sweep = nil }
+        // A request without a message is a PUBREL.
+        var requests: [(packetID: UInt16, message: Int?)] = []
+        var answers: [(packetID: UInt16, isComplete: Bool)] = []
+        var bytes = ByteBuffer()
+        sweep?.write(into: &bytes)
+        while let packet = bytes.readInteger(as: UInt32.self) { requests.append((UInt16(packet & 0xFFFF), nil)) }
+        var sent = 0
+        var step = 0
+        // Sweeps that get no answer at all mean that the remote refuses them, which is tested separately.
+        while step < steps || sweep?.hasAnswer == false {
+            step += 1
+            while sweep?.isFinished != false, sent < min(Self.window, copy.queue.count) {
+                let entry = copy.queue[sent]
+                if copy.queue.prefix(sent).contains(where: { $0.packetID == entry.packetID }) { break }
+                requests.append((entry.packetID, entry.isReceived ? nil : entry.message))
+                sent += 1
+            }
+            if requests.isEmpty, answers.isEmpty { break }
+            if answers.isEmpty || !requests.isEmpty && self.random(below: 2) == 0 {
+                let request = requests.removeFirst()
+                self.receive(request.message, packetID: request.packetID)
+                answers.append((request.packetID, request.message == nil))
+                continue
+            }
+            let answer = answers.removeFirst()
+            if answer.isComplete, sweep?.onComplete(answer.packetID) == true { continue }
+            guard let index = copy.queue.firstIndex(where: { $0.packetID == answer.packetID }) else { continue }
+            if answer.isComplete {
+                copy.queue.remove(at: index)
+                sent -= 1
+            } else {
+                copy.queue[index].isReceived = true
+                requests.append((answer.packetID, nil))
+            }
+        }
+        copy.recovery.onDisconnected(sweep: sweep, lastHeard: self.now)
+        return sweep?.isFinished != false
+    }
+
+    private mutating func receive(_ message: Int?, packetID: UInt16) {
+        switch (self.remote, message) {
+        case (.dunlin, let message?):
+            if self.held.updateValue(message, forKey: packetID) == nil { self.delivered.append(message) }
+        case (.dunlin, nil):
+            self.held[packetID] = nil
+        case (.mosquitto, let message?):
+            if self.held[packetID] != nil || self.held.count < Self.window { self.held[packetID] = message }
+        case (.mosquitto, nil):
+            if let message = self.held.removeValue(forKey: packetID) { self.delivered.append(message) }
+        }
+    }
+}

@@ -1,0 +1,82 @@
+import NIOCore
+import Protocol
+import Testing
+
+@testable import DunlinStorage
+@testable import LocalBroker
+
+@Suite("The QoS 2 state of a bridge session")
+struct BridgeExchangeTests {
+    private func append(_ count: Int, qos: QoS = .exactlyOnce, expiry: UInt64 = 0, to state: inout SessionState) {
+        for _ in 0..<count {
+            let number = state.log.lastMessage + 1
+            withMessage(qos: qos, expiry: expiry) {
+                state.log.append($0, qos: qos, retain: false, subscriptionIdentifier: 0, storedAs: number)
+            }
+        }
+    }
+
+    private func exchanges(_ state: SessionState, window: Int) -> UnfinishedExchanges {
+        UnfinishedExchanges(of: state, window: window, nowMilliseconds: 10_000)
+    }
+
+    @Test("one window of unreceived QoS 2 messages may have been sent")
+    func window() {
+        var state = SessionState()
+        self.append(2, to: &state)
+        self.append(1, qos: .atLeastOnce, to: &state)
+        self.append(1, expiry: 1, to: &state)
+        self.append(3, to: &state)
+        state.log.sendNext { _, _ in true }
+        _ = state.log.onReceived(1, isError: false)
+        #expect(!self.exchanges(state, window: 1).hasDropped)
+        #expect(self.exchanges(state, window: 2).packetIDs == [1, 2, 5])
+        #expect(self.exchanges(state, window: 2).hasDropped)
+    }
+
+    @Test("messages queued after a failover were not sent")
+    func failover() {
+        var state = SessionState()
+        self.append(2, to: &state)
+        state.ledger = SessionLedger(restoring: state.log)
+        self.append(2, to: &state)
+        #expect(self.exchanges(state, window: 20).packetIDs == [1, 2])
+    }
+
+    @Test("identifiers in storage are found across the wraparound and a gap")
+    func tail() {
+        var state = SessionState()
+        state.log.lastPacketID = 65_533
+        self.append(1, to: &state)
+        state.log.tail.count = 4
+        state.log.lastPacketID = 20_001
+        #expect(Set(self.exchanges(state, window: 20).packetIDs).isSuperset(of: [65_534, 65_535, 1, 20_000, 20_001]))
+    }
+
+    @Test("fingerprints migrate, except to earlier releases", arguments: [2, 3] as [UInt8])
+    func migration(version: UInt8) throws {
+        var state = SessionState()
+        state.fingerprints = ReceiptFingerprints([1: 7, 65_535: .max])
+        var image = SessionImage.encode(state, nowMilliseconds: 0, version: version)
+        let decoded = try #require(SessionImage.decode(image, subscribed: SessionState(), nowMilliseconds: 0))
+        #expect(decoded.fingerprints?.values == (version == 3 ? state.fingerprints?.values : nil))
+        image.moveWriterIndex(to: image.writerIndex - 1)
+        #expect(SessionImage.decode(image, subscribed: SessionState(), nowMilliseconds: 0) == nil)
+    }
+
+    @Test("stored fingerprints are replicated, and deleted unless a bridge owns them")
+    func storage() {
+        var stored = StoredFingerprints()
+        for session in 1...3 as ClosedRange<UInt64> {
+            let setting = StoredFingerprints.setting(session: session, packetID: 5, fingerprint: 9)
+            #expect(setting.isReplicated)
+            stored.add(setting)
+        }
+        for name in ["receipt/1/0", "name"] { stored.add(Stored.Setting(name: name, value: "1")) }
+        let bridge = stored.take(session: 1, client: ClientID(text: "$bridge/hq"))
+        let client = stored.take(session: 2, client: ClientID(text: "sensor"))
+        #expect(bridge?.values == [5: 9])
+        #expect(client == nil)
+        #expect(stored.unusedNames == ["receipt/1/0", "receipt/2/5", "receipt/3/5"])
+    }
+}
