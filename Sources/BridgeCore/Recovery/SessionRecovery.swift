@@ -13,7 +13,7 @@ package struct SessionRecovery: Sendable {
         package var isPaired: Bool
         /// The identifiers of queued QoS 2 messages that the remote may have, oldest first.
         package var packetIDs: [UInt16]
-        /// The queue has dropped messages, which an earlier process may have sent.
+        /// The queue may have dropped messages that an earlier process sent.
         package var hasDropped: Bool
 
         package init(isPaired: Bool, packetIDs: [UInt16], hasDropped: Bool) {

@@ -7,7 +7,7 @@ import Protocol
 package struct UnfinishedExchanges: Sendable {
     /// Oldest first. If the window reaches into storage, this includes further identifiers.
     package var packetIDs: [UInt16] = []
-    /// Messages that may have been sent were dropped or have expired, so the remote may still hold their identifiers.
+    /// Sent messages may have been dropped or have expired, so the remote may still hold their identifiers.
     package var hasDropped: Bool = false
 }
 
@@ -51,14 +51,17 @@ extension UnfinishedExchanges {
 extension BridgeLink {
     /// - Parameter window: the largest window that an earlier connection can have had.
     package func unfinishedExchanges(window: Int) -> UnfinishedExchanges {
-        guard let session = self.session, let name = session.bridge?.name else { return UnfinishedExchanges() }
+        guard let session = self.session, let queue = BridgeQueue(session, shard: self.shard) else {
+            return UnfinishedExchanges()
+        }
         self.shard.beginTick()
         var exchanges: UnfinishedExchanges = UnfinishedExchanges(
             of: session.state,
             window: min(window, Self.windowMax),
             nowMilliseconds: self.shard.nowMilliseconds
         )
-        if self.shard.shared.bridges.dropped(of: name) > 0 { exchanges.hasDropped = true }
+        // The releases that an earlier process owed for dropped messages are not stored.
+        if queue.mayHaveShrunk(to: session.state.log.byteCount) { exchanges.hasDropped = true }
         return exchanges
     }
 }
