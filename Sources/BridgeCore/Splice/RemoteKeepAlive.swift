@@ -1,0 +1,80 @@
+import NIOCore
+import Protocol
+
+/// Sends pings, and detects a remote broker that has stopped answering or reading.
+struct RemoteKeepAlive {
+    /// Nil if keep-alive is off.
+    private let interval: TimeAmount?
+    private let timeout: TimeAmount
+    private var lastSent: NIODeadline
+    private(set) var lastReceived: NIODeadline
+    /// When the current wait began or last made progress; nil if nothing is awaited.
+    private var waitingSince: NIODeadline?
+    private var outputEnd: Int64 = 0
+    /// The position in the output after the oldest unanswered ping.
+    private var pingEnd: Int64 = 0
+    private(set) var sentPings: Int = 0
+    private(set) var answeredPings: Int = 0
+
+    init(plan: BridgePlan, setup: SpliceSetup, now: NIODeadline) {
+        // [MQTT-3.2.2-21]
+        let seconds: Int =
+            setup.remote.properties.serverKeepAlive.map { Int($0) } ?? plan.configuration.keepAliveSeconds
+        self.interval = seconds > 0 ? .seconds(Int64(seconds)) : nil
+        self.timeout = self.interval ?? .seconds(Int64(plan.configuration.acknowledgementTimeoutSeconds))
+        self.lastSent = now
+        self.lastReceived = now
+    }
+
+    var deadline: NIODeadline { min(self.nextPing, self.expiry) }
+    var expiry: NIODeadline { self.waitingSince.map { $0 + self.timeout } ?? .distantFuture }
+
+    private var awaitsAnswer: Bool { self.sentPings > self.answeredPings }
+
+    /// Silence in either direction causes a ping: a bridge that only sends QoS 0 must notice a dead link too.
+    private var nextPing: NIODeadline {
+        guard let interval = self.interval else { return .distantFuture }
+        return (self.awaitsAnswer ? self.lastSent : min(self.lastSent, self.lastReceived)) + interval
+    }
+
+    mutating func onReceived(now: NIODeadline) {
+        self.lastReceived = now
+        self.resetTimeout()
+    }
+
+    mutating func onPingResponse() {
+        if self.awaitsAnswer { self.answeredPings += 1 }
+    }
+
+    /// Writes after a ping prove nothing, because the kernel also accepts them on a dead link.
+    mutating func onWritten(from position: Int64) {
+        if !self.awaitsAnswer || position < self.pingEnd { self.resetTimeout() }
+    }
+
+    mutating func resetTimeout() {
+        self.waitingSince = nil
+    }
+
+    mutating func ping(_ effects: inout SpliceEffects) {
+        ShortPackets.writePingReq(into: &effects.remote.buffer)
+        if !self.awaitsAnswer {
+            self.pingEnd = effects.remote.end
+            self.resetTimeout()
+        }
+        self.sentPings += 1
+        self.lastSent = effects.now
+    }
+
+    /// Runs after each event.
+    mutating func pingIfDue(_ effects: inout SpliceEffects) {
+        if effects.remote.end > self.outputEnd { self.lastSent = effects.now }
+        if effects.now >= self.nextPing { self.ping(&effects) }
+        self.outputEnd = effects.remote.end
+    }
+
+    mutating func startTimeout(written: Int64, now: NIODeadline) {
+        // Without pings, a blocked write is the only sign of a dead link.
+        let awaitsWrite: Bool = self.interval == nil && written < self.outputEnd
+        if self.waitingSince == nil && (self.awaitsAnswer || awaitsWrite) { self.waitingSince = now }
+    }
+}

@@ -1,0 +1,193 @@
+import NIOCore
+import Protocol
+import Support
+
+/// The splice's own packets that have identifiers: SUBSCRIBE, UNSUBSCRIBE and the PUBLISH of the state topic.
+struct RemoteRequests {
+    private enum Request {
+        case subscribe([Subscription])
+        case unsubscribe([String])
+        case state
+    }
+
+    private static let timeoutSeconds: Int64 = 20
+
+    /// The identifier that the local broker used most recently.
+    var localPacketID: UInt16 = 0
+    private let state: Publish?
+    private let filtersPerPacket: Int
+    private let retryPause: TimeAmount
+    private var unsentSubscriptions: [Subscription] = []
+    private var unsentRemovals: [String]
+    private var pending: [(packetID: UInt16, request: Request, expiry: NIODeadline)] = []
+    private var nextRetry: NIODeadline = .distantFuture
+    private var ungranted: Int = 0
+    private var hasSubscribed: Bool = false
+
+    init(plan: BridgePlan, setup: SpliceSetup, limits: RemoteLimits) {
+        self.state = plan.configuration.stateTopic.map {
+            Publish(
+                topic: $0,
+                payload: ByteBuffer(),
+                qos: min(setup.stateQoS, limits.maximumQoS, .atLeastOnce),
+                retain: setup.retainsState && limits.allowsRetain
+            )
+        }
+        self.filtersPerPacket = plan.limits.filtersPerSubscribe ?? 64
+        self.retryPause = .seconds(Int64(plan.configuration.maximumRetrySeconds))
+        self.unsentRemovals = setup.removedFilters
+        guard setup.subscribes || !setup.remote.sessionPresent else { return }
+        self.unsentSubscriptions = plan.rules.incoming.filters.map {
+            Subscription(
+                filter: $0.filter,
+                maximumQoS: min($0.qos, limits.maximumQoS),
+                // [MQTT-3.8.3-4]
+                noLocal: !$0.filter.utf8.starts(with: "$share/".utf8),
+                retainAsPublished: true,
+                retainHandling: .sendIfNew
+            )
+        }
+        self.ungranted = self.unsentSubscriptions.count
+    }
+
+    var deadline: NIODeadline { min(self.nextRetry, self.pending.first?.expiry ?? .distantFuture) }
+
+    mutating func subscribeOnce(_ flow: inout OutgoingFlow, _ effects: inout SpliceEffects) {
+        guard !self.hasSubscribed else { return }
+        self.hasSubscribed = true
+        if self.ungranted == 0 { effects.notices.append(.subscribed) }
+        self.sendFilters(&flow, &effects)
+    }
+
+    mutating func publishState(_ value: String, _ flow: inout OutgoingFlow, _ effects: inout SpliceEffects) {
+        guard var publish = self.state else { return }
+        publish.payload = ByteBuffer(string: value)
+        if !flow.hasFreeSlot { publish.qos = .atMostOnce }
+        if publish.qos != .atMostOnce {
+            publish.packetID = self.reserve(for: .state, &flow, now: effects.now)
+            flow.reservedSlots += 1
+        }
+        let start: Int64 = effects.remote.end
+        Self.send(.publish(publish), &effects)
+        flow.pacer.onSent(size: Int(effects.remote.end - start), now: effects.now)
+    }
+
+    /// Handles a SUBACK, UNSUBACK or PUBACK, and ignores one that answers no request.
+    mutating func onAnswer(
+        _ type: PacketType,
+        _ packetID: UInt16,
+        _ reasons: [ReasonCode],
+        _ flow: inout OutgoingFlow,
+        _ effects: inout SpliceEffects
+    ) {
+        guard let index = self.pending.firstIndex(where: { $0.packetID == packetID }) else { return }
+        switch (self.pending[index].request, type) {
+        case (.subscribe(let subscriptions), .subAck):
+            self.onSubAck(subscriptions, reasons, &effects)
+        case (.unsubscribe(let filters), .unsubAck):
+            // MQTT 3 has no reason codes here. A refused filter stays recorded for the next connection.
+            let removed: [String] = reasons.isEmpty ? filters : zip(filters, reasons).filter { !$1.isError }.map(\.0)
+            if !removed.isEmpty { effects.notices.append(.unsubscribed(removed)) }
+        case (.state, .pubAck):
+            if let reason = reasons.first, reason.isError, let state = self.state, !effects.memory.hasReportedState {
+                effects.memory.hasReportedState = true
+                let problem: String = "the remote broker refused the state-topic: \(reason.spliceDescription)"
+                effects.notices.append(.rejected(topic: state.topic.logged, size: 1, reason: problem))
+            }
+        default:
+            return
+        }
+        self.remove(index, &flow)
+    }
+
+    mutating func onDeadline(_ flow: inout OutgoingFlow, _ effects: inout SpliceEffects) {
+        while let oldest = self.pending.first, oldest.expiry <= effects.now {
+            self.remove(0, &flow)
+            switch oldest.request {
+            case .subscribe(let subscriptions):
+                self.unsentSubscriptions += subscriptions
+                let problem: String = "the remote broker did not answer a subscription within \(Self.timeoutSeconds) s"
+                effects.notices.append(.subscriptionFailed(problem))
+            case .unsubscribe(let filters):
+                self.unsentRemovals += filters
+            case .state:
+                continue
+            }
+            self.nextRetry = min(self.nextRetry, effects.now + self.retryPause)
+        }
+        if effects.now >= self.nextRetry { self.sendFilters(&flow, &effects) }
+    }
+
+    private mutating func onSubAck(_ sent: [Subscription], _ reasons: [ReasonCode], _ effects: inout SpliceEffects) {
+        var problem: String?
+        for (index, subscription) in sent.enumerated() {
+            let reason: ReasonCode = index < reasons.count ? reasons[index] : .unspecifiedError
+            if reason.isError {
+                self.unsentSubscriptions.append(subscription)
+                problem = problem ?? "\(subscription.filter.logged): \(reason.spliceDescription)"
+            } else {
+                self.ungranted -= 1
+            }
+        }
+        if let problem {
+            self.nextRetry = min(self.nextRetry, effects.now + self.retryPause)
+            let text: String = "the remote broker refused the subscription to \(problem); check its ACL"
+            effects.notices.append(.subscriptionFailed(text))
+        } else if self.ungranted == 0 {
+            effects.notices.append(.subscribed)
+        }
+    }
+
+    /// Subscribes before unsubscribing, so that replacing a filter with an overlapping one misses no message.
+    private mutating func sendFilters(_ flow: inout OutgoingFlow, _ effects: inout SpliceEffects) {
+        for batch in self.batches(self.unsentSubscriptions, packetSize: flow.limits.packetSize, filter: \.filter) {
+            let packetID: UInt16 = self.reserve(for: .subscribe(batch), &flow, now: effects.now)
+            Self.send(.subscribe(Subscribe(packetID: packetID, subscriptions: batch)), &effects)
+        }
+        for batch in self.batches(self.unsentRemovals, packetSize: flow.limits.packetSize, filter: { $0 }) {
+            let packetID: UInt16 = self.reserve(for: .unsubscribe(batch), &flow, now: effects.now)
+            Self.send(.unsubscribe(Unsubscribe(packetID: packetID, filters: batch)), &effects)
+        }
+        self.unsentSubscriptions = []
+        self.unsentRemovals = []
+        self.nextRetry = .distantFuture
+    }
+
+    private func batches<Item>(_ items: [Item], packetSize: Int, filter: (Item) -> String) -> [[Item]] {
+        let headerBytes: Int = 8
+        var batches: [[Item]] = []
+        var room: Int = 0
+        for item in items {
+            let size: Int = filter(item).utf8.count + 3
+            if size > room || batches.last?.count == self.filtersPerPacket {
+                batches.append([])
+                room = packetSize - headerBytes
+            }
+            batches[batches.count - 1].append(item)
+            room -= size
+        }
+        return batches
+    }
+
+    /// Chooses an identifier half the range away from the local broker's, which it will not reach for a long time.
+    private mutating func reserve(for request: Request, _ flow: inout OutgoingFlow, now: NIODeadline) -> UInt16 {
+        var packetID: UInt16 = self.localPacketID &+ 0x8000
+        for _ in 0..<UInt16.max {
+            if packetID != 0 && !flow.reservedIDs.contains(packetID) && !flow.handshakes.contains(packetID) { break }
+            packetID &+= 1
+        }
+        flow.reservedIDs.append(packetID)
+        self.pending.append((packetID, request, now + .seconds(Self.timeoutSeconds)))
+        return packetID
+    }
+
+    private mutating func remove(_ index: Int, _ flow: inout OutgoingFlow) {
+        flow.reservedIDs.remove(at: index)
+        if case .state = self.pending.remove(at: index).request { flow.reservedSlots -= 1 }
+    }
+
+    private static func send(_ packet: Packet, _ effects: inout SpliceEffects) {
+        // Topics and filters are validated with the settings. An unencodable request would be reported by its timeout.
+        try? packet.encode(into: &effects.remote.buffer, version: effects.version)
+    }
+}

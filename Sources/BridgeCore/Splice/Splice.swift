@@ -1,0 +1,374 @@
+package import NIOCore
+import Protocol
+
+/// Joins a bridge's local connection to one remote connection, from both CONNACKs until either ends.
+///
+/// Messages and acknowledgements keep their packet identifiers, and a message is acknowledged only when its destination
+/// has acknowledged it or it is rejected. The two sessions therefore hold all durable state.
+///
+/// After creating a splice and after each event, the shell applies `localWindow`, writes both outputs, and then
+/// observes `readsLocal`, `readsRemote`, `deadline` and `ending`.
+package struct Splice {
+    private enum Phase {
+        /// Releasing stale identifiers at the remote broker, with the local connection parked.
+        case sweeping
+        /// Waiting for the first local packet, which shows the range of identifiers in flight.
+        case starting
+        case running
+        /// Waiting for the last acknowledgements, so that the next connection causes no duplicates.
+        case draining
+        /// Waiting for the acknowledgement of the final state.
+        case closing
+    }
+
+    /// The longest wait when starting or stopping.
+    private static let phaseTimeout: TimeAmount = .seconds(1)
+
+    package private(set) var sweep: ReleaseSweep?
+    private var phase: Phase = .sweeping
+    private var phaseDeadline: NIODeadline
+    private var effects: SpliceEffects
+    private var outgoing: OutgoingFlow
+    private var incoming: IncomingFlow
+    private var requests: RemoteRequests
+    private var keepAlive: RemoteKeepAlive
+    private var strays: StrayReceipts
+    private var localInput: SpliceInput = SpliceInput()
+    private var remoteInput: SpliceInput = SpliceInput()
+    private var isLocalWritable: Bool = true
+    private var isRemoteWritable: Bool = true
+    /// The number of remote packets that have required an answer since the remote socket became full.
+    private var answersWhileFull: Int = 0
+
+    package init(plan: BridgePlan, setup: SpliceSetup, memory: SpliceMemory, now: NIODeadline) {
+        var memory: SpliceMemory = memory
+        memory.suspectsMessage = false
+        memory.throttle.recover(now: now)
+        let limits: RemoteLimits = RemoteLimits(plan: plan, setup: setup)
+        self.sweep = setup.sweep
+        self.effects = SpliceEffects(version: setup.version, memory: memory, now: now)
+        self.outgoing = OutgoingFlow(plan: plan, limits: limits, throttle: memory.throttle)
+        self.incoming = IncomingFlow(plan: plan, setup: setup)
+        self.requests = RemoteRequests(plan: plan, setup: setup, limits: limits)
+        self.keepAlive = RemoteKeepAlive(plan: plan, setup: setup, now: now)
+        self.strays = StrayReceipts(plan: plan, setup: setup)
+        self.phaseDeadline = now + self.outgoing.handshakes.timeout
+        if self.isSweeping { self.requests.subscribeOnce(&self.outgoing, &self.effects) }
+        self.finishEvent()
+    }
+
+    /// The largest number of outgoing messages in flight when the connection is not throttled.
+    package static func fullWindow(plan: BridgePlan, setup: SpliceSetup) -> Int {
+        RemoteLimits(plan: plan, setup: setup).window
+    }
+
+    // MARK: Results
+
+    package var ending: SpliceEnding? { self.effects.ending }
+    package var memory: SpliceMemory { self.effects.memory }
+    /// When the remote broker last sent anything.
+    package var lastHeard: NIODeadline { self.keepAlive.lastReceived }
+
+    /// The number of messages that the local broker may have in flight.
+    package var localWindow: Int { self.isSweeping ? 0 : self.outgoing.localWindow }
+
+    package var readsLocal: Bool {
+        // A broker may stop reading until its own output is read, so pausing both sides could deadlock.
+        if !self.isLocalWritable { return true }
+        guard self.isRemoteWritable else { return false }
+        return !self.outgoing.isFull || self.outgoing.handshakes.awaitedReleases > 0 || self.incoming.unanswered > 0
+    }
+
+    package var readsRemote: Bool {
+        // Only a broker that reuses unacknowledged identifiers can reach these bounds.
+        self.isLocalWritable && self.incoming.unanswered < 1 << 17 && self.answersWhileFull < 1 << 18
+    }
+
+    /// When to call `onDeadline`.
+    package var deadline: NIODeadline? {
+        guard self.effects.ending == nil else { return nil }
+        var next: NIODeadline = min(self.phaseDeadline, self.keepAlive.deadline)
+        next = min(next, min(self.outgoing.deadline, self.outgoing.handshakes.deadline))
+        next = min(next, min(self.requests.deadline, self.strays.deadline))
+        next = min(next, self.effects.memory.throttle.nextRecovery)
+        return next == .distantFuture ? nil : next
+    }
+
+    package mutating func takeLocalOutput() -> ByteBuffer? {
+        let length: Int = self.effects.local.readableBytes
+        return length == 0 ? nil : self.effects.local.readSlice(length: length)
+    }
+
+    /// Returns the next piece of output. The shell calls `onRemoteWritten` once for each.
+    package mutating func takeRemoteOutput() -> ByteBuffer? {
+        self.effects.remote.take()
+    }
+
+    package mutating func takeCounts() -> SpliceCounts {
+        exchange(&self.effects.counts, with: SpliceCounts())
+    }
+
+    package mutating func takeNotices() -> [SpliceNotice] {
+        exchange(&self.effects.notices, with: [])
+    }
+
+    // MARK: Events
+
+    package mutating func onLocalBytes(_ new: ByteBuffer, now: NIODeadline) {
+        guard self.beginEvent(at: now) else { return }
+        let buffer: ByteBuffer = self.localInput.join(new)
+        do throws(ProtocolError) {
+            let length: Int = try self.readLocal(buffer.readableBytesSpan)
+            self.localInput.keep(buffer, from: length)
+        } catch {
+            self.effects.end(.localProtocolError(error.message))
+        }
+        self.finishEvent()
+    }
+
+    package mutating func onRemoteBytes(_ new: ByteBuffer, now: NIODeadline) {
+        guard self.beginEvent(at: now) else { return }
+        self.keepAlive.onReceived(now: now)
+        let buffer: ByteBuffer = self.remoteInput.join(new)
+        do throws(ProtocolError) {
+            let length: Int = try self.readRemote(buffer.readableBytesSpan)
+            self.remoteInput.keep(buffer, from: length)
+            if length == 0 && self.remoteInput.isInLargePacket { self.outgoing.handshakes.resetTimeout() }
+        } catch {
+            self.effects.end(.remoteProtocolError(error.message))
+        }
+        if case .throttled(let reason) = self.effects.ending {
+            // The other codes need not concern the rate, and that of an idle bridge would be far too low a limit.
+            let rate: Int? = reason == .messageRateTooHigh ? max(self.outgoing.pacer.measuredRate, 10) : nil
+            self.effects.memory.throttle.halve(measuredRate: rate, now: now)
+        }
+        self.finishEvent()
+    }
+
+    package mutating func onWritability(local: Bool, remote: Bool, now: NIODeadline) {
+        guard self.beginEvent(at: now) else { return }
+        self.isLocalWritable = local
+        self.isRemoteWritable = remote
+        if remote { self.answersWhileFull = 0 }
+        self.finishEvent()
+    }
+
+    /// Produces no output, but may change the deadline.
+    package mutating func onRemoteWritten(now: NIODeadline) {
+        self.keepAlive.onWritten(from: self.effects.remote.written)
+        self.effects.remote.onWritten()
+        self.startTimeouts(now: now)
+    }
+
+    package mutating func onDeadline(now: NIODeadline) {
+        guard self.beginEvent(at: now) else { return }
+        if now >= self.outgoing.handshakes.deadline { return self.effects.end(.acknowledgementTimeout) }
+        if now >= self.keepAlive.expiry { return self.effects.end(.keepAliveTimeout) }
+        if now >= self.phaseDeadline {
+            if self.phase == .sweeping { return self.effects.end(.acknowledgementTimeout) }
+            self.startIfNeeded()
+        }
+        self.effects.memory.throttle.recover(now: now)
+        self.outgoing.apply(self.effects.memory.throttle)
+        self.requests.onDeadline(&self.outgoing, &self.effects)
+        let isSending: Bool = self.isPaused || self.outgoing.holdsMessages || self.outgoing.handshakes.count > 0
+        self.strays.onDeadline(isSending: isSending, &self.effects)
+        self.finishEvent()
+    }
+
+    /// - Parameter byPeer: false for a timeout or an unreachable network, which no message can have caused.
+    package mutating func onRemoteClosed(byPeer: Bool) {
+        guard self.effects.ending == nil else { return }
+        if byPeer { self.outgoing.handshakes.onSuspiciousClose(&self.effects) }
+        self.effects.end(.remoteClosed)
+    }
+
+    /// Begins a graceful disconnection, which ends the splice within a second.
+    package mutating func stop(now: NIODeadline) {
+        guard !self.isStopping, self.beginEvent(at: now) else { return }
+        self.phase = .draining
+        self.phaseDeadline = now + Self.phaseTimeout
+        self.finishEvent()
+    }
+
+    // MARK: Packets
+
+    private mutating func readLocal(_ bytes: RawSpan) throws(ProtocolError) -> Int {
+        var offset: Int = 0
+        while let frame = try FrameScanner.next(in: bytes, from: offset, maximumPacketSize: .max) {
+            offset = frame.end
+            switch frame.type {
+            case .publish:
+                let view: PublishView = try PublishView(frame: frame, in: bytes, version: .v5, from: .server)
+                if view.packetID != 0 { self.requests.localPacketID = view.packetID }
+                self.startIfNeeded()
+                self.outgoing.onPublish(view, frame, in: bytes, isPaused: self.isPaused, &self.effects)
+            case .pubRel:
+                let packetID: UInt16 = try SpliceAck(frame, in: bytes, version: .v5).packetID
+                if self.phase == .starting { self.requests.localPacketID = packetID }
+                self.startIfNeeded()
+                self.strays.forget(packetID)
+                self.outgoing.handshakes.onRelease(packetID, &self.effects)
+            case .pubAck, .pubRec, .pubComp:
+                self.incoming.onAnswer(try SpliceAck(frame, in: bytes, version: .v5), &self.effects)
+            case .pingResp:
+                self.startIfNeeded()
+            case .disconnect:
+                // This replaces any other ending, because the shell must learn of a takeover.
+                self.effects.ending = .localDisconnected(Self.disconnect(frame, in: bytes).reason)
+                return offset
+            default:
+                let packet: Packet = try PacketDecoder.decode(frame, in: bytes, version: .v5, from: .server)
+                self.effects.notices.append(.localPacket(packet))
+            }
+        }
+        return offset
+    }
+
+    /// Continues after a failed message, since each acknowledgement that follows it prevents a duplicate.
+    private mutating func readRemote(_ bytes: RawSpan) throws(ProtocolError) -> Int {
+        var offset: Int = 0
+        while offset < bytes.byteCount {
+            let frame: Frame?
+            do throws(ProtocolError) {
+                frame = try FrameScanner.next(
+                    in: bytes,
+                    from: offset,
+                    maximumPacketSize: self.incoming.bufferedPacketSize
+                )
+            } catch {
+                guard error.reason == .packetTooLarge else { throw error }
+                guard let prefix = try PublishPrefix.read(bytes, at: offset) else { break }
+                if self.acceptsMessages { self.incoming.onOversize(prefix, in: bytes, &self.effects) }
+                offset += prefix.size
+                continue
+            }
+            guard let frame else { break }
+            offset = frame.end
+            try self.onRemotePacket(frame, in: bytes)
+        }
+        return offset
+    }
+
+    private mutating func onRemotePacket(_ frame: Frame, in bytes: RawSpan) throws(ProtocolError) {
+        switch frame.type {
+        case .publish:
+            let isAtMostOnce: Bool = frame.firstByte & 0b110 == 0
+            if !self.isRemoteWritable && !isAtMostOnce { self.answersWhileFull += 1 }
+            if self.acceptsMessages || isAtMostOnce { try self.incoming.onPublish(frame, in: bytes, &self.effects) }
+        case .pubAck, .pubRec, .pubRel, .pubComp:
+            if !self.isRemoteWritable { self.answersWhileFull += 1 }
+            self.onRemoteAck(try SpliceAck(frame, in: bytes, version: self.effects.version))
+        case .disconnect:
+            guard self.effects.ending == nil else { return }
+            let packet: Disconnect = Self.disconnect(frame, in: bytes)
+            if packet.reason.requestsThrottling { return self.effects.end(.throttled(packet.reason)) }
+            if packet.reason.mayBlameMessage { self.outgoing.handshakes.onSuspiciousClose(&self.effects) }
+            self.effects.end(.remoteDisconnected(packet))
+        default:
+            switch try PacketDecoder.decode(frame, in: bytes, version: self.effects.version, from: .server) {
+            case .subAck(let ack):
+                self.requests.onAnswer(.subAck, ack.packetID, ack.reasons, &self.outgoing, &self.effects)
+            case .unsubAck(let ack):
+                self.requests.onAnswer(.unsubAck, ack.packetID, ack.reasons, &self.outgoing, &self.effects)
+            case .pingResp:
+                self.keepAlive.onPingResponse()
+                if self.outgoing.probe == .sent(ping: self.keepAlive.answeredPings) { self.outgoing.probe = .answered }
+            default:
+                self.effects.end(.remoteProtocolError("unexpected CONNACK or AUTH"))
+            }
+        }
+    }
+
+    private mutating func onRemoteAck(_ ack: SpliceAck) {
+        if ack.kind == .pubRel { return self.incoming.onRelease(ack.packetID, &self.effects) }
+        if self.phase == .sweeping && ack.kind == .pubComp && self.sweep?.onComplete(ack.packetID) == true {
+            self.phaseDeadline = self.effects.now + self.outgoing.handshakes.timeout
+            return
+        }
+        if self.outgoing.handshakes.onAnswer(ack, &self.effects) { return }
+        if ack.kind == .pubAck {
+            self.requests.onAnswer(.pubAck, ack.packetID, [ack.reason], &self.outgoing, &self.effects)
+        } else if ack.kind == .pubRec && !ack.reason.isError {
+            self.strays.onReceipt(ack.packetID, &self.effects)
+        }
+    }
+
+    /// Reads even an invalid DISCONNECT: the connection ends anyway, and the reason determines how to continue.
+    private static func disconnect(_ frame: Frame, in bytes: RawSpan) -> Disconnect {
+        if case .disconnect(let packet)? = try? PacketDecoder.decode(frame, in: bytes, version: .v5, from: .server) {
+            return packet
+        }
+        guard frame.end > frame.bodyStart else { return Disconnect() }
+        return Disconnect(reason: ReasonCode(rawValue: bytes.checkedByte(at: frame.bodyStart)))
+    }
+
+    // MARK: Progress
+
+    private var isSweeping: Bool { self.sweep?.isFinished == false }
+    private var isStopping: Bool { self.phase == .draining || self.phase == .closing }
+    private var acceptsMessages: Bool { !self.isStopping && self.effects.ending == nil }
+    private var isPaused: Bool { !self.acceptsMessages || !self.isRemoteWritable || self.phase == .sweeping }
+
+    private mutating func continueSweeping() {
+        self.sweep?.write(into: &self.effects.remote.buffer)
+        guard !self.isSweeping else { return }
+        self.phase = .starting
+        self.phaseDeadline = self.effects.now + Self.phaseTimeout
+        // The answer ends the starting phase if nothing is queued.
+        ShortPackets.writePingReq(into: &self.effects.local)
+    }
+
+    private mutating func startIfNeeded() {
+        guard self.phase == .starting else { return }
+        self.phase = .running
+        self.phaseDeadline = .distantFuture
+        // Subscribing first ensures that a command sent in response to the state is received.
+        self.requests.subscribeOnce(&self.outgoing, &self.effects)
+        self.requests.publishState("1", &self.outgoing, &self.effects)
+    }
+
+    private mutating func beginEvent(at now: NIODeadline) -> Bool {
+        self.effects.beginEvent(at: now)
+        return self.effects.ending == nil
+    }
+
+    private mutating func finishEvent() {
+        guard self.effects.ending == nil else { return }
+        if self.phase == .sweeping { self.continueSweeping() }
+        do throws(ProtocolError) {
+            try self.outgoing.sendHeld(isPaused: self.isPaused, &self.effects)
+        } catch {
+            return self.effects.end(.localProtocolError(error.message))
+        }
+        if self.outgoing.probe == .needed {
+            self.keepAlive.ping(&self.effects)
+            self.outgoing.probe = .sent(ping: self.keepAlive.sentPings)
+        }
+        self.keepAlive.pingIfDue(&self.effects)
+        if self.isStopping { self.continueStopping() }
+        self.startTimeouts(now: self.effects.now)
+    }
+
+    private mutating func startTimeouts(now: NIODeadline) {
+        guard self.isLocalWritable else {
+            // The remote's answers are not being read.
+            self.outgoing.handshakes.resetTimeout()
+            return self.keepAlive.resetTimeout()
+        }
+        self.outgoing.handshakes.startTimeout(written: self.effects.remote.written, now: now)
+        self.keepAlive.startTimeout(written: self.effects.remote.written, now: now)
+    }
+
+    private mutating func continueStopping() {
+        let isOverdue: Bool = self.effects.now >= self.phaseDeadline
+        if self.phase == .draining {
+            guard isOverdue || (self.outgoing.handshakes.count == 0 && self.incoming.unanswered == 0) else { return }
+            self.requests.publishState("0", &self.outgoing, &self.effects)
+            self.phase = .closing
+        }
+        guard isOverdue || self.outgoing.reservedSlots == 0 else { return }
+        ShortPackets.writeDisconnect(version: self.effects.version, into: &self.effects.remote.buffer)
+        self.effects.end(.stopped)
+    }
+}
