@@ -195,6 +195,7 @@ let package = Package(
             dependencies: [
                 "Dunlin", "DunlinClientCommands", "DunlinConsole", "DunlinControl", "Cluster", "Gossip", "Support",
                 nioCore, nioPosix, argumentParser, logging, serviceLifecycle, unixSignals, "CDunlinYAML",
+                "DunlinBridge",
             ],
             swiftSettings: settings
         ),

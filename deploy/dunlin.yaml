@@ -205,6 +205,35 @@
 # Failure domain, such as a rack or building. Replicas are placed in other zones if possible.
 #zone: hall2
 
+# Bridges -------------------------------------------------------------------------------------------------------------
+
+# A bridge named uplink: the remote broker's URLs, tried in order, and the client ID to use there.
+#uplink-to: [mqtts://hq.example.org]
+#uplink-client-id: gateway-7
+
+# Topics to send and to receive, and the prefix that they have at the remote broker.
+#uplink-out: [plant/#]
+#uplink-in: [commands/#]
+#uplink-prefix: site7/
+
+# Credentials for the remote broker.
+#uplink-user: gateway-7
+#uplink-password-file: /etc/dunlin/uplink-password
+
+# CA certificates for verifying the remote broker (default: those of the system), and a client certificate.
+#uplink-tls-ca: /etc/dunlin/uplink-ca.pem
+#uplink-tls-cert: /etc/dunlin/uplink.pem
+#uplink-tls-key: /etc/dunlin/uplink.key
+
+# Use this form for several bridges or further options. See docs/reference/bridges.md.
+# bridges:
+#   alarms:
+#     to: mqtts://hq.example.org
+#     client-id: gateway-7-alarms
+#     out:
+#       - {topics: alarms/#, as: site7/alarms/#}
+#     queue-size: 64M
+
 # Limits --------------------------------------------------------------------------------------------------------------
 
 # Maximum concurrent connections in total (default: based on the open file limit) and from one IP address.

@@ -35,8 +35,8 @@ struct Node: AsyncParsableCommand {
     private static var administrationCommands: [any ParsableCommand.Type] {
         [
             ConfigCommand.self, MembersCommand.self, StatusCommand.self, ClientsCommand.self, TopCommand.self,
-            TraceCommand.self, CheckCommand.self, DrainCommand.self, ForgetCommand.self, BackupCommand.self,
-            PasswdCommand.self, KeyCommand.self, TokenCommand.self, ConsoleCommand.self,
+            TraceCommand.self, BridgesCommand.self, CheckCommand.self, DrainCommand.self, ForgetCommand.self,
+            BackupCommand.self, PasswdCommand.self, KeyCommand.self, TokenCommand.self, ConsoleCommand.self,
         ]
     }
 

@@ -20,6 +20,7 @@ extension NodeProcess {
     func check() async throws {
         try self.logFile?.check()
         _ = try self.makeConsole()
+        try self.settings.bridges.checkFiles(on: self.configuration.name)
         try await ClusterNode.check(self.configuration)
         guard self.options.control.controlSocket != nil, let place = self.controlPlace() else { return }
         do throws(ControlFailure) {

@@ -17,7 +17,7 @@ import Darwin
 
 /// One running node as a process: its signals, its control socket, and the line that says that it is ready.
 struct NodeProcess {
-    private let settings: Settings
+    let settings: Settings
     let configuration: ClusterNodeConfiguration
     let logger: Logger
     let stopping: StopSignals
@@ -27,7 +27,9 @@ struct NodeProcess {
 
     init(_ settings: Settings, stopping: StopSignals, log: LogStream) {
         self.settings = settings
-        self.configuration = settings.options.configuration
+        var configuration: ClusterNodeConfiguration = settings.options.configuration
+        configuration.bridges = settings.bridges.configurations
+        self.configuration = configuration
         self.stopping = stopping
         self.log = log
         self.logger = self.configuration.logger
@@ -49,6 +51,7 @@ struct NodeProcess {
         let console = try await self.startConsole()
         let node: ClusterNode
         do {
+            try self.settings.bridges.checkFiles(on: self.configuration.name)
             node = try await ClusterNode.open(self.configuration)
         } catch {
             await console?.stop()
@@ -145,7 +148,8 @@ struct NodeProcess {
                             hangups: hangups,
                             logger: self.logger,
                             log: self.log,
-                            file: self.logFile
+                            file: self.logFile,
+                            bridges: BridgeReload(self.settings, showsSettings: console != nil)
                         )
                     ),
                     .init(service: member, failureTerminationBehavior: .gracefullyShutdownGroup),
@@ -162,6 +166,7 @@ struct NodeProcess {
 enum NodeError: Error, CustomStringConvertible {
     case noControlSocket(reason: String)
     case noTokens(reason: String)
+    case noBridgeFile(reason: String)
     case noListeners
     case noConsolePort(reason: String)
     case noLogFile(path: String, reason: String)
@@ -170,7 +175,7 @@ enum NodeError: Error, CustomStringConvertible {
     var description: String {
         switch self {
         case .noControlSocket(let reason): "cannot open the control socket: \(reason)"
-        case .noTokens(let reason): reason
+        case .noTokens(let reason), .noBridgeFile(let reason): reason
         case .noListeners:
             """
             no MQTT listener is enabled, so clients cannot connect; enable one under listeners (a converted file \
@@ -198,6 +203,7 @@ private struct Reload: Service {
     let logger: Logger
     let log: LogStream
     let file: LogFile?
+    let bridges: BridgeReload?
 
     func run() async throws {
         for await _ in self.hangups.cancelOnGracefulShutdown() {
@@ -208,6 +214,7 @@ private struct Reload: Service {
             }
             self.logger.notice("received SIGHUP; reloading certificates, passwords, ACLs and keys")
             await self.node.broker.reload()
+            await self.bridges?.apply(to: self.node, logger: self.logger)
         }
     }
 }

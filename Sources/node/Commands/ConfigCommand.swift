@@ -70,6 +70,7 @@ struct ConfigCommand: AsyncParsableCommand {
         Output.write(settings.table, to: STDOUT_FILENO)
         for warning in settings.overrideWarnings { Output.write("Warning: \(warning)\n", to: STDERR_FILENO) }
         try settings.requireNoProblems()
+        for warning in abridged(settings.bridges.warnings) { Output.write("Warning: \(warning)\n", to: STDERR_FILENO) }
         guard self.check else { return }
         let log = settings.options.output.beginLogging(format: .text)
         defer { log.finish() }

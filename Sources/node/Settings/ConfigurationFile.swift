@@ -16,13 +16,13 @@ struct ConfigurationFile {
     private static let nodesMax = 10_000
     private static let depthMax = 16
     /// A suggestion compares the key with every setting, so only the first errors of a file get one.
-    private static let suggestionsMax: Int = 20
+    static let suggestionsMax: Int = 20
     /// How much text of keys and values is read, as aliases can repeat a long one.
     private static let textBytesMax = 2 * Self.bytesMax
     /// The argument parser's time grows with the square of the number of values.
     private static let listItemsMax: Int = 1000
     /// Later errors and log lines may quote a value, such as a path.
-    private static let valueBytesMax: Int = 16 * 1024
+    static let valueBytesMax: Int = 16 * 1024
     private static let tooMuch = "the file has too many levels or entries"
 
     private let path: String
@@ -94,10 +94,14 @@ struct ConfigurationFile {
                 self.read(setting, keyNode, value)
             } else if key == ListedListener.key, depth == 1 {
                 self.readListeners(keyNode, value)
+            } else if key == BridgeSection.key, depth == 1 {
+                self.readBridges(keyNode, value)
+            } else if key == "bridge", depth == 1 {
+                self.report(keyNode, "unknown setting bridge; did you mean \(BridgeSection.key)?")
             } else if let section = value.mapping {
                 self.read(section, prefix: key + "-", depth: depth + 1)
             } else if self.isSection(key), let text = value.scalar?.string, self.isGlued(text) {
-                self.report(value, "a space is missing after the colon in \(text)")
+                self.report(value, "a space is missing after the colon in \(Self.redacted(text))")
             } else if !Self.isNull(value) || !self.isSection(key) {
                 // No setting is near to so long a key, and it would take seconds to find that out.
                 let problemCount: Int = self.earlierProblems + self.layer.problems.count
@@ -166,6 +170,15 @@ struct ConfigurationFile {
         }
     }
 
+    private mutating func readBridges(_ keyNode: YAMLNode, _ value: YAMLNode) {
+        if let line: Int = self.lines.updateValue(keyNode.mark.line, forKey: BridgeSection.key) {
+            return self.report(keyNode, "\(BridgeSection.key) is already set on line \(line)")
+        }
+        let section: BridgeSection = BridgeSection(value, path: self.path)
+        self.layer.bridges = section.definitions
+        self.layer.problems += section.problems
+    }
+
     private mutating func add(_ setting: SettingCatalogue.Setting, _ values: [String], _ keyNode: YAMLNode) {
         guard !values.contains(where: FileText.isDamaged) else {
             self.report(keyNode, "\(setting.key): \(FileText.advice)")
@@ -202,9 +215,19 @@ struct ConfigurationFile {
         // Each line is compared with every setting, so only those shortly before the error are examined.
         for index in lines.indices.suffix(500).reversed() {
             let word: Substring = lines[index].drop(while: \.isWhitespace).prefix { !$0.isWhitespace }
-            if self.isGlued(word) { return "line \(index + 1): a space is missing after the colon in \(word)" }
+            if self.isGlued(word) {
+                return "line \(index + 1): a space is missing after the colon in \(Self.redacted(String(word)))"
+            }
         }
         return nil
+    }
+
+    /// Hides the secrets of a bridge in `key:value`.
+    private static func redacted(_ text: String) -> String {
+        guard let key: Range<String.Index> = text.firstRange(of: "password:") else {
+            return text.contains("://") ? BridgeYAML.redacted(address: text) : text
+        }
+        return "\(text[..<key.upperBound])\(BridgeYAML.hidden)"
     }
 
     private func isGlued(_ text: some StringProtocol) -> Bool {
@@ -215,7 +238,7 @@ struct ConfigurationFile {
     }
 
     /// Whether a value is missing. An empty text in quotes is a value.
-    private static func isNull(_ node: YAMLNode) -> Bool {
+    static func isNull(_ node: YAMLNode) -> Bool {
         guard let scalar = node.scalar, scalar.isPlain else { return false }
         return ["", "~", "null", "Null", "NULL"].contains(scalar.string)
     }

@@ -40,6 +40,7 @@ enum EnvironmentSettings {
     /// Kubernetes sets variables for each service of the namespace. For one named `dunlin` or `dunlin-mqtt` these look
     /// like settings, and must not prevent a start.
     private static func isServiceLink(_ name: String, _ text: String) -> Bool {
+        if name == Self.variable("uplink-to") { return false }
         if ["tcp://", "udp://", "sctp://"].contains(where: text.hasPrefix) { return true }
         if name.hasSuffix("_SERVICE_HOST") || name.hasSuffix("_SERVICE_PORT") || name.contains("_SERVICE_PORT_") {
             return true

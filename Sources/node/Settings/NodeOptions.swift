@@ -25,6 +25,7 @@ struct NodeOptions: ParsableArguments {
     @OptionGroup(title: "MQTT") var clients: ClientOptions
     @OptionGroup(title: "Storage") var storage: StorageOptions
     @OptionGroup(title: "Replication") var replicas: ReplicaOptions
+    @OptionGroup(title: "Bridge to another broker") var uplink: UplinkOptions
     @OptionGroup(title: "Limits") var limits: LimitOptions
     @OptionGroup(title: "Logging and statistics") var output: OutputOptions
     @OptionGroup(title: "Admin commands") var control: ControlOptions

@@ -85,10 +85,12 @@ struct SettingCatalogue {
     }
 
     /// The key that was probably meant. It may be written like a flag or a variable.
-    func nearest(to text: String) -> String? {
+    func nearest(to text: String) -> String? { Self.nearest(to: text, in: self.settings.map(\.key)) }
+
+    static func nearest(to text: String, in keys: [String]) -> String? {
         let words = text.lowercased().split { $0 == "-" || $0 == "_" }
         let key = words.drop { $0 == "dunlin" }.joined(separator: "-")
-        let best = self.settings.map { (key: $0.key, distance: Self.distance(key, $0.key)) }.min {
+        let best = keys.map { (key: $0, distance: Self.distance(key, $0)) }.min {
             $0.distance < $1.distance
         }
         guard let best, best.distance <= max(2, key.count / 3) else { return nil }

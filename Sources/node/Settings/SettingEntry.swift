@@ -67,7 +67,7 @@ struct SettingEntry: Equatable {
     }
 
     /// The place of the entry, as a user would search for it.
-    fileprivate var place: String {
+    var place: String {
         switch self.source {
         case .file: "\(self.source): \(self.key)"
         case .variable: "\(self.source)"
@@ -91,6 +91,7 @@ struct SettingLayer: Equatable {
     var problems: [String] = []
     /// Nil unless it is a file with such a list.
     var listeners: [ListenerList.Item]?
+    var bridges: [BridgeDefinition] = []
 
     /// Adds the value of an existing setting, or the reason why it is invalid.
     mutating func add(_ setting: SettingCatalogue.Setting, _ values: [String], _ source: SettingEntry.Source) {
@@ -120,7 +121,7 @@ struct SettingLayer: Equatable {
         self.problems += problems.compactMap(\.self)
     }
 
-    private static func truth(_ text: String) -> Bool? {
+    static func truth(_ text: String) -> Bool? {
         switch text.lowercased() {
         case "true", "yes", "on", "1": true
         case "false", "no", "off", "0": false

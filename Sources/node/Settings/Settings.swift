@@ -16,6 +16,7 @@ struct Settings {
     private(set) var overrideWarnings: [String] = []
     /// The source of each value that is not a default, by key.
     private(set) var sources: [String: SettingEntry.Source] = [:]
+    private(set) var bridges: BridgeList = BridgeList()
     private var listenerItems: [SettingsQuestion.Item] = []
 
     /// Collects the settings.
@@ -59,6 +60,8 @@ struct Settings {
         self.listenerItems = list?.rows ?? []
         self.problems += list?.problems ?? []
         self.problems += self.options.conflicts(given: Set(self.sources.keys))
+        self.bridges = BridgeList(file.bridges, uplink: self.options.uplink, sources: self.sources)
+        self.problems += self.bridges.problems
     }
 
     /// Whether a `listeners` list leaves clients nothing to connect to. `mqtt-port: off` declares that to be intended.
@@ -73,7 +76,7 @@ struct Settings {
                 value: setting.text ?? standing[setting.key],
                 from: self.sources[setting.key]?.description
             )
-        } + self.listenerItems
+        } + self.listenerItems + self.bridges.rows
     }
 
     /// The same in columns.

@@ -1,0 +1,97 @@
+import ArgumentParser
+import Dunlin
+import DunlinClientCommands
+
+/// The flags that define one bridge without a settings file.
+struct UplinkOptions: ParsableArguments {
+    static let bridgeName: String = "uplink"
+    static let keyPrefix: String = "uplink-"
+
+    /// A URL that is displayed without its secrets. It is validated with the rest of the bridge.
+    struct Address: ExpressibleByArgument {
+        let text: String
+
+        init(argument: String) { self.text = argument }
+
+        var defaultValueDescription: String { BridgeYAML.redacted(address: self.text) }
+    }
+
+    @Option(
+        help: ArgumentHelp("Remote broker to bridge to, such as mqtts://hq.example.org. Repeatable.", valueName: "url")
+    )
+    var uplinkTo: [Address] = []
+
+    @Option(help: ArgumentHelp("Client ID at the remote broker.", valueName: "id"))
+    var uplinkClientId: String?
+
+    @Option(help: ArgumentHelp("Topics to send to the remote broker. Repeatable.", valueName: "filter"))
+    var uplinkOut: [String] = []
+
+    @Option(help: ArgumentHelp("Topics to receive from the remote broker. Repeatable.", valueName: "filter"))
+    var uplinkIn: [String] = []
+
+    @Option(
+        help: ArgumentHelp("Prefix of all bridged topics at the remote broker, such as site7/.", valueName: "prefix"),
+        transform: Self.checkPrefix
+    )
+    var uplinkPrefix: String?
+
+    @Option(help: ArgumentHelp("User name at the remote broker.", valueName: "name"))
+    var uplinkUser: String?
+
+    @Option(help: ArgumentHelp("File that contains the password for the remote broker.", valueName: "file"))
+    var uplinkPasswordFile: FilePath?
+
+    @Option(
+        help: ArgumentHelp(
+            "CA certificates for verifying the remote broker (PEM). (default: those of the system)",
+            valueName: "file"
+        )
+    )
+    var uplinkTlsCa: FilePath?
+
+    @Option(help: ArgumentHelp("Client certificate chain for the remote broker (PEM).", valueName: "file"))
+    var uplinkTlsCert: FilePath?
+
+    @Option(help: ArgumentHelp("Private key for --uplink-tls-cert (PEM).", valueName: "file"))
+    var uplinkTlsKey: FilePath?
+
+    var configuration: BridgeConfiguration {
+        var bridge: BridgeConfiguration = BridgeConfiguration(
+            name: Self.bridgeName,
+            to: self.uplinkTo.map(\.text),
+            clientID: self.uplinkClientId ?? ""
+        )
+        let prefix: String = self.uplinkPrefix ?? ""
+        for filter in self.uplinkOut {
+            bridge.outgoing.append(BridgeRule(filter, as: prefix.isEmpty ? nil : prefix + filter))
+        }
+        for filter in self.uplinkIn {
+            bridge.incoming.append(BridgeRule(prefix + filter, as: prefix.isEmpty ? nil : filter))
+        }
+        bridge.userName = self.uplinkUser
+        bridge.passwordFile = self.uplinkPasswordFile?.path
+        bridge.authorityFile = self.uplinkTlsCa?.path
+        bridge.certificateFile = self.uplinkTlsCert?.path
+        bridge.privateKeyFile = self.uplinkTlsKey?.path
+        return bridge
+    }
+
+    /// The required settings that are not set, each with an example.
+    var missing: [String] {
+        var missing: [String] = []
+        if self.uplinkTo.isEmpty { missing.append("uplink-to, such as mqtts://hq.example.org") }
+        if self.uplinkClientId == nil { missing.append("uplink-client-id, such as gateway-7") }
+        if self.uplinkOut.isEmpty, self.uplinkIn.isEmpty {
+            missing.append("uplink-out or uplink-in, such as 'plant/#'")
+        }
+        return missing
+    }
+
+    private static func checkPrefix(_ text: String) throws -> String {
+        guard text.hasSuffix("/"), !text.contains("+"), !text.contains("#") else {
+            throw WrongValue(valid: "a topic prefix that ends in / and has no wildcards, such as site7/")
+        }
+        return text
+    }
+}
