@@ -24,6 +24,11 @@ package struct ResolvedAddresses: Resolver, Sendable {
         self.eventLoop = eventLoop
     }
 
+    /// The same addresses, for connections on another event loop.
+    package func moved(to eventLoop: any EventLoop) -> ResolvedAddresses {
+        ResolvedAddresses(addresses: self.addresses, eventLoop: eventLoop)
+    }
+
     /// - Returns: whether the address was removed and others remain.
     package mutating func remove(_ address: SocketAddress) -> Bool {
         guard self.addresses.contains(address) else { return false }

@@ -1,0 +1,94 @@
+package import DunlinBridgeCore
+import DunlinClient
+package import LocalBroker
+package import Logging
+package import NIOCore
+
+/// Runs one bridge on this node, reconnecting until it is stopped or another node takes its session. Used once.
+package final class BridgeRunner: Sendable {
+    private let context: RunnerShell.Context
+    private let box: NIOLoopBoundBox<RunnerShell?>
+
+    /// - Parameter onDisplaced: called on the bridge's event loop when a takeover has ended the runner.
+    package init(
+        plan: BridgePlan,
+        broker: Broker,
+        logger: Logger,
+        counters: BridgeCounters,
+        peers: @escaping @Sendable () async -> PeerActivity,
+        onDisplaced: @escaping @Sendable () -> Void
+    ) {
+        self.context = RunnerShell.Context(
+            plan: plan,
+            broker: broker,
+            eventLoop: broker.bridgeEventLoop(for: plan.configuration.name),
+            reporter: RunnerReporter(plan.configuration, broker: broker, logger: logger),
+            counters: counters,
+            peers: peers,
+            onDisplaced: onDisplaced
+        )
+        self.box = .makeEmptyBox(valueType: RunnerShell.self, eventLoop: self.context.eventLoop)
+    }
+
+    package var status: BridgeRunnerStatus { self.context.reporter.status }
+
+    /// Returns when the local subscriptions are stored, or after ten seconds, in which case the runner keeps trying.
+    package func start() async {
+        // This fails only if the loop has shut down.
+        try? await self.context.eventLoop.flatSubmit { self.shell().start() }.get()
+        await self.context.reporter.waitUntilPublished()
+    }
+
+    /// Disconnects gracefully and sets the state topics to `0`. An unresponsive remote delays this by up to three seconds.
+    package func stop() async {
+        // This fails only if the loop has shut down.
+        try? await self.context.eventLoop.flatSubmit { self.shell().stop() }.get()
+        await self.context.reporter.waitUntilPublished()
+    }
+
+    /// Ends the current pause if it follows a network failure.
+    package func retryNow() {
+        self.context.eventLoop.execute { self.shell().retryNow() }
+    }
+
+    /// Whether this node reaches any of the bridge's addresses. Sends no MQTT, so a running bridge is not disturbed.
+    package static func probe(_ plan: BridgePlan, on eventLoop: any EventLoop) async -> Bool {
+        for server in plan.servers where !Task.isCancelled {
+            if await Self.probe(server, plan.configuration, on: eventLoop) { return true }
+        }
+        return false
+    }
+
+    /// Loads the password, certificates and key as a connection attempt would. Blocks while it reads them.
+    package static func checkFiles(_ configuration: BridgeConfiguration) throws(BridgeConfigurationError) {
+        _ = try BridgeCredentials(configuration, for: try BridgePlan(configuration).servers)
+    }
+
+    private static func probe(
+        _ server: ServerAddress,
+        _ configuration: BridgeConfiguration,
+        on eventLoop: any EventLoop
+    ) async -> Bool {
+        let result: EventLoopPromise<Bool> = eventLoop.makePromise()
+        eventLoop.execute {
+            let handshake: RemoteHandshake = RemoteHandshake(to: server, connect: nil, on: eventLoop)
+            handshake.start(configuration) { outcome in
+                if case .reachable = outcome { result.succeed(true) } else { result.succeed(false) }
+            }
+            result.futureResult.assumeIsolated().whenComplete { _ in handshake.cancel() }
+        }
+        return await withTaskCancellationHandler {
+            // The promise never fails.
+            (try? await result.futureResult.get()) ?? false
+        } onCancel: {
+            result.succeed(false)
+        }
+    }
+
+    /// Must be called on the event loop.
+    private func shell() -> RunnerShell {
+        let shell: RunnerShell = self.box.value ?? RunnerShell(self.context)
+        self.box.value = shell
+        return shell
+    }
+}

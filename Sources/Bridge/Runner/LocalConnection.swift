@@ -1,0 +1,111 @@
+import DunlinBridgeCore
+import LocalBroker
+import NIOCore
+import Protocol
+
+/// A connection to a bridge's local session, parked until a splice takes its endpoint. Owned by the bridge's event loop.
+final class LocalConnection {
+    enum Event {
+        /// The subscriptions are stored.
+        case ready
+        /// A subscription was refused. The connection remains usable.
+        case problem(String)
+        /// With the reason from CONNACK or DISCONNECT, if there was one.
+        case closed(ReasonCode?)
+    }
+
+    let endpoint: BridgeEndpoint
+    let link: BridgeLink
+    /// Both are nil until CONNACK.
+    private(set) var answer: ConnAck?
+    private(set) var session: LocalSession?
+    private(set) var isReady: Bool = false
+
+    private let plan: BridgePlan
+    private var onEvent: ((Event) -> Void)?
+
+    /// No event is delivered before this returns.
+    init(_ plan: BridgePlan, broker: Broker, onEvent: @escaping (Event) -> Void) throws {
+        let name: String = plan.configuration.name
+        self.plan = plan
+        self.onEvent = onEvent
+        self.endpoint = BridgeEndpoint()
+        self.link = try broker.connectBridge(name: name, window: 0, handler: self.endpoint)
+        var connect: Connect = Connect(version: .v5, cleanStart: false, clientIdentifier: "$bridge/\(name)")
+        connect.properties.sessionExpiryInterval = .max
+        try self.endpoint.send(.connect(connect), version: .v5)
+        self.endpoint.onEvent = { event in
+            if event == .read { self.readPackets() }
+            if event == .closed { self.end(nil) }
+        }
+    }
+
+    /// Changes the session's state and sends the resulting packets.
+    func update(_ body: (inout LocalSession) -> Void) {
+        guard var session: LocalSession = self.session else { return }
+        body(&session)
+        let packets: [Packet] = session.takeOutput()
+        self.session = session
+        do throws(ProtocolError) {
+            for packet in packets { try self.endpoint.send(packet, version: .v5) }
+        } catch {
+            self.emit(.problem("cannot subscribe on this node: \(error.message); check the rules"))
+        }
+    }
+
+    func onPacket(_ packet: Packet) {
+        switch packet {
+        case .connAck(let answer):
+            guard !answer.reason.isError else { return self.end(answer.reason) }
+            self.answer = answer
+            self.session = LocalSession(self.plan, subscriptions: self.link.subscriptions)
+        case .disconnect(let disconnect):
+            return self.end(disconnect.reason)
+        default:
+            break
+        }
+        var problem: String?
+        self.update { problem = $0.onPacket(packet) }
+        if let problem { self.emit(.problem(problem)) }
+        guard !self.isReady, self.session?.isSettled == true else { return }
+        self.isReady = true
+        self.emit(.ready)
+    }
+
+    /// Disconnects without further events. The broker still reads what was written before.
+    func close() {
+        self.onEvent = nil
+        self.endpoint.onEvent = nil
+        // The last acknowledgements must not draw more messages from the queue.
+        self.link.setWindow(0)
+        if self.answer != nil {
+            var bytes: ByteBuffer = ByteBuffer()
+            ShortPackets.writeDisconnect(version: .v5, into: &bytes)
+            self.endpoint.write(bytes)
+            self.endpoint.flush()
+        }
+        self.endpoint.close()
+    }
+
+    private func readPackets() {
+        do throws(ProtocolError) {
+            while self.onEvent != nil, let packet = try self.endpoint.takePacket(version: .v5) { self.onPacket(packet) }
+        } catch {
+            self.end(error.reason)
+        }
+    }
+
+    private func emit(_ event: Event) {
+        let receiver: ((Event) -> Void)? = self.onEvent
+        receiver?(event)
+    }
+
+    private func end(_ reason: ReasonCode?) {
+        self.endpoint.close()
+        self.emit(.closed(reason))
+        self.onEvent = nil
+    }
+}
+
+@available(*, unavailable)
+extension LocalConnection: Sendable {}

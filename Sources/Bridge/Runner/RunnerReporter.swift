@@ -1,0 +1,102 @@
+import DunlinBridgeCore
+import LocalBroker
+import Logging
+import NIOCore
+import Synchronization
+
+/// Makes a runner's state visible in its status, the log and the local state topics.
+final class RunnerReporter: Sendable {
+    private struct State {
+        var status: BridgeRunnerStatus = BridgeRunnerStatus()
+        /// Shown while the remote connection has no error of its own.
+        var localProblem: String?
+        /// When each recent warning may be logged again.
+        var muted: [String: NIODeadline] = [:]
+        var published: Bool?
+        /// Each publication waits for the one before it.
+        var publication: Task<Void, Never>?
+    }
+
+    private static let repeatInterval: TimeAmount = .minutes(10)
+    private static let mutedMax: Int = 64
+
+    let logger: Logger
+    private let configuration: BridgeConfiguration
+    private let broker: Broker
+    private let state: Mutex<State> = Mutex(State())
+
+    init(_ configuration: BridgeConfiguration, broker: Broker, logger: Logger) {
+        var logger: Logger = logger
+        logger[metadataKey: "bridge"] = "\(configuration.name)"
+        self.logger = logger
+        self.configuration = configuration
+        self.broker = broker
+    }
+
+    var status: BridgeRunnerStatus {
+        self.state.withLock { state in
+            var status: BridgeRunnerStatus = state.status
+            status.error = status.error ?? state.localProblem
+            return status
+        }
+    }
+
+    func update(_ body: (inout BridgeRunnerStatus) -> Void) {
+        self.state.withLock { body(&$0.status) }
+    }
+
+    func setLocalProblem(_ problem: String?) {
+        self.state.withLock { $0.localProblem = problem }
+    }
+
+    func onConnected(_ attempt: RemoteAttempt) {
+        self.update { $0.isConnected = true }
+        self.logger.info("bridge connected", metadata: ["address": "\(attempt.displayAddress)"])
+        self.publishState(isConnected: true)
+    }
+
+    func onFailed(_ error: String, at address: String) {
+        self.update { ($0.error, $0.address) = (error, address) }
+        self.warn("bridge cannot connect; retrying", reason: "\(address): \(error)")
+    }
+
+    func onDisconnected(_ error: String) {
+        self.update { ($0.error, $0.isConnected) = (error, false) }
+        self.logger.warning("bridge disconnected; reconnecting", metadata: ["reason": "\(error)"])
+        self.publishState(isConnected: false)
+    }
+
+    /// Logs a lasting problem once every ten minutes, and its repetitions at debug level.
+    func warn(_ message: String, reason: String) {
+        let now: NIODeadline = .now()
+        let isNew: Bool = self.state.withLock { state in
+            state.muted = state.muted.filter { $0.value > now }
+            guard state.muted[reason] == nil, state.muted.count < Self.mutedMax else { return false }
+            state.muted[reason] = now + Self.repeatInterval
+            return true
+        }
+        self.logger.log(level: isNew ? .warning : .debug, "\(message)", metadata: ["reason": "\(reason)"])
+    }
+
+    /// Publishes the local state topics if their value has changed.
+    func publishState(isConnected: Bool) {
+        self.state.withLock { state in
+            guard state.published != isConnected else { return }
+            state.published = isConnected
+            let previous: Task<Void, Never>? = state.publication
+            state.publication = Task {
+                await previous?.value
+                await self.broker.publishBridgeState(
+                    clientID: self.configuration.clientID,
+                    localTopic: self.configuration.localStateTopic,
+                    isConnected: isConnected
+                )
+            }
+        }
+    }
+
+    func waitUntilPublished() async {
+        let last: Task<Void, Never>? = self.state.withLock { $0.publication }
+        await last?.value
+    }
+}

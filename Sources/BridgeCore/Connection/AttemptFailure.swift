@@ -1,0 +1,92 @@
+package import DunlinClient
+package import Protocol
+import Support
+
+/// Why an attempt did not lead to an accepted connection.
+package enum AttemptFailure: Equatable, Sendable {
+    /// A password, certificate or key could not be loaded.
+    case file(BridgeConfigurationError)
+    case transport(String, TransportAttempt.Layer)
+    /// The remote closed the connection after CONNECT, without an answer.
+    case closed
+    case timedOut
+    case refused(ConnAck)
+    /// The answer to CONNECT was not a valid CONNACK.
+    case invalidAnswer
+
+    /// Whether the remote may have accepted CONNECT, and created a session, without the bridge learning of it.
+    package var mayHaveConnected: Bool {
+        switch self {
+        case .closed, .timedOut: true
+        case .file, .transport, .refused, .invalidAnswer: false
+        }
+    }
+
+    /// Whether the remote was reached, so that another node would fare no better.
+    func hasReached(_ server: ServerAddress) -> Bool {
+        switch self {
+        case .file, .transport: false
+        // A proxy can accept a TCP connection on its own, but not complete the TLS handshake.
+        case .closed, .timedOut: server.isEncrypted
+        case .refused, .invalidAnswer: true
+        }
+    }
+
+    /// The problem in plain words, with the settings to check.
+    package func text(for server: ServerAddress, _ configuration: BridgeConfiguration) -> String {
+        switch self {
+        case .file(let error):
+            return "\(error.key): \(error.problem)"
+        case .transport(let text, .socket):
+            return
+                "\(text); check the address in 'to'\(configuration.bindAddress == nil ? "" : ", bind") and the network"
+        case .transport(let text, .tls):
+            return "\(text); \(Self.tlsAdvice(text))"
+        case .transport(let text, .webSocket):
+            return text
+        case .closed:
+            let advice: String =
+                server.isEncrypted
+                ? "tls-cert, client-id and the remote's access policy"
+                : "the network, and whether the port requires TLS"
+            return "the remote broker closed the connection without answering CONNECT; check \(advice)"
+        case .timedOut:
+            return "timed out waiting for CONNACK; check the port in 'to' and the network"
+        case .invalidAnswer:
+            return "the server did not answer with a valid MQTT CONNACK; check the scheme and port in 'to'"
+        case .refused(let answer):
+            let (problem, advice) = Self.explain(answer.reason, hasWill: configuration.stateTopic != nil)
+            let detail: String = answer.properties.reasonString.map { ": \($0.logged)" } ?? ""
+            return "the remote broker refused the connection: \(problem) (\(answer.reason)\(detail)); check \(advice)"
+        }
+    }
+
+    /// BoringSSL's reasons are available only as text.
+    private static func tlsAdvice(_ text: String) -> String {
+        if text.contains("is not valid for") { return "check the host name in 'to', or set tls-name" }
+        if text.contains("verify failed") {
+            return "the remote's certificate is untrusted or expired; check tls-ca and this machine's clock"
+        }
+        if text.contains("application protocol") { return "check alpn" }
+        if text.contains("alert") {
+            return "the remote may require another client certificate; check tls-cert and tls-key"
+        }
+        return "check the network, and that the port in 'to' uses TLS"
+    }
+
+    private static func explain(_ reason: ReasonCode, hasWill: Bool) -> (problem: String, advice: String) {
+        switch reason {
+        case .unsupportedProtocolVersion: ("unsupported MQTT version", "version")
+        case .clientIdentifierNotValid: ("invalid client ID", "client-id")
+        case .badUserNameOrPassword: ("wrong user name or password", "user and password")
+        case .notAuthorized, .badAuthenticationMethod:
+            ("not authorized", "user, password and tls-cert\(hasWill ? ", and the permission for state-topic" : "")")
+        case .banned: ("this client is banned", "the remote's bans")
+        case .serverUnavailable, .serverBusy: ("it is busy or unavailable", "the remote's log")
+        case .quotaExceeded, .connectionRateExceeded: ("a quota is exceeded", "the remote's limits")
+        case .topicNameInvalid, .retainNotSupported, .qosNotSupported: ("it does not accept the will", "state-topic")
+        case .useAnotherServer, .serverMoved: ("it redirects to another server", "the address in 'to'")
+        default: ("it reported an error", "version and the remote's log")
+        }
+    }
+}

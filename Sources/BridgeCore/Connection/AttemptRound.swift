@@ -1,0 +1,67 @@
+import DunlinClient
+import Protocol
+
+/// One pass through a bridge's addresses, with their fallbacks and redirections. It has no pauses, so it is finite.
+struct AttemptRound: Sendable {
+    private static let referencesMax: Int = 5
+    private static let serversPerReferenceMax: Int = 16
+
+    private(set) var attempt: RemoteAttempt
+    /// The parameters with which each server is tried first.
+    private let initial: RemoteAttempt
+    private let dialects: [RemoteAttempt.Dialect]
+    private let hasWill: Bool
+    private var remaining: [ServerAddress]
+    private var references: Set<String> = []
+
+    /// - Parameter servers: must not be empty.
+    init(_ servers: [ServerAddress], _ configuration: BridgeConfiguration) {
+        self.dialects = RemoteAttempt.Dialect.all(for: configuration)
+        self.hasWill = configuration.stateTopic != nil
+        self.initial = RemoteAttempt(server: servers[0], dialect: self.dialects[0], retainsState: true)
+        self.attempt = self.initial
+        self.remaining = Array(servers.dropFirst())
+    }
+
+    /// Adapts the attempt to what the server has asked for. Returns false if nothing is left to adapt.
+    mutating func fallBack(after failure: AttemptFailure) -> Bool {
+        guard case .refused(let answer) = failure else { return failure == .closed && self.useNextDialect() }
+        switch answer.reason {
+        case .unsupportedProtocolVersion:
+            return self.useNextDialect()
+        case .retainNotSupported where self.hasWill && self.attempt.retainsState:
+            self.attempt.retainsState = false
+            return true
+        case .qosNotSupported where self.hasWill && self.attempt.stateQoS != .atMostOnce:
+            self.attempt.stateQoS = .atMostOnce
+            return true
+        default:
+            guard let reference: String = answer.properties.serverReference else { return false }
+            let others: [ServerAddress] = Self.servers(in: reference, answer.reason, from: self.attempt.server)
+            guard !others.isEmpty, self.references.count < Self.referencesMax else { return false }
+            guard self.references.insert(reference).inserted else { return false }
+            self.remaining.insert(contentsOf: others, at: 0)
+            return self.useNextServer()
+        }
+    }
+
+    /// Returns false at the end of the round.
+    mutating func useNextServer() -> Bool {
+        guard !self.remaining.isEmpty else { return false }
+        self.attempt = self.initial
+        self.attempt.server = self.remaining.removeFirst()
+        return true
+    }
+
+    /// The targets of a redirection. They keep the transport and the certificate name of the original server.
+    static func servers(in reference: String, _ reason: ReasonCode, from server: ServerAddress) -> [ServerAddress] {
+        guard reason == .useAnotherServer || reason == .serverMoved else { return [] }
+        return Array(server.others(in: reference).prefix(Self.serversPerReferenceMax))
+    }
+
+    private mutating func useNextDialect() -> Bool {
+        guard let index: Int = self.dialects.dropLast().firstIndex(of: self.attempt.dialect) else { return false }
+        self.attempt.dialect = self.dialects[index + 1]
+        return true
+    }
+}

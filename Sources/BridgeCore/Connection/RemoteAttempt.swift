@@ -1,0 +1,57 @@
+package import DunlinClient
+package import Protocol
+
+/// The parameters of one attempt to connect to the remote broker.
+package struct RemoteAttempt: Equatable, Sendable {
+    /// A protocol version, with or without MQTT 3's bridge bit.
+    package struct Dialect: Equatable, Sendable {
+        package var version: ProtocolVersion
+        package var isBridge: Bool = false
+
+        /// The dialects in the order in which they are tried. Never empty.
+        static func all(for configuration: BridgeConfiguration) -> [Dialect] {
+            let old: ProtocolVersion = configuration.version == .v31 ? .v31 : .v311
+            var fallbacks: [Dialect] = [Dialect(version: old)]
+            if configuration.triesBridgeProtocol { fallbacks.insert(Dialect(version: old, isBridge: true), at: 0) }
+            // MQTT 3 cannot send a password without a user name.
+            let hasPassword: Bool = configuration.password != nil || configuration.passwordFile != nil
+            switch configuration.version {
+            case .v311, .v31: return fallbacks
+            case .automatic where configuration.userName != nil || !hasPassword:
+                return [Dialect(version: .v5)] + fallbacks
+            case .automatic, .v5: return [Dialect(version: .v5)]
+            }
+        }
+    }
+
+    package var server: ServerAddress
+    package var dialect: Dialect
+    /// These apply to the will and to the other messages on the state topic.
+    package var retainsState: Bool
+    package var stateQoS: QoS = .atLeastOnce
+
+    /// The address without the query of a WebSocket URL, which may contain a token.
+    package var displayAddress: String { String(self.server.description.prefix { $0 != "?" }) }
+
+    /// Whether the remote sends the bridge's own messages back to it.
+    package var echoes: Bool { self.dialect.version != .v5 && !self.dialect.isBridge }
+
+    /// The CONNECT packet, without the password, which may have to be read from a file.
+    package func connect(_ configuration: BridgeConfiguration, forcesCleanStart: Bool) -> Connect {
+        var connect: Connect = Connect(
+            version: self.dialect.version,
+            cleanStart: forcesCleanStart || configuration.sessionExpirySeconds == 0,
+            keepAlive: UInt16(clamping: configuration.keepAliveSeconds),
+            clientIdentifier: configuration.clientID,
+            userName: configuration.userName
+        )
+        connect.isBridge = self.dialect.isBridge
+        if let topic: String = configuration.stateTopic {
+            connect.will = Will(topic: topic, payload: Array("0".utf8), qos: self.stateQoS, retain: self.retainsState)
+        }
+        if connect.version == .v5, configuration.sessionExpirySeconds > 0 {
+            connect.properties.sessionExpiryInterval = UInt32(clamping: configuration.sessionExpirySeconds)
+        }
+        return connect
+    }
+}

@@ -1,0 +1,50 @@
+package import DunlinClient
+package import Protocol
+
+/// What a runner knows about the remote session, and what it still owes it, across connections.
+package struct RemoteSession: Sendable {
+    package enum Action: Equatable, Sendable {
+        /// The remote has kept the session, or cannot say.
+        case resume
+        /// The remote will reuse QoS 2 identifiers, so the local receipts must be cleared before subscribing.
+        case clearReceipts
+        /// MQTT 3 can discard a session only by starting one that is not persistent, so a second connection follows.
+        case reconnect
+    }
+
+    package private(set) var needsSubscriptions: Bool = true
+    /// The old session was discarded, and the next connection must not discard the new one.
+    package private(set) var isDiscarded: Bool = false
+    private let isPersistent: Bool
+    private var isLost: Bool = false
+    private var server: ServerAddress?
+
+    package init(_ configuration: BridgeConfiguration) {
+        self.isPersistent = configuration.sessionExpirySeconds > 0
+    }
+
+    /// If a CONNACK without Session Present was lost, the next one reports a session that has no subscriptions.
+    package mutating func onUnanswered() {
+        self.needsSubscriptions = true
+    }
+
+    package mutating func onAccepted(_ connect: Connect, _ answer: ConnAck, by server: ServerAddress) -> Action {
+        if !answer.sessionPresent { self.isLost = true }
+        if !answer.sessionPresent || server != self.server { self.needsSubscriptions = true }
+        self.server = server
+        if connect.cleanStart, self.isPersistent, connect.version != .v5 {
+            self.isDiscarded = true
+            return .reconnect
+        }
+        if exchange(&self.isDiscarded, with: false) || connect.cleanStart { return .clearReceipts }
+        // MQTT 3.1 has no Session Present flag, and clearing receipts needlessly would duplicate messages.
+        return answer.sessionPresent || connect.version == .v31 ? .resume : .clearReceipts
+    }
+
+    package mutating func onSubscribed() {
+        self.needsSubscriptions = false
+    }
+
+    /// Whether the session may have been lost since the last call, and with it the retained messages.
+    package mutating func takeLoss() -> Bool { exchange(&self.isLost, with: false) }
+}

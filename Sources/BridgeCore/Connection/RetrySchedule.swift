@@ -1,0 +1,154 @@
+import DunlinClient
+package import NIOCore
+package import Protocol
+
+/// Decides how and when a bridge next tries to connect to the remote broker.
+package struct RetrySchedule: Sendable {
+    package enum Step: Equatable, Sendable {
+        /// Try again at once. The failure was part of a negotiation and is not reported.
+        case fallBack
+        case nextAddress
+        case pause(TimeAmount)
+        /// Another client uses the same identifier, and is left alone for this long.
+        case yield(TimeAmount)
+    }
+
+    /// How an accepted connection went.
+    package struct Outcome: Sendable {
+        package var duration: TimeAmount
+        /// The remote's DISCONNECT, if it sent one.
+        package var disconnect: Disconnect?
+        /// The remote closed without DISCONNECT, which is how MQTT 3 ends a connection that was taken over.
+        package var isClosedByRemote: Bool = false
+        /// A message was forwarded or rejected.
+        package var hasProgress: Bool = false
+        /// A message may have caused the end. Identifying it takes several connections.
+        package var suspectsMessage: Bool = false
+
+        package init(duration: TimeAmount) {
+            self.duration = duration
+        }
+    }
+
+    private static let firstPause: TimeAmount = .seconds(1)
+    private static let stableDuration: TimeAmount = .seconds(10)
+    private static let shortConnectionsMax: Int = 3
+    /// Enough to identify a message on which the remote closes the connection.
+    private static let suspectConnectionsMax: Int = 10
+
+    /// The start of the first of the latest rounds in which no address was reached.
+    package private(set) var networkFailingSince: NIODeadline?
+
+    private let configuration: BridgeConfiguration
+    private let servers: [ServerAddress]
+    private let longestPause: TimeAmount
+    private var round: AttemptRound
+    private var roundStart: NIODeadline?
+    private var hasRoundReachedRemote: Bool = false
+    private var pause: TimeAmount = RetrySchedule.firstPause
+    private var lastAccepted: RemoteAttempt?
+    private var hasRoundRepeated: Bool = false
+    /// These three count short connections since the last stable one.
+    private var closedConnections: Int = 0
+    private var idleConnections: Int = 0
+    private var takeovers: Int = 0
+
+    package init(_ plan: BridgePlan) {
+        self.configuration = plan.configuration
+        self.servers = plan.servers
+        self.longestPause = .seconds(Int64(plan.configuration.maximumRetrySeconds))
+        self.round = AttemptRound(plan.servers, plan.configuration)
+    }
+
+    /// The current attempt, or the next one during a pause.
+    package var attempt: RemoteAttempt { self.round.attempt }
+
+    /// The remote keeps closing new connections, as it would if two clients shared an identifier.
+    package var isFlapping: Bool { self.closedConnections >= Self.shortConnectionsMax }
+
+    package mutating func onFailed(
+        _ failure: AttemptFailure,
+        startedAt start: NIODeadline,
+        using generator: inout some RandomNumberGenerator
+    ) -> Step {
+        self.roundStart = self.roundStart ?? start
+        if failure.hasReached(self.attempt.server) {
+            self.hasRoundReachedRemote = true
+            self.networkFailingSince = nil
+        }
+        // One lost connection must not downgrade the protocol with a server that is known to support it.
+        if failure == .closed, self.attempt == self.lastAccepted, !self.hasRoundRepeated {
+            self.hasRoundRepeated = true
+            return .fallBack
+        }
+        if self.round.fallBack(after: failure) { return .fallBack }
+        if self.round.useNextServer() { return .nextAddress }
+        if !self.hasRoundReachedRemote { self.networkFailingSince = self.networkFailingSince ?? self.roundStart }
+        self.beginRound(self.servers)
+        return .pause(self.takePause(using: &generator))
+    }
+
+    package mutating func onAccepted() {
+        self.networkFailingSince = nil
+        self.lastAccepted = self.attempt
+    }
+
+    package mutating func onEnded(
+        _ outcome: Outcome,
+        peers: PeerActivity,
+        using generator: inout some RandomNumberGenerator
+    ) -> Step {
+        let isStable: Bool = outcome.duration >= Self.stableDuration
+        if isStable { self.onConflictEnded() }
+        if !isStable, outcome.isClosedByRemote { self.closedConnections += 1 }
+        self.idleConnections = isStable || outcome.hasProgress ? 0 : self.idleConnections + 1
+        let isSearching: Bool = outcome.suspectsMessage && self.idleConnections < Self.suspectConnectionsMax
+        if self.idleConnections <= 1 || isSearching { self.pause = Self.firstPause }
+
+        var servers: [ServerAddress] = self.servers
+        // An address that accepts connections without serving them must not hide the others.
+        if self.idleConnections >= Self.shortConnectionsMax, !isSearching,
+            let index: Int = servers.firstIndex(of: self.attempt.server)
+        {
+            servers = Array(servers[(index + 1)...]) + Array(servers[...index])
+        }
+        if let disconnect = outcome.disconnect, let reference: String = disconnect.properties.serverReference {
+            servers = AttemptRound.servers(in: reference, disconnect.reason, from: self.attempt.server) + servers
+        }
+        self.beginRound(servers)
+
+        if outcome.disconnect?.reason == .sessionTakenOver { self.takeovers += 1 }
+        guard self.isConflict(outcome, peers) else { return .pause(self.takePause(using: &generator)) }
+        let shortest: Int64 = self.longestPause.nanoseconds
+        return .yield(.nanoseconds(Int64.random(in: shortest...(5 * shortest), using: &generator)))
+    }
+
+    /// Forgets the signs of a second client, for example because a partition has healed.
+    package mutating func onConflictEnded() {
+        self.closedConnections = 0
+        self.takeovers = 0
+    }
+
+    private func isConflict(_ outcome: Outcome, _ peers: PeerActivity) -> Bool {
+        if outcome.disconnect?.reason == .sessionTakenOver {
+            // In an intact cluster, the last CONNECT of a node that has since lost the bridge can arrive late.
+            return self.takeovers > 1 || !peers.hasPeers || peers.isPeerUnreachable
+        }
+        // Without a partition, short connections far more often mean a poor link.
+        guard outcome.isClosedByRemote, peers.isPeerUnreachable else { return false }
+        return outcome.suspectsMessage ? self.closedConnections >= Self.suspectConnectionsMax : self.isFlapping
+    }
+
+    private mutating func beginRound(_ servers: [ServerAddress]) {
+        self.round = AttemptRound(servers, self.configuration)
+        self.roundStart = nil
+        self.hasRoundReachedRemote = false
+        self.hasRoundRepeated = false
+    }
+
+    private mutating func takePause(using generator: inout some RandomNumberGenerator) -> TimeAmount {
+        let longest: Int64 = self.pause.nanoseconds
+        self.pause = min(self.pause + self.pause, self.longestPause)
+        return .nanoseconds(Int64.random(in: (longest / 2)...longest, using: &generator))
+    }
+}
