@@ -126,9 +126,9 @@ def test_a_listener_that_would_be_more_open_stays_closed(translate, lines):
     assert "This listener is disabled" in yaml and "#  port: 1884" in yaml
 
 
-def test_secrets_of_bridges_and_plugins_are_not_copied(translate):
-    yaml, _ = translate("connection cloud\nremote_password hunter2\nauth_opt_pass hunter2\npasword hunter2")
-    assert "line 1, connection: outgoing bridges are not supported" in yaml and "line 4, pasword:" in yaml
+def test_secrets_of_disabled_bridges_and_plugins_are_not_copied(translate):
+    yaml, _ = translate("connection cloud\nremote_password hunter2\nauth_opt_pass hunter2\npasword hunter2\nusername u")
+    assert "line 1, connection: the bridge is disabled" in yaml and "line 4, pasword:" in yaml
     assert "hunter2" not in yaml
 
 

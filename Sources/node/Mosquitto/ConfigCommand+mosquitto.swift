@@ -23,7 +23,7 @@ extension ConfigCommand {
         )
         let translation: MosquittoTranslation
         do {
-            translation = try MosquittoTranslation(path, files)
+            translation = try MosquittoTranslation(path, files, hostName: ClusterNode.defaultName(bind: nil))
         } catch let failure as MosquittoFiles.Failure {
             try NodeCommandOptions.fail(MosquittoNotes.shortened(failure.description))
         }
@@ -42,13 +42,9 @@ extension ConfigCommand {
         } else {
             Output.write(translation.yaml, to: STDOUT_FILENO)
         }
-        if translation.closedCount > 0 {
-            said.append(
-                """
-                Warning: disabled listeners: \(translation.closedCount). See the comments in the generated \
-                configuration.
-                """
-            )
+        for (kind, count) in [("listeners", translation.closedCount), ("bridges", translation.disabledBridgeCount)]
+        where count > 0 {
+            said.append("Warning: disabled \(kind): \(count). See the comments in the generated configuration.")
         }
         Output.write(said.map { $0 + "\n" }.joined(), to: STDERR_FILENO)
     }

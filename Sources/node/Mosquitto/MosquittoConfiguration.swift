@@ -1,6 +1,6 @@
 /// The lines of a configuration of mosquitto, by what they are about.
 struct MosquittoConfiguration {
-    /// The lines of the broker or of one listener.
+    /// The lines of the broker, of one listener or of one bridge.
     struct Section {
         var lines: [MosquittoLine] = []
 
@@ -15,6 +15,8 @@ struct MosquittoConfiguration {
     private(set) var broker = Section()
     /// Each begins with the broker's lines, as some of them are for all listeners.
     private(set) var listeners: [Section] = []
+    /// Each begins with its `connection` line.
+    private(set) var bridges: [Section] = []
     /// No line opens a listener, so mosquitto serves its own host only.
     let isLocalOnly: Bool
     /// Lines that have no counterpart, with the reason.
@@ -24,17 +26,30 @@ struct MosquittoConfiguration {
         // The first is the default listener. Each file begins with it.
         var listeners = [Section()]
         var current: [String: Int] = [:]
+        var currentBridge: [String: Int] = [:]
         for var line in MosquittoFilePlugins.rewrite(lines) {
             let option = MosquittoOption(MosquittoOption.renamed[line.option] ?? line.option)
             let (ownScope, note) = Self.judge(line, option)
             if let note { self.notes.append((line, note)) }
+            // Even a `connection` without a name ends the previous bridge, which must not get its topics.
+            if line.option == "connection" { currentBridge[line.path] = nil }
             guard let scope: MosquittoOption.Scope = line.pluginScope ?? ownScope else { continue }
             line.option = MosquittoOption.renamed[line.option] ?? line.option
             if line.option == "listener" {
                 current[line.path] = listeners.count
                 listeners.append(Section())
             }
-            if scope == .broker || scope == .security && !self.broker.isOn("per_listener_settings") {
+            if line.option == "connection" {
+                currentBridge[line.path] = self.bridges.count
+                self.bridges.append(Section())
+            }
+            if scope == .bridge {
+                if let index: Int = currentBridge[line.path] {
+                    self.bridges[index].lines.append(line)
+                } else {
+                    self.notes.append((line, "ignored: it does not follow a connection line"))
+                }
+            } else if scope == .broker || scope == .security && !self.broker.isOn("per_listener_settings") {
                 self.broker.lines.append(line)
             } else {
                 let isOfDefault = line.option == "port" || line.option == "bind_address"

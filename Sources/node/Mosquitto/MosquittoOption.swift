@@ -7,6 +7,8 @@ enum MosquittoOption {
         case listener
         /// The listener with `per_listener_settings`, else all of them.
         case security
+        /// The `connection` above it in the same file.
+        case bridge
     }
 
     enum Form {
@@ -20,7 +22,7 @@ enum MosquittoOption {
     case droppedIfOn(String)
     /// The same for one that keeps clients out. Without it a listener would be open to more of them, so it stays closed.
     case guarding(Scope, String)
-    /// It belongs to the bridge or plugin above it.
+    /// It belongs to the plugin above it.
     case detail(of: String)
 
     /// Nil for an unknown name.
@@ -28,7 +30,7 @@ enum MosquittoOption {
         if let known = Self.byName[name] {
             self = known
         } else if name.hasPrefix("bridge_") {
-            self = .detail(of: "bridge")
+            self = .dropped("ignored: this bridge option is not supported")
         } else if name.hasPrefix("auth_opt_") || name.hasPrefix("plugin_opt_") {
             self = .detail(of: "plugin")
         } else {
@@ -37,10 +39,14 @@ enum MosquittoOption {
     }
 
     /// Earlier names of options.
-    static let renamed = ["maximum_qos": "max_qos", "retained_persistence": "persistence", "auth_plugin": "plugin"]
+    static let renamed: [String: String] = [
+        "maximum_qos": "max_qos", "retained_persistence": "persistence", "auth_plugin": "plugin",
+        "addresses": "address", "clientid": "remote_clientid", "username": "remote_username",
+        "password": "remote_password",
+    ]
 
     static let byName = Dictionary(
-        uniqueKeysWithValues: (Self.counterparts + Self.others).flatMap { names, option in
+        uniqueKeysWithValues: (Self.counterparts + Self.bridges + Self.others).flatMap { names, option in
             names.split(separator: " ").map { (String($0), option) }
         }
     )
@@ -60,6 +66,29 @@ enum MosquittoOption {
         ("use_username_as_clientid listener_allow_anonymous", .translated(.listener, .toggle)),
         ("allow_anonymous allow_zero_length_clientid", .translated(.security, .toggle)),
         ("password_file acl_file auto_id_prefix", .translated(.security, .text)),
+    ]
+
+    private static let bridges: [(String, MosquittoOption)] = [
+        ("connection address topic remote_clientid remote_username remote_password", .translated(.bridge, .text)),
+        ("notification_topic start_type bridge_protocol_version bridge_bind_address", .translated(.bridge, .text)),
+        ("bridge_cafile bridge_capath bridge_certfile bridge_keyfile", .translated(.bridge, .text)),
+        ("bridge_alpn bridge_psk", .translated(.bridge, .text)),
+        ("cleansession local_cleansession notifications notifications_local_only", .translated(.bridge, .toggle)),
+        ("try_private bridge_outgoing_retain bridge_insecure bridge_tls_use_os_certs", .translated(.bridge, .toggle)),
+        ("keepalive_interval restart_timeout", .translated(.bridge, .number)),
+        ("bridge_session_expiry_interval bridge_max_packet_size", .translated(.bridge, .number)),
+        (
+            "local_username",
+            .dropped("this user's ACL no longer applies to the bridge; check that its rules allow only intended topics")
+        ),
+        ("local_password", .dropped("not needed: a bridge does not log in locally")),
+        ("local_clientid", .dropped("not needed: the local client ID is $bridge/NAME")),
+        ("round_robin", .dropped("addresses are tried in order, and a working connection is kept")),
+        ("idle_timeout threshold", .dropped("not needed: bridges stay connected")),
+        ("bridge_attempt_unsubscribe", .dropped("not needed: a bridge unsubscribes only when a rule is removed")),
+        ("bridge_identity", .dropped("TLS-PSK is not supported")),
+        ("bridge_require_ocsp", .droppedIfOn("not supported: the remote certificate is not checked for revocation")),
+        ("bridge_tls_version", .dropped("not configurable: bridges use TLS 1.2 or later")),
     ]
 
     private static let plugins =
@@ -85,20 +114,6 @@ enum MosquittoOption {
             .dropped("ciphers are not configurable; set tls-min-version to 1.3 to allow only the strongest")
         ),
         ("dhparamfile", .dropped("not needed: key exchange uses elliptic curves")),
-        (
-            "connection",
-            .dropped(
-                """
-                outgoing bridges are not supported; keep mosquitto running for this bridge and add a second bridge \
-                to Dunlin
-                """
-            )
-        ),
-        ("address addresses topic cleansession clientid username password", .detail(of: "bridge")),
-        ("local_cleansession local_clientid local_username local_password", .detail(of: "bridge")),
-        ("remote_clientid remote_username remote_password idle_timeout keepalive_interval", .detail(of: "bridge")),
-        ("notifications notifications_local_only notification_topic restart_timeout", .detail(of: "bridge")),
-        ("round_robin start_type threshold try_private", .detail(of: "bridge")),
         ("pid_file", .dropped("not needed: Dunlin runs in the foreground")),
         ("user", .dropped("Dunlin does not switch users; its systemd unit runs it as the user dunlin")),
         ("include_dir", .dropped("ignored inside an included file, as in mosquitto")),

@@ -4,20 +4,22 @@ import Support
 
 /// A configuration of mosquitto as a settings file, with a comment for each line that has no counterpart.
 ///
-/// Comments name options but never their values: those of bridges and plugins may be passwords.
+/// Comments never quote the values of unknown options or credentials, which may be passwords.
 struct MosquittoTranslation {
     /// More than a node accepts, so that the surplus can be removed from the result.
     private static let listenersMax: Int = 2 * ListedListener.countMax
+    private static let pemBytesMax: Int = 16 * 1024 * 1024
 
     private let path: String
     private let broker: MosquittoConfiguration.Section
     private var node: TranslatedSettings
     private var listeners: [TranslatedListener] = []
+    private(set) var bridges: [TranslatedBridge] = []
     /// What somebody has to read, in the order of the lines.
     private(set) var notes: [String] = []
 
     /// - Throws: `MosquittoFiles.Failure` if the configuration cannot be read or is none.
-    init(_ path: String, _ files: MosquittoFiles) throws {
+    init(_ path: String, _ files: MosquittoFiles, hostName: String) throws {
         let lines = try files.lines(of: path)
         guard
             lines.isEmpty
@@ -33,6 +35,11 @@ struct MosquittoTranslation {
             )
         }
         let configuration = MosquittoConfiguration(lines)
+        guard configuration.bridges.count <= BridgeConfiguration.countMax else {
+            throw MosquittoFiles.Failure(
+                description: "\(path) has too many bridges; a node supports up to \(BridgeConfiguration.countMax)"
+            )
+        }
         self.path = path
         self.broker = configuration.broker
         self.node = TranslatedSettings(SettingCatalogue(try NodeOptions.parse([])))
@@ -53,9 +60,10 @@ struct MosquittoTranslation {
         self.translateStorage()
         self.translateLimits()
         self.translateLog()
+        self.translateBridges(configuration.bridges, files, hostName: hostName)
         for option in ["certfile", "keyfile", "cafile", "crlfile"] {
             for line in configuration.distinctFiles(option) {
-                self.check(line, files, bytesMax: 16 * 1024 * 1024) { _ in [] }
+                self.check(line, files, bytesMax: Self.pemBytesMax) { _ in [] }
             }
         }
         let notes = configuration.notes + self.node.notes + self.listeners.flatMap(\.settings.notes)
@@ -66,6 +74,9 @@ struct MosquittoTranslation {
     /// How many listeners are written as comments.
     var closedCount: Int { self.listeners.count { !$0.obstacles.isEmpty } }
 
+    /// How many bridges are written as comments.
+    var disabledBridgeCount: Int { self.bridges.count { !$0.obstacles.isEmpty } }
+
     var yaml: String {
         var lines = ["# Dunlin configuration, generated from \(self.path.escaped).", ""] + self.node.lines
         let isEmpty = self.closedCount == self.listeners.count
@@ -74,6 +85,11 @@ struct MosquittoTranslation {
             lines += listener.obstacles.map { "  # This listener is disabled: \($0.escaped)." }
             let indent = listener.obstacles.isEmpty ? "  " : "  #"
             lines += listener.settings.lines.enumerated().map { indent + ($0 == 0 ? "- " : "  ") + $1 }
+        }
+        if !self.bridges.isEmpty {
+            let hasEnabled: Bool = self.disabledBridgeCount < self.bridges.count
+            lines += ["", hasEnabled ? "bridges:" : "bridges: {}  # delete the braces when you enable a bridge"]
+            lines += self.bridges.flatMap(\.lines)
         }
         if !self.notes.isEmpty {
             lines +=
@@ -129,6 +145,31 @@ struct MosquittoTranslation {
                 guard try ACLFile(text).namesUsers, hasOpenListener else { return [] }
                 return ["per-user ACL rules apply only to authenticated clients; set password-file"]
             }
+        }
+    }
+
+    // MARK: Bridges
+
+    private mutating func translateBridges(
+        _ sections: [MosquittoConfiguration.Section],
+        _ files: MosquittoFiles,
+        hostName: String
+    ) {
+        for section in sections {
+            let bridge: TranslatedBridge = TranslatedBridge(section, hostName: hostName, after: self.bridges)
+            self.bridges.append(bridge)
+            for note in bridge.notes { self.node.note(note.line, note.text) }
+            for line in bridge.fileLines { self.check(line, files, bytesMax: Self.pemBytesMax) { _ in [] } }
+        }
+        guard !sections.isEmpty else { return }
+        for option in ["max_queued_messages", "max_queued_bytes"] {
+            self.node.note(self.broker[option], "does not apply to bridges; set their queue-size")
+        }
+        if self.broker.isOn("queue_qos0_messages") {
+            self.node.note(
+                self.broker["queue_qos0_messages"],
+                "does not apply to bridges; set upgrade-qos to true and give their outgoing rules QoS 1"
+            )
         }
     }
 
