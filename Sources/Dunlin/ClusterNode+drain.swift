@@ -1,4 +1,5 @@
 import Cluster
+import DunlinBridge
 import DunlinControl
 package import Gossip
 import LocalBroker
@@ -45,6 +46,10 @@ extension ClusterNode {
         let members = await ring.members()
         let servers = self.servers(members)
         guard !servers.isEmpty else { return }
+        // The tag makes the other nodes poll at once, so the bridges must be vacant by then.
+        let releaseStart: NIODeadline = .now()
+        await self.bridgeService.release()
+        let releaseTime: TimeAmount = NIODeadline.now() - releaseStart
         do {
             try await self.addTag(ClusterService.drainingTag, "1")
         } catch {
@@ -53,7 +58,8 @@ extension ClusterNode {
         self.logger.notice("draining clients to other nodes before stopping\(hint)")
         await self.broker.drainClients(over: .seconds(Int64(self.configuration.drainSeconds)), to: servers)
         guard let cluster else { return }
-        let deadline: NIODeadline = .now() + Self.sessionsTime
+        let deadline: NIODeadline = .now() + Self.sessionsTime - releaseTime
+        await self.bridgeService.awaitSuccessors()
         await cluster.finishFailovers(within: Self.failoverTime)
         // Leave out nodes that have begun to stop meanwhile.
         let others = Set(ClientServers.members(await ring.members()).filter { !$0.isLocal }.map(\.name))

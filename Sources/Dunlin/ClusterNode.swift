@@ -1,4 +1,6 @@
 package import Cluster
+import DunlinBridge
+import DunlinBridgeCore
 import DunlinControl
 package import Gossip
 public import LocalBroker
@@ -27,6 +29,7 @@ public final class ClusterNode: Service {
     let configuration: ClusterNodeConfiguration
     let fate: NodeFate
     let memberFeed: MemberFeed
+    let bridgeService: BridgeService
     let state = Mutex(State())
 
     struct State {
@@ -51,7 +54,8 @@ public final class ClusterNode: Service {
         cluster: ClusterService?,
         ring: GossipNode?,
         fate: NodeFate,
-        memberFeed: MemberFeed
+        memberFeed: MemberFeed,
+        bridges: [BridgePlan]
     ) {
         self.configuration = configuration
         self.broker = broker
@@ -59,6 +63,12 @@ public final class ClusterNode: Service {
         self.ring = ring
         self.fate = fate
         self.memberFeed = memberFeed
+        var peers: BridgePeers?
+        if let cluster, let ring {
+            let stored: Set<String> = Set(broker.keptMembers.map(\.name)).subtracting([broker.identity.name])
+            peers = BridgePeers(cluster: cluster, ring: ring, feed: memberFeed, storedMembers: stored)
+        }
+        self.bridgeService = BridgeService(plans: bridges, broker: broker, cluster: peers, logger: configuration.logger)
     }
 
     /// The name by which other nodes know this one.
@@ -82,6 +92,7 @@ public final class ClusterNode: Service {
     /// Opens everything, and tells other nodes of this one. `serve` or `run` must follow.
     package static func open(_ configuration: ClusterNodeConfiguration) async throws -> ClusterNode {
         try configuration.validate()
+        let bridges: [BridgePlan] = try configuration.bridgePlans()
         let security = ClusterSecurity(configuration)
         let secrets = try security.readAtStart(logger: configuration.logger)
         let broker = try await Broker.make(
@@ -94,6 +105,7 @@ public final class ClusterNode: Service {
         let memberFeed = MemberFeed()
         var cluster: ClusterService?
         do {
+            try configuration.checkBridgeFiles(node: broker.identity.name)
             if configuration.replicaCount > 0, !configuration.asksForSessions(of: broker) {
                 _ = try await broker.loadSessions(taken: nil)
             }
@@ -118,7 +130,8 @@ public final class ClusterNode: Service {
                 cluster: cluster,
                 ring: ring,
                 fate: fate,
-                memberFeed: memberFeed
+                memberFeed: memberFeed,
+                bridges: bridges
             )
             node.answerOtherNodes()
             return node
@@ -154,6 +167,8 @@ public final class ClusterNode: Service {
     /// - Returns: false if the node has to stop already, and so serves nobody.
     package func serve() async -> Bool {
         if let cluster, let ring { await self.waitForOthers(cluster, ring) }
+        // Bridges subscribe first, so that they miss no message of the first clients.
+        if !self.isEnding { await self.bridgeService.start(unless: { self.isEnding }) }
         guard !self.isEnding else { return false }
         await self.broker.acceptClients()
         self.state.withLock { $0.isServing = true }
@@ -202,6 +217,7 @@ public final class ClusterNode: Service {
                 await self.drain(hint: conduct.drainHint)
             }
         }
+        await self.bridgeService.release()
         await self.broker.closeClients()
         await conduct.onClientsGone()
         await self.stop()
@@ -222,6 +238,7 @@ public final class ClusterNode: Service {
 
     /// First clients, so that their wills still reach the peers; then links; then gossip, which tells the ring that this node leaves.
     private func end() async {
+        await self.bridgeService.release()
         await self.broker.closeClients()
         await self.cluster?.stop()
         await self.ring?.leave()

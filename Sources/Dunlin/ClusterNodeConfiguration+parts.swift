@@ -49,6 +49,7 @@ extension ClusterNodeConfiguration {
         var broker = self.broker
         broker.name = self.name
         broker.defaultName = defaultName
+        broker.bridgePolicies = self.bridgePolicies
         if self.replicaCount > 0, case .none = broker.storage {
             broker.storage = .custom(MemoryStorage.forCopies())
             broker.showsStorage = false

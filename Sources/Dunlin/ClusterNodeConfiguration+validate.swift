@@ -9,6 +9,7 @@ extension ClusterNodeConfiguration {
     func validate() throws(ClusterNodeError) {
         try self.validateNames()
         try self.validateNumbers()
+        _ = try self.bridgePlans()
         if self.gossipPort == nil || self.linkPort == nil {
             let port = self.gossipPort == nil ? "gossipPort" : "linkPort"
             if !self.join.isEmpty { throw Self.wrong("join requires clustering; set \(port), or leave join empty") }

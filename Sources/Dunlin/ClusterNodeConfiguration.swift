@@ -1,3 +1,4 @@
+public import DunlinBridgeCore
 public import LocalBroker
 public import Logging
 
@@ -47,6 +48,9 @@ public struct ClusterNodeConfiguration: Sendable {
     /// Where the node is, such as a building or a power supply: up to 64 printable ASCII characters without spaces. Copies go to
     /// other places first.
     public var zone: String?
+
+    /// Connections to other brokers. Give all nodes of a cluster the same bridges; one node runs each of them.
+    public var bridges: [BridgeConfiguration] = []
 
     /// The logs of the node, of its links and of gossip. That of the broker is `broker.logger`.
     public var logger = Logger(label: "dunlin")

@@ -1,0 +1,47 @@
+import DunlinBridgeCore
+import LocalBroker
+import NIOCore
+
+/// A configured bridge, which this node may or may not run.
+///
+/// Owned by `BridgeService`.
+final class ManagedBridge {
+    var plan: BridgePlan
+    var placement: BridgePlacement
+    var history: PeerHistory = PeerHistory()
+    let counters: BridgeCounters = BridgeCounters()
+    /// Stays set until the runner has stopped, so that a successor's state messages follow this runner's.
+    var runner: BridgeRunner?
+    /// Identifies the runner in its callbacks.
+    var runnerNumber: Int = 0
+    var hasStarted: Bool = false
+    /// The runner is being replaced because the settings have changed. Peers must not take over meanwhile.
+    var isRestarting: Bool = false
+    var stopping: Task<Void, Never>?
+    var probe: Task<Void, Never>?
+
+    init(plan: BridgePlan, node: String) {
+        self.plan = plan
+        self.placement = BridgePlacement(node: node)
+    }
+
+    var name: String { self.plan.configuration.name }
+
+    func report(isEligible: Bool, session: BridgeSessionStatus?, now: NIODeadline) -> PlacementReport {
+        let status: BridgeRunnerStatus? = self.runner?.status
+        let failure: TimeAmount = now - (status?.networkFailingSince ?? now)
+        var report: PlacementReport = PlacementReport()
+        report.isEligible = isEligible
+        report.isRunning = self.runner != nil || self.isRestarting
+        report.hasStarted = self.hasStarted
+        report.holdsSession = session != nil
+        report.isAttached = self.hasStarted && session?.isConnected == true
+        report.isConnected = status?.isConnected == true
+        report.networkFailureSeconds = Int(failure.nanoseconds / 1_000_000_000)
+        report.reachesRemote = self.placement.reachesRemote
+        return report
+    }
+}
+
+@available(*, unavailable)
+extension ManagedBridge: Sendable {}

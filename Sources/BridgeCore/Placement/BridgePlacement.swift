@@ -1,0 +1,128 @@
+package import NIOCore
+
+/// Decides whether this node runs a bridge.
+///
+/// There is no election. The node that is connected to the bridge's local session runs it, and if two nodes connect,
+/// ordinary session takeover displaces one. The rules here make such races rare: a running bridge stays where it is,
+/// and nodes take turns to start a vacant one.
+package struct BridgePlacement: Sendable {
+    package typealias Peer = PlacementPeers.Peer
+
+    package enum Action: Hashable, Sendable {
+        /// No node runs the bridge.
+        case start
+        /// Start the bridge, because that node cannot reach the remote broker and this one can.
+        case takeOver(from: String)
+        /// Stop the bridge, because that node runs it too.
+        case yield(to: String)
+        /// Test whether the remote broker is reachable, and call `onProbe`.
+        case probe
+        /// Connect without further pause, because a standby has reached the remote broker.
+        case retry
+    }
+
+    package static let pollInterval: TimeAmount = .seconds(1)
+    private static let turn: TimeAmount = .seconds(1)
+    /// The node that stores the session may still be starting. Waiting for it saves migrating the queue.
+    private static let holderTurn: TimeAmount = .seconds(5)
+    /// How long a member that has never responded is assumed to run the bridge.
+    private static let unknownPeerTimeout: TimeAmount = .seconds(3)
+    /// An unresponsive node is normally declared dead much sooner. If only its link is down, that counts as a partition.
+    private static let activePeerTimeout: TimeAmount = .seconds(60)
+    /// After a partition, merging the sessions normally displaces one node within this time.
+    private static let duplicateTimeout: TimeAmount = .seconds(15)
+
+    private let node: String
+    private var vacantSince: NIODeadline?
+    private var duplicateSince: NIODeadline?
+    private var earliestStart: NIODeadline = .distantPast
+    private var probe: StandbyProbe = StandbyProbe()
+    private var hasRetried: Bool = false
+
+    package init(node: String) {
+        self.node = node
+    }
+
+    /// The value of `PlacementReport.reachesRemote` for this node.
+    package var reachesRemote: Bool { self.probe.hasSucceeded }
+
+    /// Whether the bridge has started at some node, or no responsive node can start it.
+    package static func isSettled(own: PlacementReport, peers: [Peer]) -> Bool {
+        let current: [PlacementReport] = [own] + peers.compactMap(\.currentReport)
+        return own.hasStarted || peers.contains { $0.report?.hasStarted == true }
+            || !current.contains(where: \.isEligible)
+    }
+
+    /// Call it after every poll of the peers.
+    package mutating func onPoll(own: PlacementReport, peers: [Peer], now: NIODeadline) -> Action? {
+        if own.isConnected || peers.contains(where: { $0.currentReport?.isConnected == true }) {
+            self.probe.onConnected()
+        }
+        if !own.isRunning { self.duplicateSince = nil }
+        guard own.isEligible, !own.isRunning else {
+            self.vacantSince = nil
+            self.probe.cancel()
+            return own.isRunning ? self.whileRunning(own: own, peers: peers, now: now) : nil
+        }
+        let delay: TimeAmount = self.delay(own: own, peers: peers)
+        let active: [Peer] = peers.filter { Self.mayBeRunning($0, now: now) }
+        guard let first: Peer = active.first else {
+            self.probe.cancel()
+            let vacantSince: NIODeadline = self.vacantSince ?? max(now, self.earliestStart)
+            self.vacantSince = vacantSince
+            return now >= vacantSince + delay ? .start : nil
+        }
+        self.vacantSince = nil
+        let seconds: Int = active.map { $0.currentReport?.networkFailureSeconds ?? 0 }.min() ?? 0
+        switch self.probe.onActiveNode(failingFor: seconds, delay: delay, now: now) {
+        case .probe: return .probe
+        case .takeOver: return .takeOver(from: first.node)
+        case nil: return nil
+        }
+    }
+
+    package mutating func onProbe(succeeded: Bool, now: NIODeadline) {
+        self.probe.onResult(succeeded: succeeded, now: now)
+    }
+
+    /// Another node has taken the local session. A poll that is in progress may not show that yet.
+    package mutating func onDisplaced(now: NIODeadline) {
+        self.vacantSince = nil
+        self.earliestStart = now + Self.pollInterval + Self.turn
+    }
+
+    private mutating func whileRunning(own: PlacementReport, peers: [Peer], now: NIODeadline) -> Action? {
+        if own.isAttached,
+            let rival = peers.first(where: { $0.node < self.node && $0.currentReport?.isAttached == true })
+        {
+            let since: NIODeadline = self.duplicateSince ?? now
+            self.duplicateSince = since
+            if now >= since + Self.duplicateTimeout { return .yield(to: rival.node) }
+        } else {
+            self.duplicateSince = nil
+        }
+        let shouldRetry: Bool = !own.isConnected && peers.contains { $0.currentReport?.reachesRemote == true }
+        defer { self.hasRetried = shouldRetry }
+        return shouldRetry && !self.hasRetried ? .retry : nil
+    }
+
+    /// The turns of the standbys that rank higher: first those that store the session, then by name.
+    private func delay(own: PlacementReport, peers: [Peer]) -> TimeAmount {
+        var delay: TimeAmount = .zero
+        for peer in peers {
+            guard let report: PlacementReport = peer.report, report.isEligible, !report.isRunning else { continue }
+            if report.holdsSession == own.holdsSession {
+                if peer.node < self.node { delay += Self.turn }
+            } else if report.holdsSession {
+                delay += Self.holderTurn
+            }
+        }
+        return delay
+    }
+
+    private static func mayBeRunning(_ peer: Peer, now: NIODeadline) -> Bool {
+        let silence: TimeAmount = now - (peer.unresponsiveSince ?? now)
+        guard let report: PlacementReport = peer.report else { return silence < Self.unknownPeerTimeout }
+        return report.isRunning && silence < Self.activePeerTimeout
+    }
+}

@@ -1,0 +1,12 @@
+import NIOCore
+
+extension ClusterService {
+    /// The members that have recently left, been forgotten or been proven dead, unlike those that may be partitioned.
+    package func endedMembers() async -> Set<String> {
+        let names: Set<String>? = await self.run { () -> Set<String> in
+            let hub: LinkHub = self.state.value.hub
+            return Set(hub.gone.filter(\.value.isDead).keys).union(hub.peers.filter(\.value.isDead).keys)
+        }
+        return names ?? []
+    }
+}

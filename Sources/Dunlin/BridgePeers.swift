@@ -1,0 +1,81 @@
+import Cluster
+import DunlinBridge
+import DunlinBridgeCore
+import DunlinControl
+import Gossip
+import NIOCore
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// Connects bridge placement to the cluster's links and membership.
+struct BridgePeers: BridgeCluster {
+    /// Asks a peer for its part in each bridge.
+    struct Question: ControlQuestion {
+        static let command: String = "bridge-placement"
+
+        struct Answer: Codable, Sendable {
+            var bridges: [String: PlacementReport]
+        }
+    }
+
+    /// A question without fields can always be encoded.
+    private static let request: ByteBuffer = ByteBuffer(
+        bytes: (try? ControlMessage.encode(ControlMessage.Question(command: Question.command, body: Question()))) ?? []
+    )
+
+    let cluster: ClusterService
+    let ring: GossipNode
+    let feed: MemberFeed
+    /// The other members from before this node started.
+    let storedMembers: Set<String>
+
+    func poll() async -> (responses: [PlacementPeers.Response], absences: PeerHistory.Absences) {
+        let answers: [PeerAnswer] = await self.cluster.ask(Self.request)
+        // Membership is read after the request, so that a death during it counts at once.
+        let members: [Member] = await self.ring.members()
+        var absences: PeerHistory.Absences = PeerHistory.Absences(
+            unreachable: Set(await self.ring.missingStoredMembers()),
+            ended: await self.cluster.endedMembers(),
+            stored: self.storedMembers
+        )
+        var responses: [PlacementPeers.Response] = []
+        for member in members where !member.isLocal {
+            if member.state == .left { absences.ended.insert(member.name) }
+            guard member.state != .left, member.tags[ClusterService.linkTag] != nil, let epoch = member.bootEpoch else {
+                continue
+            }
+            if member.state != .alive { absences.unreachable.insert(member.name) }
+            let outcome: PeerAnswer.Outcome = answers.first { $0.name == member.name }?.outcome ?? .unlinked
+            let reports: [String: PlacementReport]? = Self.reports(in: outcome)
+            // A member that still responds was declared dead by mistake.
+            guard member.isReachable || reports != nil else { continue }
+            responses.append(PlacementPeers.Response(node: member.name, bootEpoch: epoch, reports: reports))
+        }
+        return (responses, absences)
+    }
+
+    func observeMembership(_ onChange: @Sendable () -> Void) async {
+        let events: AsyncStream<ClusterMemberEvent> = self.feed.events()
+        onChange()
+        for await _ in events { onChange() }
+    }
+
+    /// - Returns: nil if the peer did not respond.
+    static func reports(in outcome: PeerAnswer.Outcome) -> [String: PlacementReport]? {
+        typealias Response = ControlMessage.Answer<Question.Answer>
+        switch outcome {
+        case .silent, .unlinked:
+            return nil
+        case .old:
+            return [:]
+        case .answer(let line):
+            // An unreadable response counts as none. Releases without bridges return an error instead of a body.
+            let response: Response? = try? JSONDecoder().decode(Response.self, from: Data(line.readableBytesView))
+            return response.map { $0.body?.bridges ?? [:] }
+        }
+    }
+}

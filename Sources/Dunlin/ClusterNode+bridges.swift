@@ -1,0 +1,65 @@
+import DunlinBridge
+public import DunlinBridgeCore
+package import DunlinControl
+import LocalBroker
+
+/// Bridges to other brokers.
+extension ClusterNode {
+    /// Replaces this node's bridges. In a cluster, call it on every node.
+    ///
+    /// Only bridges whose settings have changed reconnect, and they keep their queues. The queue of a removed bridge is
+    /// kept too, until the session `$bridge/NAME` is ended. The call waits for up to 15 seconds until new bridges have
+    /// subscribed, but not for their remote brokers. It has no effect once the node is stopping.
+    ///
+    /// - Throws: `ClusterNodeError` if a setting is invalid or a file cannot be used. Nothing changes in that case.
+    public func updateBridges(_ bridges: [BridgeConfiguration]) async throws {
+        var configuration: ClusterNodeConfiguration = self.configuration
+        configuration.bridges = bridges
+        let plans: [BridgePlan] = try configuration.bridgePlans()
+        try configuration.checkBridgeFiles(node: self.name)
+        await self.bridgeService.update(plans: plans, policies: configuration.bridgePolicies)
+    }
+
+    /// The bridges of all reachable nodes, one entry for each, in the order of their names.
+    public func bridges() async -> [BridgeStatus] {
+        await BridgeSurvey.take(from: self.statusCollector).list.items.map(BridgeStatus.init(_:))
+    }
+
+    /// This node's bridges, including standbys and orphaned sessions.
+    package func bridgeItems() async -> [BridgesQuestion.Item] {
+        await self.bridgeService.snapshots().map { BridgesQuestion.Item($0, node: self.name) }
+    }
+
+    func addBridgePlacement(to answers: inout ControlAnswers) {
+        answers.add(BridgePeers.Question.self) { [service = self.bridgeService] _ in
+            BridgePeers.Question.Answer(bridges: await service.reports())
+        }
+    }
+}
+
+extension BridgesQuestion.Item {
+    fileprivate init(_ bridge: BridgeSnapshot, node: String) {
+        let state: BridgesQuestion.State =
+            if let runner = bridge.runner {
+                runner.isConnected ? .connected : .connecting
+            } else {
+                bridge.plan == nil ? .orphaned : .standby
+            }
+        let isExcluded: Bool = bridge.plan?.configuration.mayRun(on: node) == false
+        self.init(
+            name: bridge.name,
+            node: node,
+            state: state,
+            address: bridge.runner?.address,
+            error: isExcluded ? "the bridge's 'nodes' setting does not include \(node)" : bridge.runner?.error,
+            queuedMessages: bridge.session?.queuedMessages ?? 0,
+            queuedBytes: bridge.session?.queuedBytes ?? 0,
+            sent: UInt64(clamping: bridge.counters?.sent ?? 0),
+            received: UInt64(clamping: bridge.counters?.received ?? 0),
+            rejected: UInt64(clamping: bridge.counters?.rejected ?? 0),
+            dropped: UInt64(clamping: bridge.session?.dropped ?? 0),
+            fingerprint: bridge.plan?.fingerprint,
+            holdsSession: bridge.session != nil
+        )
+    }
+}

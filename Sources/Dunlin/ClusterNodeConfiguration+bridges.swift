@@ -1,0 +1,50 @@
+import DunlinBridge
+import DunlinBridgeCore
+import LocalBroker
+
+/// What the bridges' settings mean for the node and its broker.
+extension ClusterNodeConfiguration {
+    private static let bridgeQueueBytesOnDisk: Int = 1 << 30
+    private static let bridgeQueueBytesInMemory: Int = 64 << 20
+
+    /// Validates `bridges`.
+    func bridgePlans() throws(ClusterNodeError) -> [BridgePlan] {
+        do throws(BridgeConfigurationError) {
+            try BridgeConfiguration.validate(self.bridges)
+            var plans: [BridgePlan] = []
+            for bridge in self.bridges { plans.append(try BridgePlan(bridge)) }
+            return plans
+        } catch {
+            throw ClusterNodeError(.invalidConfiguration, error.description)
+        }
+    }
+
+    /// Reads the certificates and password files of the bridges that this node may run. Other nodes need not have them.
+    func checkBridgeFiles(node: String) throws(ClusterNodeError) {
+        do throws(BridgeConfigurationError) {
+            for bridge in self.bridges where bridge.mayRun(on: node) {
+                try BridgeRunner.checkFiles(bridge)
+            }
+        } catch {
+            throw ClusterNodeError(.cannotSecure, error.description)
+        }
+    }
+
+    /// The policies of all bridges, because a node may store the session of a bridge that it never runs.
+    var bridgePolicies: [String: BridgeSessionPolicy] {
+        let defaultBytes: Int =
+            if case .directory = self.broker.storage { Self.bridgeQueueBytesOnDisk } else {
+                Self.bridgeQueueBytesInMemory
+            }
+        var policies: [String: BridgeSessionPolicy] = [:]
+        for bridge in self.bridges {
+            policies[bridge.name] = BridgeSessionPolicy(
+                queueBytes: bridge.queueBytes ?? defaultBytes,
+                dropsOldest: bridge.queueFull == .dropOldest,
+                maximumAgeSeconds: bridge.queueAgeSeconds,
+                upgradesQoS: bridge.upgradesQoS
+            )
+        }
+        return policies
+    }
+}
