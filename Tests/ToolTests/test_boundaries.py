@@ -54,10 +54,28 @@ def test_higher_layers_add_no_members_to_the_hub() -> None:
     assert uses("extension LinkHub", "Cluster") == uses("extension LinkHub", "Cluster/Link")
 
 
-def test_cluster_core_performs_no_io() -> None:
+@pytest.mark.parametrize("shell", ["Cluster", "Bridge"])
+def test_core_performs_no_io(shell: str) -> None:
     pattern = r"\w*EventLoop\w*|\w*Channel\w*|Logger|NIOPosix"
-    assert uses(pattern, "Cluster"), "the search misses known uses"
-    assert uses(pattern, "ClusterCore") == []
+    assert uses(pattern, shell), "the search misses known uses"
+    assert uses(pattern, f"{shell}Core") == []
+
+
+def test_bridge_core_has_no_clock_or_random_generator() -> None:
+    pattern = r"now(?=\(\))|ContinuousClock|SystemRandomNumberGenerator|Task"
+    assert uses(pattern, "Bridge"), "the search misses known uses"
+    assert uses(pattern, "BridgeCore") == []
+
+
+@pytest.mark.parametrize(
+    ("folder", "modules"),
+    [("BridgeCore", "LocalBroker|Cluster|Gossip"), ("Bridge", "Cluster|DunlinControl|Gossip")],
+)
+def test_bridges_import_no_higher_module(folder: str, modules: str) -> None:
+    """Such an import compiles whenever the other module happens to have been built first."""
+    pattern = f"import (?:{modules})"
+    assert uses(pattern, "Dunlin"), "the search misses known uses"
+    assert uses(pattern, folder) == []
 
 
 def test_module_diagram_matches_the_package() -> None:

@@ -1,0 +1,178 @@
+import DunlinBridgeCore
+import NIOCore
+import Testing
+
+extension PlacementReport {
+    static var standby: PlacementReport { PlacementReport().with { $0.isEligible = true } }
+    static var holder: PlacementReport { Self.standby.with { $0.holdsSession = true } }
+    static var active: PlacementReport { Self.failing(0).with { $0.isConnected = true } }
+
+    static func failing(_ seconds: Int) -> PlacementReport {
+        Self.holder.with {
+            $0.isRunning = true
+            $0.hasStarted = true
+            $0.isAttached = true
+            $0.networkFailureSeconds = seconds
+        }
+    }
+
+    func with(_ change: (inout PlacementReport) -> Void) -> PlacementReport {
+        var report = self
+        change(&report)
+        return report
+    }
+}
+
+/// Node `m`, which polls once a second. A nil report stands for no response.
+struct PlacementDriver {
+    var placement = BridgePlacement(node: "m")
+    var history = PeerHistory()
+    var peers = PlacementPeers()
+    var own = PlacementReport.standby
+    var absences = PeerHistory.Absences()
+    var epoch: UInt64 = 1
+    var now = NIODeadline.uptimeNanoseconds(0)
+
+    @discardableResult
+    mutating func poll(_ reports: [String: PlacementReport?]) -> BridgePlacement.Action? {
+        self.now = self.now + .seconds(1)
+        let responses = reports.map { node, report in
+            PlacementPeers.Response(node: node, bootEpoch: self.epoch, reports: report.map { ["hq": $0] })
+        }
+        self.peers.onPoll(responses, now: self.now)
+        let peers = self.peers.peers(of: "hq")
+        self.history.onPoll(
+            isRunning: self.own.isRunning,
+            peers: peers,
+            absences: self.absences,
+            isEligible: { $0 != "excluded" },
+            now: self.now
+        )
+        return self.placement.onPoll(own: self.own, peers: peers, now: self.now)
+    }
+
+    /// Expects the first action after this many polls without one; with nil, expects none.
+    mutating func expect(
+        _ action: BridgePlacement.Action?,
+        after seconds: Int,
+        _ reports: [String: PlacementReport?],
+        sourceLocation: SourceLocation = #_sourceLocation
+    ) {
+        let actions = (0...seconds).map { _ in self.poll(reports) }
+        let expected: [BridgePlacement.Action?] = Array(repeating: nil, count: seconds) + [action]
+        #expect(actions == expected, sourceLocation: sourceLocation)
+    }
+
+    mutating func probed(_ succeeded: Bool) { self.placement.onProbe(succeeded: succeeded, now: self.now) }
+}
+
+@Suite("Placement of a bridge")
+struct BridgePlacementTests {
+    @Test("nodes take turns to start a vacant bridge: the session's holder first, then by name")
+    func turns() {
+        let rows: [(PlacementReport, [String: PlacementReport?], Int)] = [
+            (.standby, [:], 0),
+            (.standby, ["z": .standby], 0),
+            (.standby, ["a": .standby, "b": .standby, "z": .standby], 2),
+            (.standby, ["a": PlacementReport()], 0),
+            (.standby, ["a": PlacementReport().with { $0.holdsSession = true }], 0),
+            (.standby, ["z": .holder], 5),
+            (.holder, ["a": .standby], 0),
+            (.holder, ["a": .holder], 1),
+            (.holder, ["z": nil], 3),
+        ]
+        for (own, reports, seconds) in rows {
+            var node = PlacementDriver(own: own)
+            node.expect(.start, after: seconds, reports)
+        }
+    }
+
+    @Test("an ineligible node neither starts nor probes")
+    func ineligible() {
+        var node = PlacementDriver(own: PlacementReport())
+        node.expect(nil, after: 100, [:])
+        node.expect(nil, after: 100, ["a": .failing(100)])
+    }
+
+    @Test("a standby waits until the active node is declared dead, and then starts at once")
+    func death() {
+        var node = PlacementDriver()
+        node.expect(nil, after: 100, ["z": .active])
+        node.expect(nil, after: 30, ["z": nil])
+        node.expect(.start, after: 0, [:])
+    }
+
+    @Test("an unresponsive node's report expires after a minute, or when that node restarts", arguments: [false, true])
+    func outdatedReport(restarts: Bool) {
+        var node = PlacementDriver()
+        node.poll(["a": .active])
+        if restarts { node.epoch += 1 }
+        node.expect(.start, after: restarts ? 3 : 60, ["a": nil])
+    }
+
+    @Test("a displaced node does not act on a poll that misses the winner")
+    func displaced() {
+        var node = PlacementDriver()
+        node.placement.onDisplaced(now: node.now)
+        node.expect(.start, after: 1, ["z": .standby])
+    }
+
+    @Test("a standby probes after 30 seconds of failures, and takes over only after a successful probe")
+    func failedModem() {
+        var node = PlacementDriver()
+        node.expect(nil, after: 10, ["a": .failing(29)])
+        node.expect(.probe, after: 0, ["a": .failing(30)])
+        node.expect(nil, after: 20, ["a": .failing(30)])
+        node.probed(false)
+        node.expect(.probe, after: 9, ["a": .failing(30)])
+        node.probed(true)
+        #expect(node.placement.reachesRemote)
+        node.expect(.takeOver(from: "a"), after: 4, ["a": .failing(30)])
+
+        // The takeover has not helped, so the next one needs twice as long, until some node connects.
+        node.expect(nil, after: 20, ["a": .failing(59)])
+        node.poll(["a": .active])
+        node.expect(.probe, after: 0, ["a": .failing(30)])
+    }
+
+    @Test("a probe does not count once the active node has recovered", arguments: [false, true])
+    func recovery(isLate: Bool) {
+        var node = PlacementDriver()
+        node.expect(.probe, after: 0, ["a": .failing(30)])
+        if !isLate { node.probed(true) }
+        node.poll(["a": .active])
+        if isLate { node.probed(true) }
+        #expect(!node.placement.reachesRemote)
+        node.expect(nil, after: 7, ["a": .failing(30)])
+    }
+
+    @Test("the active node retries once when a standby reaches the remote")
+    func retry() {
+        var node = PlacementDriver(own: .failing(40))
+        let standby = PlacementReport.standby.with { $0.reachesRemote = true }
+        node.expect(.retry, after: 0, ["a": standby])
+        node.expect(nil, after: 10, ["a": standby])
+    }
+
+    @Test("of two nodes that stay attached, the later by name yields; a migration in progress does not count")
+    func duplicates() {
+        var node = PlacementDriver(own: .active)
+        node.expect(nil, after: 100, ["z": .active])
+        node.expect(nil, after: 100, ["a": PlacementReport.standby.with { $0.isRunning = true }])
+        node.expect(.yield(to: "a"), after: 15, ["a": .active])
+    }
+
+    @Test("a start waits until the bridge has subscribed somewhere, unless no node may run it")
+    func settled() {
+        let starting = PlacementReport.standby.with { $0.isRunning = true }
+        let rows: [(PlacementReport, PlacementReport, Bool)] = [
+            (.active, .standby, true), (.standby, .active, true), (PlacementReport(), PlacementReport(), true),
+            (starting, .standby, false), (.standby, starting, false), (PlacementReport(), .standby, false),
+        ]
+        for (own, peer, expected) in rows {
+            var node = PlacementDriver()
+            node.poll(["a": peer])
+            #expect(BridgePlacement.isSettled(own: own, peers: node.peers.peers(of: "hq")) == expected)
+        }
+    }
+}
