@@ -1,7 +1,7 @@
 /// The options of one subscription, packed as the routes carry them.
 package struct SubscriptionOptions: Hashable, Sendable {
     /// Bits 0–1 QoS, bit 2 No Local, bit 3 Retain As Published, bit 4 the session is stored, bit 5 it outlives its
-    /// connection, bit 6 it needs no repeated messages.
+    /// connection, bit 6 it needs no repeated messages, bit 7 it belongs to a bridge.
     package var rawValue: UInt8
 
     package init(rawValue: UInt8) {
