@@ -13,7 +13,7 @@ from surface import Surface
 API: str = "/api/v1"
 OTHER_ROUTES: tuple[str, ...] = ("/", "/metrics", "/startupz", "/livez", "/readyz", "/readyz?strict")
 # The values of these labels differ between runs or releases. All other labels have enumerated values.
-VARIABLE_LABELS: set[str] = {"peer", "node", "name", "owner", "backup", "shard", "version", "release"}
+VARIABLE_LABELS: set[str] = {"peer", "node", "name", "owner", "backup", "shard", "version", "release", "bridge"}
 
 Item = tuple[str, tuple[str, ...]]
 

@@ -114,6 +114,7 @@ def exits() -> Surface:
             "node status, no node": run("status", environment=nowhere),
             "node drain, no node": run("drain", environment=nowhere),
             "node key list, no node": run("key", "list", environment=nowhere),
+            "node bridges, no node": run("bridges", environment=nowhere),
             "node check, no node": run("check", environment=nowhere),
         }
     return {f"exit {what}": (f"status {done.returncode}",) for what, done in ends.items()}

@@ -21,6 +21,7 @@ QUESTIONS = {
     "members": ("members",),
     "status": ("status",),
     "check": ("check",),
+    "bridges": ("bridges",),
     "key": ("key", "list"),
     "drain": ("drain",),
 }
@@ -95,7 +96,7 @@ def ring() -> Iterator[tuple[Node, Node]]:
         data = folder / "data"
         data.mkdir()
         (data / "dunlin.db").write_bytes(b"no database" * 100)
-        flags = ["--cluster-key-file", str(key), "--replicas", "1"]
+        flags = ["--cluster-key-file", str(key), "--replicas", "1", *_bridge_flags(stack)]
         first = Node(folder, "first", "127.0.0.1", *flags, *_tls_flags(folder), "--data", str(data))
         stack.callback(first.stop)
         second = Node(
@@ -116,6 +117,14 @@ def _tls_flags(folder: Path) -> list[str]:
     command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost".split()
     subprocess.run([*command, "-out", certificate, "-keyout", key], check=True, capture_output=True)
     return ["--tls-cert", certificate, "--tls-key", key, "--mqtts-port", "0", "--wss-port", "0"]
+
+
+def _bridge_flags(stack: contextlib.ExitStack) -> list[str]:
+    """Defines a bridge, for its metrics and state topic. Its remote is a reserved port that refuses connections."""
+    remote = stack.enter_context(socket.socket())
+    remote.bind(("127.0.0.1", 0))
+    address = f"mqtt://127.0.0.1:{remote.getsockname()[1]}"
+    return ["--uplink-to", address, "--uplink-client-id", "gateway", "--uplink-out", "plant/#"]
 
 
 def _has_round_trip(node: Node) -> bool:
