@@ -1,0 +1,191 @@
+import NIOCore
+import Protocol
+import Testing
+
+@testable import DunlinBridgeCore
+
+@Suite struct SpliceControlTests: SpliceSuite {
+    private func subscribe(_ id: UInt16, _ filters: String..., qos: QoS = .atLeastOnce) -> Packet {
+        let subscriptions = filters.map {
+            Subscription(
+                filter: $0,
+                maximumQoS: qos,
+                noLocal: true,
+                retainAsPublished: true,
+                retainHandling: .sendIfNew
+            )
+        }
+        return .subscribe(Subscribe(packetID: id, subscriptions: subscriptions))
+    }
+
+    private func state(_ value: String, _ id: UInt16) -> Packet {
+        let qos: QoS = id == 0 ? .atMostOnce : .atLeastOnce
+        return .publish(
+            Publish(topic: "state", payload: ByteBuffer(string: value), qos: qos, retain: true, packetID: id)
+        )
+    }
+
+    @Test(arguments: [(100, 32_868), (32_768, 1), (40_000, 7232)] as [(UInt16, UInt16)])
+    func subscribesHalfTheRangeAway(inFlight: UInt16, id: UInt16) throws {
+        let rig = try SpliceRig(starts: false) { $1.subscribes = true }
+        #expect(rig.toLocal() == [.pingReq])
+        rig.fromLocal(self.message("out/a", inFlight), self.message("out/a", id))
+        #expect(
+            rig.toRemote() == [self.subscribe(id, "commands/#", qos: .exactlyOnce), self.message("site/a", inFlight)]
+        )
+        rig.fromRemote(.subAck(SubAck(packetID: id, reasons: [.grantedQoS1])))
+        #expect(rig.toRemote() == [self.message("site/a", id)])
+        #expect(rig.notices == [.subscribed])
+    }
+
+    @Test(arguments: [true, false])
+    func subscribesAgainOnlyIfTheSessionWasLost(isPresent: Bool) throws {
+        let rig = try SpliceRig(starts: false) { $1.remote.sessionPresent = isPresent }
+        rig.advance(.seconds(1))
+        #expect(rig.toRemote().count == (isPresent ? 0 : 1))
+    }
+
+    @Test(arguments: [ProtocolVersion.v5, .v311])
+    func reportsOnlyConfirmedRemovals(version: ProtocolVersion) throws {
+        let rig = try SpliceRig(version, starts: false) { $1.removedFilters = ["a", "b"] }
+        rig.fromLocal(.pingResp)
+        #expect(rig.toRemote() == [.unsubscribe(Unsubscribe(packetID: 32_768, filters: ["a", "b"]))])
+        rig.fromRemote(.unsubAck(UnsubAck(packetID: 32_768, reasons: [.notAuthorized, .noSubscriptionExisted])))
+        #expect(rig.notices == [.subscribed, .unsubscribed(version == .v5 ? ["b"] : ["a", "b"])])
+    }
+
+    @Test func splitsFiltersAtTheServiceLimit() throws {
+        let rig = try SpliceRig(starts: false) {
+            $0.service = .aws
+            $0.incoming = (1...9).map { BridgeRule("\($0)", qos: .exactlyOnce) }
+            $1.subscribes = true
+        }
+        rig.fromLocal(.pingResp)
+        #expect(
+            rig.toRemote() == [
+                self.subscribe(32_768, "1", "2", "3", "4", "5", "6", "7", "8"), self.subscribe(32_769, "9"),
+            ]
+        )
+        rig.fromRemote(.subAck(SubAck(packetID: 32_769, reasons: [.grantedQoS1])))
+        #expect(rig.notices.isEmpty)
+    }
+
+    @Test(arguments: [true, false])
+    func keepsSendingAndRetriesAFailedSubscription(isRefused: Bool) throws {
+        let rig = try SpliceRig {
+            $0.incoming = ["a", "b"]
+            $1.subscribes = true
+        }
+        rig.advance(.seconds(19))
+        #expect(rig.notices.isEmpty)
+        if isRefused {
+            rig.fromRemote(.subAck(SubAck(packetID: 32_768, reasons: [.grantedQoS1, .notAuthorized])))
+        } else {
+            rig.advance(.seconds(1))
+        }
+        #expect(rig.notices.count == 1 && rig.notices != [.subscribed])
+        rig.advance(.seconds(59))
+        rig.fromLocal(self.message("out/a", 1))
+        #expect(rig.toRemote() == [self.message("site/a", 1)])
+        rig.advance(.seconds(1))
+        #expect(rig.toRemote() == [isRefused ? self.subscribe(32_769, "b") : self.subscribe(32_769, "a", "b")])
+        rig.fromRemote(
+            .subAck(SubAck(packetID: 32_769, reasons: Array(repeating: .grantedQoS1, count: isRefused ? 1 : 2)))
+        )
+        #expect(rig.notices.last == .subscribed)
+    }
+
+    @Test func pingsAtTheServersIntervalAndDetectsSilenceWhileSending() throws {
+        let rig = try SpliceRig { $1.remote.properties.serverKeepAlive = 10 }
+        rig.advance(.seconds(5))
+        rig.fromRemote(self.message("commands/a", 0, .atMostOnce))
+        rig.advance(.seconds(5))
+        #expect(rig.toRemote() == [.pingReq])
+        rig.fromRemote(.pingResp)
+        for _ in 0..<20 {
+            #expect(rig.ending == nil)
+            rig.fromLocal(self.message("out/a", 0, .atMostOnce))
+            rig.advance(.seconds(1))
+        }
+        #expect(rig.ending == .keepAliveTimeout)
+    }
+
+    @Test(arguments: [0, 60])
+    func aWriteTimesOutOnlyWithoutProgress(keepAlive: Int) throws {
+        let rig = try SpliceRig { settings, _ in settings.keepAliveSeconds = keepAlive }
+        rig.completesWrites = false
+        rig.fromLocal(self.message("out/a", 1, size: 200_000))
+        for _ in 0..<5 {
+            rig.advance(.seconds(50))
+            rig.completeWrite()
+        }
+        #expect(rig.ending == nil)
+        rig.advance(.seconds(60))
+        #expect(rig.ending == .keepAliveTimeout)
+    }
+
+    @Test func theStateTopicUsesTheWindowAndMayBeRefused() throws {
+        let rig = try SpliceRig(starts: false) {
+            $0.stateTopic = "state"
+            $1.remote.properties.receiveMaximum = 1
+        }
+        rig.fromLocal(self.message("out/a", 1))
+        #expect(rig.toRemote() == [self.state("1", 32_769)])
+        rig.fromRemote(self.ack(.pubAck, 32_769, .notAuthorized))
+        #expect(rig.toRemote() == [self.message("site/a", 1)])
+        #expect(rig.toLocal() == [.pingReq])
+        rig.stop()
+        rig.advance(.seconds(1))
+        #expect(rig.toRemote() == [self.state("0", 0), .disconnect(Disconnect())])
+        #expect(rig.ending == .stopped)
+        #expect(rig.rejected == 0)
+    }
+
+    @Test func stoppingFinishesHandshakesAndStartsNoOthers() throws {
+        let rig = try SpliceRig { settings, _ in settings.stateTopic = "state" }
+        rig.fromRemote(self.ack(.pubAck, 32_768), self.message("commands/a", 8))
+        rig.fromLocal(self.message("out/a", 1))
+        rig.stop()
+        rig.fromLocal(self.message("out/a", 2))
+        rig.fromRemote(self.message("commands/a", 9), self.ack(.pubAck, 1))
+        rig.fromLocal(self.ack(.pubAck, 8))
+        #expect(rig.toLocal() == [self.message("in/a", 8), self.ack(.pubAck, 1)])
+        #expect(rig.toRemote() == [self.message("site/a", 1), self.ack(.pubAck, 8), self.state("0", 32_770)])
+        rig.fromRemote(self.ack(.pubAck, 32_770))
+        #expect(rig.toRemote() == [.disconnect(Disconnect())])
+        #expect(rig.ending == .stopped)
+    }
+
+    @Test func passesLocalAnswersAndDisconnectionsToTheShell() throws {
+        let rig = try SpliceRig()
+        let answer = Packet.subAck(SubAck(packetID: 1, reasons: [.success]))
+        rig.fromLocal(answer, .disconnect(Disconnect(reason: .sessionTakenOver)))
+        #expect(rig.notices == [.localPacket(answer)])
+        #expect(rig.ending == .localDisconnected(.sessionTakenOver))
+        rig.reconnect()
+        var moved = Disconnect(reason: .serverMoved)
+        moved.properties.serverReference = "other"
+        rig.fromRemote(.disconnect(moved))
+        #expect(rig.ending == .remoteDisconnected(moved))
+    }
+
+    @Test(arguments: [true, false])
+    func sendsNoMessageUntilTheSweepHasFinished(finishes: Bool) throws {
+        let rig = try SpliceRig(starts: false) { $1.sweep = ReleaseSweep(from: 1, keeping: [2], packetIDMax: 3) }
+        rig.fromLocal(self.message("out/a", 2, .exactlyOnce))
+        rig.advance(.seconds(50))
+        rig.fromRemote(self.ack(.pubComp, 1), self.message("commands/a", 1))
+        #expect(rig.splice.lastHeard == rig.now)
+        rig.advance(.seconds(59))
+        #expect(rig.toRemote() == [self.ack(.pubRel, 1), self.ack(.pubRel, 3)])
+        #expect(rig.toLocal() == [self.message("in/a", 1)])
+        #expect(rig.splice.localWindow == 0)
+        if finishes {
+            rig.fromRemote(self.ack(.pubComp, 3, .packetIdentifierNotFound))
+            #expect(rig.toRemote() == [self.message("site/a", 2, .exactlyOnce)])
+            #expect(rig.splice.localWindow > 0)
+        }
+        rig.advance(.seconds(1))
+        #expect(rig.ending == (finishes ? nil : .acknowledgementTimeout))
+    }
+}

@@ -1,0 +1,213 @@
+import DunlinBridgeCore
+import NIOCore
+import Protocol
+import Testing
+
+@Suite struct SpliceFailureTests: SpliceSuite {
+    @Test(arguments: [0x87, 0x90, 0x95, 0x99] as [UInt8])
+    func rejectsARefusedMessage(code: UInt8) throws {
+        let rig = try SpliceRig()
+        rig.fromLocal(self.message("out/a", 1), self.message("out/b", 2, .exactlyOnce))
+        rig.fromRemote(bytes: [0x40, 3, 0, 1, code, 0x50, 3, 0, 2, code])
+        #expect(rig.toLocal() == [self.ack(.pubAck, 1), self.ack(.pubRec, 2, .unspecifiedError)])
+        #expect(rig.rejected == 2)
+        #expect(rig.sent == 0)
+        rig.advance(.seconds(600))
+        #expect(rig.ending == nil)
+    }
+
+    @Test func reportsOneRejectionAMinute() throws {
+        let rig = try SpliceRig()
+        for id: UInt16 in 1...3 { rig.fromLocal(self.message("out/\(id)", id)) }
+        for id: UInt16 in 1...3 {
+            rig.fromRemote(self.ack(.pubAck, id, .notAuthorized))
+            rig.advance(.seconds(30))
+        }
+        let reason = "the remote broker refused it: not authorized (0x87)"
+        #expect(rig.notices == ["out/1", "out/3"].map { SpliceNotice.rejected(topic: $0, size: 14, reason: reason) })
+    }
+
+    @Test func rejectsMessagesThatCannotBeSent() throws {
+        let rig = try SpliceRig {
+            $0.service = .aws
+            $0.outgoing = [BridgeRule("out/#", as: "#")]
+            $1.remote.properties.maximumPacketSize = 100
+        }
+        rig.fromLocal(
+            self.message("out/a", 1, size: 93),
+            self.message("out/1/2/3/4/5/6/7/8/9", 2),
+            self.message("out", 3),
+            self.message("removed", 4)
+        )
+        #expect(
+            rig.toLocal() == [self.ack(.pubAck, 1), self.ack(.pubAck, 2), self.ack(.pubAck, 3), self.ack(.pubAck, 4)]
+        )
+        rig.fromLocal(self.message("out/a", 5, size: 92), self.message("out/1/2/3/4/5/6/7/8", 6))
+        #expect(rig.toRemote() == [self.message("a", 5, size: 92), self.message("1/2/3/4/5/6/7/8", 6)])
+        #expect(rig.rejected == 4)
+    }
+
+    @Test func releasesTheIdentifierOfAnUnsentMessage() throws {
+        let rig = try SpliceRig { settings, _ in settings.maximumPacketSize = 2000 }
+        rig.fromLocal(self.message("out/a", 1, .exactlyOnce, size: 2000))
+        #expect(rig.toLocal() == [self.ack(.pubRec, 1)])
+        rig.fromLocal(self.ack(.pubRel, 1))
+        #expect(rig.toRemote() == [self.ack(.pubRel, 1)])
+    }
+
+    @Test(arguments: [0x93, 0x96, 0x97] as [UInt8], [true, false])
+    func halvesTheWindowAndRecovers(code: UInt8, disconnects: Bool) throws {
+        let rig = try SpliceRig {
+            $0.messageRate = 1000
+            $1.remote.properties.receiveMaximum = 100
+        }
+        for window in [50, 25, 12, 6] {
+            rig.fromLocal(self.message("out/a", 1), self.message("out/a", 2))
+            rig.fromRemote(bytes: disconnects ? [0xE0, 1, code] : [0x40, 3, 0, 1, code, 0x40, 3, 0, 2, code])
+            #expect(rig.ending == .throttled(ReasonCode(rawValue: code)))
+            #expect(rig.toLocal().isEmpty)
+            rig.reconnect()
+            #expect(rig.splice.localWindow == window)
+        }
+        rig.advance(.seconds(60))
+        #expect(rig.splice.localWindow == 16)
+        rig.advance(.seconds(3600))
+        #expect(rig.splice.localWindow == 100)
+    }
+
+    @Test(arguments: [40, nil] as [Int?])
+    func halvesTheConfiguredOrMeasuredRate(rate: Int?) throws {
+        let rig = try SpliceRig { settings, _ in settings.messageRate = rate }
+        for _ in 0..<40 { rig.fromLocal(self.message("out/a", 0, .atMostOnce)) }
+        rig.fromRemote(.disconnect(Disconnect(reason: .messageRateTooHigh)))
+        rig.reconnect()
+        for _ in 0..<40 { rig.fromLocal(self.message("out/a", 0, .atMostOnce)) }
+        rig.advance(.seconds(1))
+        #expect((18...20).contains(rig.toRemote().count))
+    }
+
+    @Test func rejectsOnTheThirdOtherError() throws {
+        let rig = try SpliceRig()
+        // The second round shows that a reused identifier starts again.
+        for round in 1...2 {
+            for _ in 1...2 {
+                rig.fromLocal(self.message("out/a", 1), self.message("out/a", 2))
+                rig.fromRemote(self.ack(.pubAck, 1, .unspecifiedError), self.ack(.pubAck, 2))
+                #expect(rig.ending == .messageFailed(.unspecifiedError))
+                #expect(rig.toLocal() == [self.ack(.pubAck, 2)])
+                rig.reconnect()
+            }
+            rig.fromLocal(self.message("out/a", 1))
+            rig.fromRemote(self.ack(.pubAck, 1, .unspecifiedError))
+            #expect(rig.toLocal() == [self.ack(.pubAck, 1)])
+            #expect(rig.ending == nil)
+            #expect(rig.rejected == round)
+        }
+    }
+
+    @Test(arguments: [1, 9, 20] as [UInt16])
+    func findsAPoisonMessageAnywhereInTheWindow(poison: UInt16) throws {
+        let rig = try SpliceRig(.v311)
+        var queue = Array(UInt16(1)...60)
+        var delivered: [UInt16] = []
+        var closes = 0
+        var largestBatch = 0
+        for id in queue { rig.fromLocal(self.message("out/a", id)) }
+        for _ in 0..<200 where !queue.isEmpty {
+            let batch = rig.toRemote()
+            if batch.contains(self.message("site/a", poison)) {
+                // The close also discards the acknowledgements of the batch.
+                closes += 1
+                rig.splice.onRemoteClosed(byPeer: true)
+                #expect(rig.splice.memory.suspectsMessage)
+                rig.reconnect()
+                for id in queue { rig.fromLocal(self.message("out/a", id)) }
+            } else if batch == [.pingReq] {
+                rig.fromRemote(.pingResp)
+            } else {
+                largestBatch = max(largestBatch, batch.count)
+                for case .publish(let publish) in batch {
+                    delivered.append(publish.packetID)
+                    rig.fromRemote(self.ack(.pubAck, publish.packetID))
+                }
+            }
+            for case .ack(let ack) in rig.toLocal() { queue.removeAll { $0 == ack.packetID } }
+        }
+        #expect(queue.isEmpty)
+        #expect(closes == 6)
+        #expect(rig.rejected == 1)
+        #expect(delivered == (1...60).filter { $0 != poison })
+        #expect(largestBatch == 20)
+    }
+
+    @Test func blamesNoMessageUnlessAPingWasAnswered() throws {
+        let rig = try SpliceRig()
+        for attempt in 1...10 {
+            rig.fromRemote(.pingResp)
+            rig.fromLocal(self.message("out/a", 1))
+            #expect(rig.toRemote() == [attempt <= 3 ? self.message("site/a", 1) : .pingReq])
+            rig.fromRemote(.disconnect(Disconnect(reason: .packetTooLarge)))
+            rig.reconnect()
+        }
+        #expect(rig.rejected == 0)
+    }
+
+    @Test(arguments: ["timeout", "network", "takeover", "shutdown", "progress"])
+    func otherEndingsNeverBlameAMessage(cause: String) throws {
+        let rig = try SpliceRig()
+        for attempt: UInt16 in 1...10 {
+            let id = cause == "progress" ? attempt : 1
+            rig.fromLocal(self.message("out/a", id))
+            #expect(rig.toRemote() == [self.message("site/a", id)])
+            switch cause {
+            case "timeout": rig.advance(.seconds(60))
+            case "takeover": rig.fromRemote(.disconnect(Disconnect(reason: .sessionTakenOver)))
+            case "shutdown": rig.fromRemote(.disconnect(Disconnect(reason: .serverShuttingDown)))
+            default: break
+            }
+            rig.splice.onRemoteClosed(byPeer: cause != "network")
+            rig.reconnect()
+        }
+    }
+
+    @Test func theTimeoutStartsWhenTheLastByteHasLeft() throws {
+        let rig = try SpliceRig()
+        rig.completesWrites = false
+        rig.fromLocal(self.message("out/a", 1, size: 100_000))
+        while rig.pendingWrites > 0 {
+            rig.advance(.seconds(50))
+            rig.completeWrite()
+        }
+        rig.advance(.seconds(59))
+        #expect(rig.ending == nil)
+        rig.advance(.seconds(1))
+        #expect(rig.ending == .acknowledgementTimeout)
+    }
+
+    @Test func laterAcknowledgementsDoNotHideADiscardedMessage() throws {
+        let rig = try SpliceRig()
+        rig.fromLocal(self.message("out/a", 1), self.message("out/a", 2))
+        rig.advance(.seconds(59))
+        rig.fromRemote(self.ack(.pubAck, 2))
+        rig.advance(.seconds(1))
+        #expect(rig.ending == .acknowledgementTimeout)
+    }
+
+    @Test func slowProgressIsNoTimeout() throws {
+        let rig = try SpliceRig()
+        for id: UInt16 in 1...4 { rig.fromLocal(self.message("out/a", id, .exactlyOnce)) }
+        for id: UInt16 in 1...4 {
+            rig.advance(.seconds(50))
+            rig.fromRemote(self.ack(.pubRec, id))
+            rig.fromLocal(self.ack(.pubRel, id))
+        }
+        let large = SpliceRig.encode([self.message("commands/a", 1, size: 100_000)], .v5)
+        for start in stride(from: 0, to: 80_000, by: 20_000) {
+            rig.advance(.seconds(50))
+            rig.fromRemote(bytes: large[start..<start + 20_000])
+        }
+        #expect(rig.ending == nil)
+        rig.advance(.seconds(60))
+        #expect(rig.ending == .acknowledgementTimeout)
+    }
+}

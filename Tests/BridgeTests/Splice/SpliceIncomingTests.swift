@@ -1,0 +1,106 @@
+import DunlinBridgeCore
+import NIOCore
+import Protocol
+import Testing
+
+@Suite struct SpliceIncomingTests: SpliceSuite {
+    @Test(arguments: ProtocolVersion.allCases)
+    func acknowledgesOnlyAfterTheLocalBroker(version: ProtocolVersion) throws {
+        let rig = try SpliceRig(version)
+        rig.fromRemote(
+            self.message("commands/a", 1, retain: true),
+            self.message("commands/b", 2, .exactlyOnce, dup: true),
+            self.message("commands/c", 0, .atMostOnce)
+        )
+        #expect(
+            rig.toLocal() == [
+                self.message("in/a", 1, retain: true), self.message("in/b", 2, .exactlyOnce, dup: true),
+                self.message("in/c", 0, .atMostOnce),
+            ]
+        )
+        #expect(rig.toRemote().isEmpty)
+        rig.fromLocal(self.ack(.pubAck, 1, .noMatchingSubscribers), self.ack(.pubRec, 2))
+        rig.fromRemote(self.ack(.pubRel, 2), self.ack(.pubRel, 77))
+        #expect(rig.toRemote() == [self.ack(.pubAck, 1), self.ack(.pubRec, 2)])
+        #expect(rig.toLocal() == [self.ack(.pubRel, 2), self.ack(.pubRel, 77)])
+        rig.fromLocal(self.ack(.pubComp, 2), self.ack(.pubComp, 77, .packetIdentifierNotFound))
+        #expect(rig.toRemote() == [self.ack(.pubComp, 2), self.ack(.pubComp, 77)])
+        #expect(rig.received == 3)
+    }
+
+    @Test func acceptsAnyNumberOfMessagesEvenBeforeSubAck() throws {
+        let rig = try SpliceRig {
+            $1.subscribes = true
+            $1.local.properties.receiveMaximum = 2
+            $1.remote.properties.receiveMaximum = 2
+        }
+        for id: UInt16 in 1...1100 { rig.fromRemote(self.message("commands/a", id)) }
+        #expect(rig.toLocal().count == 1100)
+        #expect(rig.splice.readsRemote)
+    }
+
+    @Test(arguments: [(QoS.atLeastOnce, AckKind.pubAck), (.exactlyOnce, .pubRec)])
+    func unmatchedAndRefusedMessagesAreAcknowledgedInOrder(qos: QoS, kind: AckKind) throws {
+        let rig = try SpliceRig()
+        rig.fromRemote(
+            self.message("commands/a", 1, qos),
+            self.message("other", 2, qos),
+            self.message("commands/b", 3, qos)
+        )
+        #expect(rig.toLocal().count == 2)
+        rig.fromLocal(self.ack(kind, 3, .notAuthorized))
+        #expect(rig.toRemote().isEmpty)
+        rig.fromLocal(self.ack(kind, 1))
+        #expect(rig.toRemote() == [self.ack(kind, 1), self.ack(kind, 2), self.ack(kind, 3)])
+        #expect(rig.rejected == 1)
+        #expect(rig.received == 1)
+    }
+
+    @Test func aFullLocalBrokerLeavesTheMessageAtTheRemote() throws {
+        let rig = try SpliceRig()
+        rig.fromRemote(self.message("commands/a", 1))
+        rig.fromLocal(self.ack(.pubAck, 1, .quotaExceeded))
+        #expect(rig.toRemote().isEmpty)
+        #expect(rig.ending == .localQuotaExceeded)
+    }
+
+    @Test(arguments: [200, 100_000])
+    func skipsAnOversizeMessage(size: Int) throws {
+        let rig = try SpliceRig {
+            $1.local.properties.maximumPacketSize = 100
+            $1.local.properties.retainAvailable = false
+        }
+        let bytes = SpliceRig.encode(
+            [self.message("commands/a", 1, size: size), self.message("commands/b", 2, retain: true)],
+            .v5
+        )
+        for byte in bytes[..<30] { rig.fromRemote(bytes: [byte]) }
+        #expect(rig.rejected == (size == 200 ? 0 : 1))
+        rig.fromRemote(bytes: bytes[30...])
+        #expect(rig.toRemote() == [self.ack(.pubAck, 1)])
+        #expect(rig.toLocal() == [self.message("in/b", 2)])
+        #expect(rig.rejected == 1)
+    }
+
+    @Test func rejectsAMessageWithInvalidProperties() throws {
+        let rig = try SpliceRig { settings, _ in settings.incoming = ["a"] }
+        // The response topic is "#".
+        rig.fromRemote(bytes: [0x32, 10, 0, 1, 0x61, 0, 1, 4, 0x08, 0, 1, 0x23])
+        #expect(rig.toRemote() == [self.ack(.pubAck, 1)])
+        #expect(rig.toLocal().isEmpty)
+        #expect(rig.rejected == 1)
+    }
+
+    /// Both wildcards, a topic alias, and a second CONNACK.
+    @Test(
+        arguments: [
+            [0x30, 4, 0, 1, 0x23, 0], [0x30, 4, 0, 1, 0x2B, 0], [0x30, 6, 0, 0, 3, 0x23, 0, 1], [0x20, 3, 0, 0, 0],
+        ] as [[UInt8]]
+    )
+    func disconnectsOnAProtocolError(bytes: [UInt8]) throws {
+        let rig = try SpliceRig()
+        rig.fromRemote(bytes: bytes)
+        #expect(rig.ending?.description.hasPrefix("the remote broker sent an invalid packet") == true)
+        #expect(rig.toLocal().isEmpty)
+    }
+}

@@ -1,0 +1,180 @@
+import DunlinBridgeCore
+import NIOCore
+import Protocol
+import Testing
+
+/// Drives a splice in virtual time and decodes its output strictly.
+final class SpliceRig {
+    let plan: BridgePlan
+    var setup: SpliceSetup
+    var splice: Splice
+    var now = NIODeadline.uptimeNanoseconds(1_000_000_000)
+    var completesWrites = true
+    var pendingWrites = 0
+    var sent = 0
+    var received = 0
+    var rejected = 0
+    var notices: [SpliceNotice] = []
+    private var localPackets: [Packet] = []
+    private var remotePackets: [Packet] = []
+
+    /// - Parameter starts: whether to answer the first local ping and discard the output so far.
+    init(
+        _ version: ProtocolVersion = .v5,
+        starts: Bool = true,
+        _ adjust: (inout BridgeConfiguration, inout SpliceSetup) -> Void = { _, _ in }
+    ) throws {
+        var configuration = BridgeConfiguration(
+            name: "test",
+            to: ["mqtt://127.0.0.1"],
+            clientID: "gateway",
+            outgoing: [BridgeRule("out/#", as: "site/#", qos: .exactlyOnce)],
+            incoming: [BridgeRule("commands/#", as: "in/#", qos: .exactlyOnce)]
+        )
+        configuration.keepAliveSeconds = 0
+        let accepted = ConnAck(sessionPresent: true, reason: .success)
+        var setup = SpliceSetup(version: version, remote: accepted, local: accepted)
+        setup.subscribes = false
+        adjust(&configuration, &setup)
+        self.plan = try BridgePlan(configuration)
+        self.setup = setup
+        self.splice = Splice(plan: self.plan, setup: setup, memory: SpliceMemory(), now: self.now)
+        self.collect()
+        if starts { self.start() }
+    }
+
+    var ending: SpliceEnding? { self.splice.ending }
+
+    func reconnect() {
+        self.splice = Splice(plan: self.plan, setup: self.setup, memory: self.splice.memory, now: self.now)
+        self.start()
+    }
+
+    func fromLocal(_ packets: Packet...) {
+        self.splice.onLocalBytes(ByteBuffer(bytes: Self.encode(packets, .v5)), now: self.now)
+        self.collect()
+    }
+
+    func fromRemote(_ packets: Packet...) {
+        self.fromRemote(bytes: Self.encode(packets, self.setup.version))
+    }
+
+    func fromRemote(bytes: some Sequence<UInt8>) {
+        self.splice.onRemoteBytes(ByteBuffer(bytes: bytes), now: self.now)
+        self.collect()
+    }
+
+    func toLocal() -> [Packet] { exchange(&self.localPackets, with: []) }
+    func toRemote() -> [Packet] { exchange(&self.remotePackets, with: []) }
+
+    func setWritable(local: Bool = true, remote: Bool = true) {
+        self.splice.onWritability(local: local, remote: remote, now: self.now)
+        self.collect()
+    }
+
+    func stop() {
+        self.splice.stop(now: self.now)
+        self.collect()
+    }
+
+    /// Calls the splice only at the deadlines that it requests.
+    func advance(_ amount: TimeAmount) {
+        let end = self.now + amount
+        while let deadline = self.splice.deadline, deadline <= end {
+            self.now = max(self.now, deadline)
+            self.splice.onDeadline(now: self.now)
+            self.collect()
+            if let next = self.splice.deadline, next <= self.now {
+                Issue.record("the deadline did not advance")
+                break
+            }
+        }
+        self.now = end
+    }
+
+    func completeWrite() {
+        self.pendingWrites -= 1
+        self.splice.onRemoteWritten(now: self.now)
+    }
+
+    static func encode(_ packets: [Packet], _ version: ProtocolVersion) -> [UInt8] {
+        var buffer = ByteBuffer()
+        do {
+            for packet in packets { try packet.encode(into: &buffer, version: version) }
+        } catch {
+            Issue.record(error)
+        }
+        return Array(buffer: buffer)
+    }
+
+    private func start() {
+        self.fromLocal(.pingResp)
+        self.localPackets = []
+        self.remotePackets = []
+        self.notices = []
+    }
+
+    private func collect() {
+        self.localPackets += Self.decode(self.splice.takeLocalOutput() ?? ByteBuffer(), .v5)
+        var output = ByteBuffer()
+        while let piece = self.splice.takeRemoteOutput() {
+            output.writeImmutableBuffer(piece)
+            self.pendingWrites += 1
+            if self.completesWrites { self.completeWrite() }
+        }
+        self.remotePackets += Self.decode(output, self.setup.version)
+        let counts = self.splice.takeCounts()
+        self.sent += counts.sent
+        self.received += counts.received
+        self.rejected += counts.rejected
+        self.notices += self.splice.takeNotices()
+    }
+
+    private static func decode(_ buffer: ByteBuffer, _ version: ProtocolVersion) -> [Packet] {
+        let bytes = buffer.readableBytesSpan
+        var packets: [Packet] = []
+        var offset = 0
+        do {
+            while let frame = try FrameScanner.next(in: bytes, from: offset, maximumPacketSize: .max) {
+                packets.append(try PacketDecoder.decode(frame, in: bytes, version: version))
+                offset = frame.end
+            }
+        } catch {
+            Issue.record(error)
+        }
+        if offset != buffer.readableBytes { Issue.record("the output ends within a packet") }
+        return packets
+    }
+}
+
+/// Packet constructors for the splice's test suites.
+protocol SpliceSuite {}
+
+extension SpliceSuite {
+    func message(
+        _ topic: String,
+        _ id: UInt16,
+        _ qos: QoS = .atLeastOnce,
+        size: Int = 1,
+        retain: Bool = false,
+        dup: Bool = false,
+        properties: Properties = Properties()
+    ) -> Packet {
+        let payload = ByteBuffer(repeating: 0x78, count: size)
+        return .publish(
+            Publish(
+                topic: topic,
+                payload: payload,
+                qos: qos,
+                retain: retain,
+                dup: dup,
+                packetID: id,
+                properties: properties
+            )
+        )
+    }
+
+    func ack(_ kind: AckKind, _ id: UInt16, _ reason: ReasonCode = .success) -> Packet {
+        .ack(Ack(kind, packetID: id, reason: reason))
+    }
+}
