@@ -39,7 +39,7 @@ package final class BridgeRunner: Sendable {
         await self.context.reporter.waitUntilPublished()
     }
 
-    /// Disconnects gracefully and sets the state topics to `0`. An unresponsive remote delays this by up to three seconds.
+    /// Disconnects gracefully and sets the state topics to `0`. An unresponsive remote costs up to three seconds.
     package func stop() async {
         // This fails only if the loop has shut down.
         try? await self.context.eventLoop.flatSubmit { self.shell().stop() }.get()

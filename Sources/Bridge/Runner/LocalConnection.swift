@@ -3,7 +3,7 @@ import LocalBroker
 import NIOCore
 import Protocol
 
-/// A connection to a bridge's local session, parked until a splice takes its endpoint. Owned by the bridge's event loop.
+/// A connection to a bridge's local session, parked until a splice uses it. Owned by the bridge's event loop.
 final class LocalConnection {
     enum Event {
         /// The subscriptions are stored.

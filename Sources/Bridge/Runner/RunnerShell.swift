@@ -337,7 +337,7 @@ final class RunnerShell {
             self.retryTimer = self.after(pause) { self.endPause() }
         case .yield(let pause):
             self.reporter.logger.warning(
-                "another client or an unreachable node appears to use the bridge's client-id; delaying the next attempt",
+                "another client or node appears to use the bridge's client-id; delaying the next attempt",
                 metadata: ["seconds": "\(pause.nanoseconds / 1_000_000_000)"]
             )
             guard peers.isPeerUnreachable else { return self.take(.pause(pause), peers: peers) }

@@ -9,7 +9,7 @@ import Support
 /// |---|---|
 /// | `$bridge/paired` | The remote holds no QoS 2 identifiers of an earlier local session. |
 /// | `$bridge/in/FILTER` | The remote session may have this subscription. |
-/// | `$bridge/out/TAG/FILTER` | The rule's retained messages were offered to the remote; `TAG` identifies its mapping. |
+/// | `$bridge/out/TAG/FILTER` | Its retained messages were offered to the remote; `TAG` identifies the mapping. |
 package struct LocalSession: Sendable {
     private struct Rule {
         let filter: String

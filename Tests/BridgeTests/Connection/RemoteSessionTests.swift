@@ -1,0 +1,47 @@
+import DunlinBridgeCore
+import DunlinClient
+import Protocol
+import Testing
+
+struct RemoteSessionTests {
+    private var session = RemoteSession(BridgeConfiguration(name: "hq", to: ["mqtt://a"], clientID: "g"))
+
+    private mutating func accept(
+        _ version: ProtocolVersion = .v5,
+        clean: Bool = false,
+        present: Bool,
+        _ expected: RemoteSession.Action
+    ) {
+        let connect = Connect(version: version, cleanStart: clean, clientIdentifier: "g")
+        let action = self.session.onAccepted(connect, ConnAck(sessionPresent: present, reason: .success), by: "a")
+        #expect(action == expected)
+    }
+
+    @Test mutating func aLostSessionIsRememberedAcrossConnections() {
+        self.accept(present: true, .resume)
+        self.session.onSubscribed()
+        self.accept(present: true, .resume)
+        #expect(!self.session.needsSubscriptions)
+        self.accept(present: false, .clearReceipts)
+        self.accept(present: true, .resume)
+        #expect(self.session.needsSubscriptions)
+        let losses = [self.session.takeLoss(), self.session.takeLoss()]
+        #expect(losses == [true, false])
+    }
+
+    @Test mutating func aLostConnAckRenewsTheSubscriptions() {
+        self.accept(present: true, .resume)
+        self.session.onSubscribed()
+        self.session.onUnanswered()
+        self.accept(present: true, .resume)
+        #expect(self.session.needsSubscriptions)
+    }
+
+    @Test mutating func mqtt31KeepsItsReceiptsUnlessTheSessionWasDiscarded() {
+        self.accept(.v31, present: false, .resume)
+        self.accept(.v31, clean: true, present: false, .reconnect)
+        #expect(self.session.isDiscarded)
+        self.accept(.v31, present: false, .clearReceipts)
+        #expect(!self.session.isDiscarded)
+    }
+}

@@ -1,0 +1,171 @@
+import NIOCore
+import Protocol
+import TestSupport
+import Testing
+
+@testable import DunlinBridgeCore
+@testable import DunlinClient
+
+struct RetryScheduleTests {
+    private final class Driver {
+        var schedule: RetrySchedule
+        var generator = SplitMix64(seed: 1)
+        var attempt: RemoteAttempt { self.schedule.attempt }
+
+        init(_ addresses: [String] = ["mqtt://a"], _ change: (inout BridgeConfiguration) -> Void = { _ in }) throws {
+            var configuration = BridgeConfiguration(name: "hq", to: addresses, clientID: "g", outgoing: ["a/#"])
+            change(&configuration)
+            self.schedule = RetrySchedule(try BridgePlan(configuration))
+        }
+
+        @discardableResult
+        func fail(_ failure: AttemptFailure = .transport("refused", .socket), at time: UInt64 = 0) -> RetrySchedule.Step
+        {
+            self.schedule.onFailed(failure, startedAt: .uptimeNanoseconds(time), using: &self.generator)
+        }
+
+        @discardableResult
+        func refuse(_ reason: ReasonCode, reference: String? = nil) -> RetrySchedule.Step {
+            var answer = ConnAck(sessionPresent: false, reason: reason)
+            answer.properties.serverReference = reference
+            return self.fail(.refused(answer))
+        }
+
+        @discardableResult
+        func end(
+            seconds: Int64 = 1,
+            _ disconnect: Disconnect? = nil,
+            progress: Bool = false,
+            suspect: Bool = false,
+            peers: PeerActivity = PeerActivity()
+        ) -> RetrySchedule.Step {
+            var outcome = RetrySchedule.Outcome(duration: .seconds(seconds))
+            outcome.disconnect = disconnect
+            outcome.isClosedByRemote = disconnect == nil
+            outcome.hasProgress = progress
+            outcome.suspectsMessage = suspect
+            self.schedule.onAccepted()
+            return self.schedule.onEnded(outcome, peers: peers, using: &self.generator)
+        }
+    }
+
+    private let partition = PeerActivity(hasPeers: true, isPeerUnreachable: true)
+    private let takeover = Disconnect(reason: .sessionTakenOver)
+
+    @Test func addressesAreTriedInOrderAndPausesDouble() throws {
+        let driver = try Driver(["mqtt://a", "mqtt://b"])
+        for seconds: Int64 in [1, 2, 4, 8, 16, 32, 60, 60] {
+            #expect(driver.attempt.server.host == "a")
+            #expect(driver.fail() == .nextAddress)
+            #expect(driver.attempt.server.host == "b")
+            #expect(driver.refuse(.notAuthorized).isPause(upTo: seconds))
+        }
+        #expect(driver.end(seconds: 10).isPause(upTo: 1))
+    }
+
+    @Test func eachRoundFallsBackFromMQTT5() throws {
+        let driver = try Driver()
+        for seconds: Int64 in [1, 2] {
+            #expect(driver.attempt.dialect == .init(version: .v5))
+            #expect(driver.refuse(.unsupportedProtocolVersion) == .fallBack)
+            #expect(driver.attempt.dialect == .init(version: .v311, isBridge: true))
+            #expect(driver.fail(.closed) == .fallBack)
+            #expect(driver.attempt.dialect == .init(version: .v311))
+            #expect(driver.fail(.closed).isPause(upTo: seconds))
+        }
+    }
+
+    @Test func aFixedVersionAndATimeoutCauseNoFallback() throws {
+        let fixed = try Driver { $0.version = .v5 }
+        #expect(fixed.fail(.closed).isPause(upTo: 1))
+        #expect(try Driver().fail(.timedOut).isPause(upTo: 1))
+    }
+
+    @Test func aVersionThatHasWorkedGetsASecondChance() throws {
+        let driver = try Driver()
+        driver.end()
+        driver.fail(.closed)
+        #expect(driver.attempt.dialect.version == .v5)
+        driver.fail(.closed)
+        #expect(driver.attempt.dialect.version == .v311)
+    }
+
+    @Test func theWillIsWeakenedOnRequest() throws {
+        let driver = try Driver { $0.stateTopic = "state" }
+        #expect(driver.refuse(.retainNotSupported) == .fallBack)
+        #expect(driver.refuse(.qosNotSupported) == .fallBack)
+        #expect(!driver.attempt.retainsState && driver.attempt.stateQoS == .atMostOnce)
+        #expect(driver.refuse(.qosNotSupported).isPause(upTo: 1))
+    }
+
+    @Test func redirectionsAreLimitedAndKeepTheCertificateName() throws {
+        let driver = try Driver(["mqtts://a"])
+        for index in 1...5 {
+            #expect(driver.refuse(.serverMoved, reference: "b\(index):99") == .fallBack)
+            #expect(driver.attempt.displayAddress == "mqtts://b\(index):99")
+            #expect(driver.attempt.server.certificateName == "a")
+        }
+        #expect(driver.refuse(.serverMoved, reference: "c").isPause(upTo: 1))
+        var disconnect = Disconnect(reason: .useAnotherServer)
+        disconnect.properties.serverReference = "d"
+        driver.end(disconnect)
+        #expect(driver.attempt.server.host == "d")
+        driver.fail()
+        #expect(driver.attempt.server.host == "a")
+    }
+
+    @Test func theNetworkFailsOnlyIfNoAddressAnswers() throws {
+        let driver = try Driver(["mqtt://a", "mqtt://b"])
+        for time: UInt64 in 5...8 { driver.fail(at: time) }
+        #expect(driver.schedule.networkFailingSince == .uptimeNanoseconds(5))
+        driver.refuse(.badUserNameOrPassword)
+        driver.fail()
+        #expect(driver.schedule.networkFailingSince == nil)
+    }
+
+    @Test func aTakeoverCausesALongPauseExceptOnceInAnIntactCluster() throws {
+        #expect(try Driver().end(self.takeover).isLong)
+        #expect(try Driver().end(self.takeover, peers: self.partition).isLong)
+        let driver = try Driver()
+        #expect(driver.end(self.takeover, peers: PeerActivity(hasPeers: true)).isPause(upTo: 1))
+        #expect(driver.end(self.takeover, peers: PeerActivity(hasPeers: true)).isLong)
+    }
+
+    @Test func shortConnectionsCauseALongPauseOnlyDuringAPartition() throws {
+        let single = try Driver()
+        for _ in 1...20 { #expect(single.end(progress: true).isPause(upTo: 1)) }
+        let driver = try Driver()
+        for count in 1...3 { #expect(driver.end(peers: self.partition).isLong == (count == 3)) }
+    }
+
+    @Test func theSearchForAMessageIsFastButLimited() throws {
+        let driver = try Driver()
+        for _ in 1...9 { #expect(driver.end(suspect: true, peers: self.partition).isPause(upTo: 1)) }
+        #expect(driver.end(suspect: true, peers: self.partition).isLong)
+    }
+
+    @Test func anAddressThatNeverServesIsSkipped() throws {
+        let driver = try Driver(["mqtt://a", "mqtt://b"])
+        for seconds: Int64 in [1, 2, 4] {
+            #expect(driver.attempt.server.host == "a")
+            #expect(driver.end().isPause(upTo: seconds))
+        }
+        #expect(driver.attempt.server.host == "b")
+    }
+
+    @Test func theDisplayedAddressHasNoToken() throws {
+        #expect(try Driver(["wss://a/mqtt?token=secret"]).attempt.displayAddress == "wss://a:443/mqtt")
+    }
+}
+
+extension RetrySchedule.Step {
+    fileprivate func isPause(upTo seconds: Int64) -> Bool {
+        guard case .pause(let pause) = self else { return false }
+        return pause >= .milliseconds(seconds * 500) && pause <= .seconds(seconds)
+    }
+
+    fileprivate var isLong: Bool {
+        guard case .yield(let pause) = self else { return false }
+        return pause >= .seconds(60) && pause <= .seconds(300)
+    }
+}
