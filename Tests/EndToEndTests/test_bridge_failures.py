@@ -1,6 +1,7 @@
 """A bridge reports failures in plain words, keeps its queue, and never lets one message block the others."""
 
 import functools
+import os
 import shutil
 import ssl
 import subprocess
@@ -18,7 +19,7 @@ from bridges import (
     wait_for_subscription,
 )
 from certificates import make_authority
-from dunlin import Client
+from dunlin import Client, require
 from durable import Flow
 from scripted_remote import (
     BRIDGE_BIT,
@@ -33,6 +34,8 @@ from scripted_remote import (
     wait_for_error,
 )
 from test_console import ask
+from test_disk_reserve import RECOVERED, fill
+from test_full_disk import SmallDisk
 from test_members import command
 from tiers import full_only
 from wire import CONNACK, PINGREQ, PUBACK, PUBCOMP, PUBREC, PUBREL, SUBSCRIBE, packet, publish
@@ -483,11 +486,22 @@ def test_incoming_message_that_the_node_refuses_blocks_no_other(gateway, remote)
     wait_for_bridge(node, received=1, rejected=len(refused))
 
 
-def test_incoming_message_over_a_local_quota_stays_at_the_remote(gateway, remote):
-    node = gateway(remote.url, ["--max-retained-messages", "1"], in_=["commands/#"])
-    send(node, "occupied", b"x", retain=True)
-    connection = remote.accept()
-    connection.grant()
-    connection.deliver("commands/a", b"x", retain=True)
+@pytest.mark.full
+def test_backlog_that_fills_the_disk_drains_while_incoming_messages_wait(gateway, remote, tmp_path, request):
+    require(os.geteuid() == 0, "mounts need root")
+    disk = SmallDisk(tmp_path / "gateway")
+    request.addfinalizer(disk.unmount)
+    node = gateway(remote.url, out=["queue/#"], in_=["commands/#"])
+    topics = fill(node)
+    command_payload = bytes(100_000)
+    connection = remote.accept(ReceiveMaximum=1)
+    oldest = connection.receive()
+    connection.deliver("commands/a", command_payload, retain=True)
+    connection.expect_idle()
+    connection.acknowledge(oldest)
+    assert [connection.take().topic for _ in topics[1:]] == topics[1:]
     assert PUBACK not in connection.remaining()
-    wait_for_bridge(node, state="connecting", received=0, rejected=0)
+    wait_for_error(node, "no room")
+    node.wait_for_log(RECOVERED)
+    remote.accept(present=True).deliver("commands/a", command_payload, retain=True)
+    wait_for_bridge(node, received=1, rejected=0)

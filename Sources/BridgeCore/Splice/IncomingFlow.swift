@@ -16,6 +16,8 @@ struct IncomingFlow {
     /// One queue for QoS 1 and one for QoS 2, which the local broker may answer at different speeds.
     private var queues: [InflightQueue] = [InflightQueue(), InflightQueue()]
     private var releases: Int = 0
+    /// The local broker had no room for a message, which the remote broker resends only on a new connection.
+    private(set) var isBlocked: Bool = false
 
     init(plan: BridgePlan, setup: SpliceSetup) {
         let announced: Properties = setup.local.properties
@@ -86,7 +88,10 @@ struct IncomingFlow {
         }
         let queue: Int = Self.queue(ack.kind)
         guard let index = self.queues[queue].index(of: ack.packetID) else { return }
-        if ack.reason == .quotaExceeded { return effects.end(.localQuotaExceeded) }
+        if ack.reason == .quotaExceeded {
+            self.isBlocked = true
+            return
+        }
         if ack.reason.isError {
             self.queues[queue].reject(
                 self.queues[queue].entries[index],

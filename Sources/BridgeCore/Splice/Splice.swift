@@ -23,10 +23,13 @@ package struct Splice {
 
     /// The longest wait when starting or stopping.
     private static let phaseTimeout: TimeAmount = .seconds(1)
+    /// How long sending continues after the local broker had no room for an incoming message.
+    private static let blockedTimeout: TimeAmount = .seconds(10)
 
     package private(set) var sweep: ReleaseSweep?
     private var phase: Phase = .sweeping
     private var phaseDeadline: NIODeadline
+    private var blockedDeadline: NIODeadline = .distantFuture
     private var effects: SpliceEffects
     private var outgoing: OutgoingFlow
     private var incoming: IncomingFlow
@@ -90,7 +93,7 @@ package struct Splice {
         var next: NIODeadline = min(self.phaseDeadline, self.keepAlive.deadline)
         next = min(next, min(self.outgoing.deadline, self.outgoing.handshakes.deadline))
         next = min(next, min(self.requests.deadline, self.strays.deadline))
-        next = min(next, self.effects.memory.throttle.nextRecovery)
+        next = min(next, min(self.blockedDeadline, self.effects.memory.throttle.nextRecovery))
         return next == .distantFuture ? nil : next
     }
 
@@ -307,8 +310,9 @@ package struct Splice {
 
     private var isSweeping: Bool { self.sweep?.isFinished == false }
     private var isStopping: Bool { self.phase == .draining || self.phase == .closing }
-    private var acceptsMessages: Bool { !self.isStopping && self.effects.ending == nil }
-    private var isPaused: Bool { !self.acceptsMessages || !self.isRemoteWritable || self.phase == .sweeping }
+    private var isActive: Bool { !self.isStopping && self.effects.ending == nil }
+    private var acceptsMessages: Bool { self.isActive && !self.incoming.isBlocked }
+    private var isPaused: Bool { !self.isActive || !self.isRemoteWritable || self.phase == .sweeping }
 
     private mutating func continueSweeping() {
         self.sweep?.write(into: &self.effects.remote.buffer)
@@ -347,6 +351,7 @@ package struct Splice {
         }
         self.keepAlive.pingIfDue(&self.effects)
         if self.isStopping { self.continueStopping() }
+        if self.incoming.isBlocked { self.continueBlocked() }
         self.startTimeouts(now: self.effects.now)
     }
 
@@ -358,6 +363,17 @@ package struct Splice {
         }
         self.outgoing.handshakes.startTimeout(written: self.effects.remote.written, now: now)
         self.keepAlive.startTimeout(written: self.effects.remote.written, now: now)
+    }
+
+    /// The outgoing queue may be what fills the disk. If every connection ended at the first incoming message, before
+    /// any acknowledgement arrived, that queue would never drain.
+    private mutating func continueBlocked() {
+        guard self.phase != .sweeping, self.phase != .starting else { return }
+        if self.blockedDeadline == .distantFuture {
+            let isSending: Bool = self.outgoing.holdsMessages || self.outgoing.handshakes.count > 0
+            self.blockedDeadline = self.effects.now + (isSending ? Self.blockedTimeout : .zero)
+        }
+        if self.effects.now >= self.blockedDeadline { self.effects.end(.localQuotaExceeded) }
     }
 
     private mutating func continueStopping() {

@@ -64,6 +64,20 @@ import Testing
         #expect(rig.ending == .localQuotaExceeded)
     }
 
+    @Test func aFullLocalBrokerStillDrainsItsQueue() throws {
+        let rig = try SpliceRig()
+        rig.fromLocal(self.message("out/a", 7))
+        rig.fromRemote(self.message("commands/a", 1))
+        _ = (rig.toLocal(), rig.toRemote())
+        rig.fromLocal(self.ack(.pubAck, 1, .quotaExceeded))
+        rig.fromRemote(self.message("commands/a", 2), self.ack(.pubAck, 7))
+        #expect(rig.toLocal() == [self.ack(.pubAck, 7)])
+        rig.fromLocal(self.message("out/a", 8))
+        rig.advance(.seconds(10))
+        #expect(rig.toRemote() == [self.message("site/a", 8)])
+        #expect(rig.ending == .localQuotaExceeded)
+    }
+
     @Test(arguments: [200, 100_000])
     func skipsAnOversizeMessage(size: Int) throws {
         let rig = try SpliceRig {
