@@ -139,6 +139,9 @@ class Queue:
     def fill(self, node: Node) -> None:
         with contextlib.closing(Client(node, self.name)) as subscriber:
             subscriber.subscribe(self.name, qos=1)
+        self.publish(node)
+
+    def publish(self, node: Node) -> None:
         window = max(1, min(1000, MIB // self.size, self.count))
         headers = [self.header + number.to_bytes(2, "big") for number in range(1, window + 1)]
         payloads = self.payloads()
