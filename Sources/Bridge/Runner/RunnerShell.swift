@@ -302,8 +302,8 @@ final class RunnerShell {
         }
         var outcome: RetrySchedule.Outcome = RetrySchedule.Outcome(duration: duration)
         outcome.isClosedByRemote = ending == .remoteClosed && shell.isClosedByPeer
-        outcome.hasProgress = shell.hasProgress
-        outcome.suspectsMessage = self.memory.suspectsMessage
+        outcome.hasProgress = shell.hasProgress && !self.memory.suspectsRemote
+        outcome.suspectsMessage = self.memory.suspectsMessage && !self.memory.suspectsRemote
         var text: String = ending.description
         switch ending {
         case .remoteDisconnected(let disconnect):

@@ -85,7 +85,7 @@ final class SpliceShell {
         case .writabilityChanged:
             self.onWritability()
         case .closed:
-            self.splice.onRemoteClosed(byPeer: self.isClosedByPeer)
+            self.splice.onRemoteClosed(byPeer: self.isClosedByPeer, now: .now())
             self.apply()
         }
     }

@@ -8,6 +8,7 @@ struct OutgoingFlow {
     /// The ping that precedes a message that is sent singly. Its answer shows that no earlier packet causes a close.
     enum Probe: Equatable {
         case unsent
+        case waiting(until: NIODeadline)
         case needed
         case sent(ping: Int)
         case answered
@@ -27,7 +28,7 @@ struct OutgoingFlow {
     /// The part of the window that the state topic occupies.
     var reservedSlots: Int = 0
     private(set) var window: Int = 1
-    /// When the rate limits allow the next held message.
+    /// When to try the next held message again.
     private(set) var deadline: NIODeadline = .distantFuture
     private let map: TopicMap
     private let forwardsRetain: Bool
@@ -47,7 +48,7 @@ struct OutgoingFlow {
 
     var holdsMessages: Bool { self.held.readableBytes > 0 }
     var isFull: Bool { self.held.readableBytes > Self.heldBytesHigh }
-    var hasFreeSlot: Bool { self.handshakes.count + self.reservedSlots < self.window }
+    var hasFreeSlot: Bool { self.handshakes.count + self.reservedSlots < self.window && self.handshakes.hasRoom }
 
     /// Held messages do not expire, so a rate-limited bridge takes only a few seconds' worth from the queue.
     var localWindow: Int { self.isFull ? 1 : min(self.window, 5 * (self.pacer.messageRate ?? self.window)) }
@@ -116,7 +117,7 @@ struct OutgoingFlow {
             Self.acknowledge(view, &effects)
             return true
         }
-        guard self.admits(qos: qos, size: size, &effects) else { return false }
+        guard self.admits(identity, qos: qos, size: size, &effects) else { return false }
         self.rewriter.write(view, in: bytes, with: header, into: &effects.remote.buffer)
         self.pacer.onSent(size: size, now: effects.now)
         self.probe = .unsent
@@ -141,11 +142,21 @@ struct OutgoingFlow {
         return isPoison ? "the remote broker closes the connection on receiving it; check its ACL and size limit" : nil
     }
 
-    private mutating func admits(qos: QoS, size: Int, _ effects: inout SpliceEffects) -> Bool {
+    private mutating func admits(
+        _ message: PoisonSearch.Identity,
+        qos: QoS,
+        size: Int,
+        _ effects: inout SpliceEffects
+    ) -> Bool {
         if effects.memory.poison.sendsSingly {
             guard self.handshakes.count == 0 else { return false }
             if qos != .atMostOnce && self.probe != .answered {
-                if self.probe == .unsent { self.probe = .needed }
+                if self.probe == .unsent {
+                    self.probe = .waiting(until: effects.memory.poison.beginTrial(of: message, now: effects.now))
+                }
+                if case .waiting(let end) = self.probe {
+                    if effects.now < end { self.deadline = end } else { self.probe = .needed }
+                }
                 return false
             }
         }

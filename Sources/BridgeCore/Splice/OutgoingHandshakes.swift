@@ -9,6 +9,7 @@ struct OutgoingHandshakes {
     private var queue: InflightQueue = InflightQueue()
     /// Unanswered PUBREL packets that followed no PUBLISH on this connection.
     private var separateReleases: Set<UInt16> = []
+    private var hasAcceptedMessage: Bool = false
     /// The number and size of unfinished messages.
     private(set) var count: Int = 0
     private(set) var bytes: Int = 0
@@ -22,6 +23,9 @@ struct OutgoingHandshakes {
         self.remoteQoS = remoteQoS
         self.timeout = timeout
     }
+
+    /// Finished entries stay behind an unanswered one until it times out, so the window alone does not bound them.
+    var hasRoom: Bool { self.queue.entries.count < 1 << 14 }
 
     func contains(_ packetID: UInt16) -> Bool { self.queue.index(of: packetID) != nil }
 
@@ -75,6 +79,8 @@ struct OutgoingHandshakes {
             self.onError(ack.reason, index, &effects)
         } else {
             effects.counts.sent += 1
+            effects.memory.poison.onAccepted()
+            self.hasAcceptedMessage = true
             self.acknowledge(index, &effects)
         }
         return true
@@ -86,8 +92,14 @@ struct OutgoingHandshakes {
             $0.awaits == .pubAck || $0.awaits == .pubRec
         }
         guard let oldest = suspects.first else { return }
-        effects.memory.poison.onClose(oldest: oldest.identity, unacknowledged: suspects.count)
+        effects.memory.poison.onClose(oldest: oldest.identity, unacknowledged: suspects.count, now: effects.now)
         effects.memory.suspectsMessage = true
+    }
+
+    /// A large incoming packet delays acknowledgements, but does not explain one that later ones have overtaken.
+    mutating func onLargePacket() {
+        let isOvertaken: Bool = self.queue.entries.count > self.count && self.queue.entries.first?.awaits != .pubComp
+        if !isOvertaken && self.hasRoom { self.resetTimeout() }
     }
 
     mutating func resetTimeout() {
@@ -103,6 +115,8 @@ struct OutgoingHandshakes {
     private mutating func onError(_ reason: ReasonCode, _ index: Int, _ effects: inout SpliceEffects) {
         let entry: InflightQueue.Entry = self.queue.entries[index]
         if reason.requestsThrottling { return effects.end(.throttled(reason)) }
+        // If the remote accepts nothing, only its first error counts. Otherwise a brief fault would cost whole windows.
+        if !reason.refusesMessage && effects.ending != nil && !self.hasAcceptedMessage { return }
         guard reason.refusesMessage || effects.memory.poison.onError(entry.packetID) else {
             effects.memory.suspectsMessage = true
             return effects.end(.messageFailed(reason))

@@ -46,6 +46,7 @@ package struct Splice {
     package init(plan: BridgePlan, setup: SpliceSetup, memory: SpliceMemory, now: NIODeadline) {
         var memory: SpliceMemory = memory
         memory.suspectsMessage = false
+        memory.poison.onConnected()
         memory.throttle.recover(now: now)
         let limits: RemoteLimits = RemoteLimits(plan: plan, setup: setup)
         self.sweep = setup.sweep
@@ -136,7 +137,7 @@ package struct Splice {
         do throws(ProtocolError) {
             let length: Int = try self.readRemote(buffer.readableBytesSpan)
             self.remoteInput.keep(buffer, from: length)
-            if length == 0 && self.remoteInput.isInLargePacket { self.outgoing.handshakes.resetTimeout() }
+            if length == 0 && self.remoteInput.isInLargePacket { self.outgoing.handshakes.onLargePacket() }
         } catch {
             self.effects.end(.remoteProtocolError(error.message))
         }
@@ -179,9 +180,9 @@ package struct Splice {
         self.finishEvent()
     }
 
-    /// - Parameter byPeer: false for a timeout or an unreachable network, which no message can have caused.
-    package mutating func onRemoteClosed(byPeer: Bool) {
-        guard self.effects.ending == nil else { return }
+    /// `byPeer` is false for a timeout or an unreachable network, which no message can have caused.
+    package mutating func onRemoteClosed(byPeer: Bool, now: NIODeadline) {
+        guard self.beginEvent(at: now) else { return }
         if byPeer { self.outgoing.handshakes.onSuspiciousClose(&self.effects) }
         self.effects.end(.remoteClosed)
     }

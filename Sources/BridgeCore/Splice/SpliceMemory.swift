@@ -11,5 +11,9 @@ package struct SpliceMemory: Sendable {
     /// shell reconnects soon.
     package internal(set) var suspectsMessage: Bool = false
 
+    /// So many messages in a row have failed that the remote is probably at fault. Reconnecting soon would only
+    /// discard the queue faster.
+    package var suspectsRemote: Bool { self.suspectsMessage && self.poison.blamesRemote }
+
     package init() {}
 }

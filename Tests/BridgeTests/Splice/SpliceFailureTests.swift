@@ -118,7 +118,7 @@ import Testing
             if batch.contains(self.message("site/a", poison)) {
                 // The close also discards the acknowledgements of the batch.
                 closes += 1
-                rig.splice.onRemoteClosed(byPeer: true)
+                rig.splice.onRemoteClosed(byPeer: true, now: rig.now)
                 #expect(rig.splice.memory.suspectsMessage)
                 rig.reconnect()
                 for id in queue { rig.fromLocal(self.message("out/a", id)) }
@@ -165,7 +165,7 @@ import Testing
             case "shutdown": rig.fromRemote(.disconnect(Disconnect(reason: .serverShuttingDown)))
             default: break
             }
-            rig.splice.onRemoteClosed(byPeer: cause != "network")
+            rig.splice.onRemoteClosed(byPeer: cause != "network", now: rig.now)
             rig.reconnect()
         }
     }
