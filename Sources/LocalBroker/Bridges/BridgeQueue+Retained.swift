@@ -15,8 +15,7 @@ extension BridgeQueue {
             let qos: QoS = QoS(rawValue: replay.options.qos) ?? .atMostOnce
             let chunk: RetainedChunk<RetainedCursor> = self.nextChunk(of: replay)
             self.shard.forEachMessage(in: chunk, of: replay, for: self.session) { message, _ in
-                if min(qos, message.qos) != .atMostOnce { self.countUnstored(MessageRecord.size(of: message)) }
-                self.deliver(message, subscribed: qos, retain: true)
+                self.deliver(message, subscribed: qos, retain: true, isReplayed: true)
             }
             self.shard.advanceReplay(of: self.session, to: chunk.next)
         }

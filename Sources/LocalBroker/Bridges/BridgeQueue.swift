@@ -72,9 +72,11 @@ struct BridgeQueue {
 
     /// Takes a live or retained message.
     ///
-    /// - Parameter subscribed: the highest QoS of the matching subscriptions.
+    /// - Parameters:
+    ///   - subscribed: the highest QoS of the matching subscriptions.
+    ///   - isReplayed: it comes from the retained store. A replay waits for storage, so a full disk drops nothing.
     @inline(never)
-    func deliver(_ message: MessageView, subscribed: QoS, retain: Bool) {
+    func deliver(_ message: MessageView, subscribed: QoS, retain: Bool, isReplayed: Bool = false) {
         guard let policy = self.bridge.policy, !Self.matchesOnlyMarkers(message) else { return }
         let qos: QoS = policy.upgradesQoS ? subscribed : min(subscribed, message.qos)
         guard qos != .atMostOnce else {
@@ -82,7 +84,8 @@ struct BridgeQueue {
             return
         }
         guard policy.queueBytes > 0 || self.isForwarding else { return self.bridge.countDropped(1) }
-        guard message.qos != .atMostOnce || self.admitUnacknowledged(message) else { return }
+        if isReplayed { self.countUnstored(MessageRecord.size(of: message)) }
+        guard isReplayed || message.qos != .atMostOnce || self.admitUnacknowledged(message) else { return }
         let delivery: Delivery = self.shard.delivery
         var queued: MessageView = message
         if qos > message.qos {
@@ -109,7 +112,9 @@ struct BridgeQueue {
     private func admitUnacknowledged(_ message: MessageView) -> Bool {
         guard let storage = self.shard.shared.storage else { return true }
         let size: Int = MessageRecord.size(of: message)
-        guard storage.space?.fits(bytes: SpaceEstimate.row(size)) != false, !self.bridge.unstored.isFull else {
+        let fits: Bool = storage.space?.fits(bytes: SpaceEstimate.row(size)) != false
+        guard fits, !self.bridge.unstored.isFull else {
+            if !fits { storage.space?.onRefused(bytes: SpaceEstimate.row(size)) }
             self.noteDropped("storage is full, failing or too slow")
             return false
         }
@@ -120,7 +125,7 @@ struct BridgeQueue {
         return true
     }
 
-    func countUnstored(_ size: Int) {
+    private func countUnstored(_ size: Int) {
         guard self.shard.shared.storage != nil, let bytes = self.bridge.unstored.add(size: size, now: self.shard.now)
         else { return }
         self.shard.whenStored {
@@ -187,7 +192,7 @@ struct BridgeQueue {
         guard oldest.qos == .exactlyOnce, oldest.packetID != 0, self.bridge.needsRelease(),
             self.session.state.log.find(oldest.packetID) == nil
         else { return }
-        _ = self.session.state.owedReleases.insert(oldest.packetID)
+        OwedReleases(shard: self.shard, session: self.session).insert(oldest.packetID)
         if self.isForwarding { self.session.connection?.freePacketID(oldest.packetID) }
     }
 

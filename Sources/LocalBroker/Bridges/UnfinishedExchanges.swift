@@ -60,7 +60,7 @@ extension BridgeLink {
             window: min(window, Self.windowMax),
             nowMilliseconds: self.shard.nowMilliseconds
         )
-        // The releases that an earlier process owed for dropped messages are not stored.
+        // A full disk can store the deletion of a dropped message without its `OwedReleases` entry.
         if queue.mayHaveShrunk(to: session.state.log.byteCount) { exchanges.hasDropped = true }
         return exchanges
     }

@@ -333,7 +333,7 @@ extension Connection {
             if session.state.log.onComplete(ack.packetID) {
                 self.pumpIfNeeded(session)
             } else if self.releasedUnknown.remove(ack.packetID) {
-                _ = session.state.owedReleases.remove(ack.packetID)
+                OwedReleases(shard: self.shard, session: session).remove(ack.packetID)
             } else {
                 try self.checkKind(of: ack, session)
             }

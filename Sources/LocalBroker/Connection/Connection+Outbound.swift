@@ -160,7 +160,7 @@ extension Connection {
         guard let session = self.session, session.state.owedReleases.count > 0, !self.isParked else { return }
         for packetID in session.state.owedReleases.all {
             if session.state.log.find(packetID) != nil {
-                _ = session.state.owedReleases.remove(packetID)
+                OwedReleases(shard: self.shard, session: session).remove(packetID)
             } else {
                 self.freePacketID(packetID)
             }
@@ -218,7 +218,8 @@ extension Connection {
         }
         let expiry = message.remainingExpiry(nowMilliseconds: self.shard.nowMilliseconds)
         if expiry == 0, !isDuplicate {
-            if entry.qos == .exactlyOnce, self.session?.bridge?.needsRelease() == true {
+            if entry.qos == .exactlyOnce, let session, session.bridge?.needsRelease() == true {
+                OwedReleases(shard: self.shard, session: session).insert(entry.packetID)
                 self.freePacketID(entry.packetID)
             }
             self.shard.statistics.droppedExpired += 1

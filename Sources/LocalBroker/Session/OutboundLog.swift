@@ -446,7 +446,7 @@ struct OutboundLog: Sendable {
         let guess = Int(packetID &- first.packetID)
         if guess < self.inFlight {
             let index = self.entries.index(self.entries.startIndex, offsetBy: guess)
-            if self.entries[index].packetID == packetID { return index }
+            if self.entries[index].packetID == packetID, self.entries[index].state != .done { return index }
         }
         // Search by offset: an index into a slice of the buffer is not valid in the whole.
         for offset in 0..<self.inFlight {

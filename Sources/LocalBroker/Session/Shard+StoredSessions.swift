@@ -41,6 +41,7 @@ extension Shard {
         self.reconciler.deleteMark(of: session)
         self.reconciler.histories.deleteRows(of: session)
         BridgeReceipts(shard: self, session: session).deleteAllStored()
+        OwedReleases(shard: self, session: session).deleteAllStored()
         self.storeChanges(of: session)
         for message in session.state.log.storedMessages {
             self.store(.delete(.delivery(session: session.state.storedNumber, message: message)))

@@ -43,11 +43,13 @@ extension BrokerStorage {
         let standsIn: StandInSettings? = shared.configuration.standsIn
         var histories: StoredHistories = StoredHistories()
         var fingerprints: StoredFingerprints = StoredFingerprints()
+        var releases: StoredReleases = StoredReleases()
         var marks: [String: String] = [:]
         try await self.forEach(.settings) { value in
             if case .setting(let setting) = value {
                 histories.add(setting)
                 fingerprints.add(setting)
+                releases.add(setting)
             }
             guard case .setting(let mark) = value, mark.name.hasPrefix(ProvisionalSession.settingPrefix) else { return }
             marks[mark.name] = mark.value
@@ -128,6 +130,7 @@ extension BrokerStorage {
                 let claim = shared.directory.claim(session.clientID, shard: shard, userName: session.state.userName)
             {
                 session.state.fingerprints = fingerprints.take(session: number, client: session.clientID)
+                session.state.owedReleases = releases.take(session: number, client: session.clientID)
                 parts[shard].append((session, claim.owner))
                 if let mark = session.state.provisional?.setting(ofSession: number, client: session.clientID),
                     marks.removeValue(forKey: mark.name) != mark.value
@@ -144,6 +147,7 @@ extension BrokerStorage {
             }
         }
         for name in histories.unusedNames + fingerprints.unusedNames { self.submit(.delete(.setting(name))) }
+        for name in releases.unusedNames { self.submit(.delete(.setting(name))) }
         for name in marks.keys { self.submit(.delete(.setting(name))) }
         let servedGroups = Set(sessions.values.lazy.flatMap(\.session.servedGroups))
         for (shard, part) in zip(shards, parts) {

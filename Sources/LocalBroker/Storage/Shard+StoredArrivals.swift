@@ -31,6 +31,7 @@ extension Shard {
             self.storeSubscription(filter.bytes, held, of: session, retainedFrom: owed[filter])
         }
         BridgeReceipts(shard: self, session: session).storeAll()
+        OwedReleases(shard: self, session: session).storeAll()
         for packetID in session.state.received.all { self.storeReceipt(packetID, of: session) }
         // Its old owner has waited for the peers. Without this, its messages would be published again if this node died.
         self.storeConfirmation(of: session)

@@ -63,6 +63,7 @@ extension StorageKey {
         case .setting(let name):
             name.hasPrefix(PeerPosition.settingPrefix) || name.hasPrefix(ProvisionalSession.settingPrefix)
                 || name.hasPrefix(HistoryRow.settingPrefix) || name.hasPrefix(StoredFingerprints.settingPrefix)
+                || name.hasPrefix(StoredReleases.settingPrefix)
         case .retained: false
         case .session, .subscription, .message, .delivery, .receipt, .will: true
         }

@@ -53,6 +53,35 @@ struct BridgeExchangeTests {
         #expect(Set(self.exchanges(state, window: 20).packetIDs).isSuperset(of: [65_534, 65_535, 1, 20_000, 20_001]))
     }
 
+    @Test("a finished message does not hide a later one with its identifier")
+    func reusedIdentifier() {
+        var state = SessionState()
+        self.append(2, qos: .atLeastOnce, to: &state)
+        state.log.lastPacketID = 1
+        self.append(1, qos: .atLeastOnce, to: &state)
+        state.log.sendNext { _, _ in true }
+        for _ in 0..<2 {
+            state.log.sendNext { _, _ in true }
+            let isAccepted = state.log.onAck(2)
+            #expect(isAccepted)
+        }
+    }
+
+    @Test("stored releases are replicated, and deleted unless a bridge owns them")
+    func storedReleases() {
+        var stored = StoredReleases()
+        for name in ["pubrel/1/5", "pubrel/1/0", "pubrel/2/5", "pubrel/3/5"] {
+            let setting = Stored.Setting(name: name, value: "1")
+            #expect(setting.isReplicated)
+            stored.add(setting)
+        }
+        let bridge = stored.take(session: 1, client: ClientID(text: "$bridge/hq"))
+        let client = stored.take(session: 2, client: ClientID(text: "sensor"))
+        #expect(bridge.all == [5])
+        #expect(client.all.isEmpty)
+        #expect(stored.unusedNames == ["pubrel/1/0", "pubrel/2/5", "pubrel/3/5"])
+    }
+
     @Test("fingerprints migrate, except to earlier releases", arguments: [2, 3] as [UInt8])
     func migration(version: UInt8) throws {
         var state = SessionState()

@@ -186,6 +186,29 @@ struct BridgeSessionTests {
         }
     }
 
+    @Test("a release stays owed across restarts until PUBCOMP", arguments: [false, true])
+    func storedRelease(expires: Bool) async throws {
+        let storage = MemoryStorage()
+        let policy = BridgeSessionPolicy(queueBytes: 1_000, maximumAgeSeconds: expires ? 0 : nil)
+        let release = Packet.ack(Ack(.pubRel, packetID: 1))
+        try await TestBroker.run(self.configuration(policy, storage: storage)) { test in
+            let bridge = try await self.subscribed(test, .exactlyOnce)
+            try await self.publish(10..<11, .atLeastOnce, test)
+            if !expires { await test.broker.setBridgePolicies(["hq": BridgeSessionPolicy(queueBytes: 1)]) }
+            try await bridge.with { $0.setWindow(1) }
+            try await bridge.client.expect(release)
+        }
+        try await TestBroker.run(self.configuration(storage: storage)) { test in
+            let bridge = try await TestBridgeLink.open(test.broker, window: 1)
+            try await bridge.client.expect(release)
+            try await bridge.client.send(.ack(Ack(.pubComp, packetID: 1)))
+            try await bridge.client.expectNothing()
+        }
+        try await TestBroker.run(self.configuration(storage: storage)) { test in
+            try await TestBridgeLink.open(test.broker, window: 1).client.expectNothing()
+        }
+    }
+
     @Test("retained messages are upgraded and stored while parked, and can be resent")
     func retained() async throws {
         let configuration = self.configuration(storage: MemoryStorage())
@@ -201,6 +224,27 @@ struct BridgeSessionTests {
             #expect(try await bridge.drain(40).filter(\.retain).map(\.text).sorted() == self.texts(10..<50))
             try await bridge.with { $0.resendRetained(filters: ["r/#", "unknown"]) }
             #expect(try await bridge.drain(40).map(\.text).sorted() == self.texts(10..<50))
+        }
+    }
+
+    @Test("a full disk drops live QoS 0 and is reported, but drops no retained message")
+    func fullDisk() async throws {
+        try await TemporaryDirectory.with { directory in
+            var configuration = self.configuration()
+            configuration.storage = .directory(directory)
+            try await TestBroker.run(configuration) { test in
+                let publisher = try await test.connect("p")
+                try await publisher.publish("t", "retained", .atMostOnce, retain: true)
+                try await publisher.expectNothing()
+                let space = try #require(test.broker.shared.storage?.space)
+                space.onSubmitted(bytes: Int.max / 2)
+                try await eventually("no credit is left") { !space.fits(bytes: 1) }
+                let bridge = try await self.subscribed(test)
+                try await self.publish(10..<11, .atMostOnce, test)
+                try await self.expectQueue(1, dropped: 1, test.broker)
+                #expect(space.isFull)
+                #expect(try await bridge.drain(1).map(\.text) == ["retained"])
+            }
         }
     }
 

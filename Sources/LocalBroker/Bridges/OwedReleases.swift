@@ -1,0 +1,72 @@
+/// The packet identifiers for which a session owes a PUBREL without having a message. Used on the shard's event loop.
+///
+/// Those of a bridge are stored: its remote would otherwise mistake a later message for a duplicate after a restart.
+/// Nothing here accesses the session's queue, which the caller may be modifying.
+struct OwedReleases {
+    let shard: Shard
+    let session: Session
+
+    private var isStored: Bool { self.session.isBridge && self.session.state.storedNumber != 0 }
+
+    func insert(_ packetID: UInt16) {
+        if self.session.state.owedReleases.insert(packetID), self.isStored { self.store(packetID) }
+    }
+
+    func remove(_ packetID: UInt16) {
+        if self.session.state.owedReleases.remove(packetID), self.isStored { self.deleteStored(packetID) }
+    }
+
+    func storeAll() {
+        guard self.isStored else { return }
+        for packetID in self.session.state.owedReleases.all { self.store(packetID) }
+    }
+
+    func deleteAllStored() {
+        guard self.isStored else { return }
+        for packetID in self.session.state.owedReleases.all { self.deleteStored(packetID) }
+    }
+
+    private func store(_ packetID: UInt16) {
+        let name: String = StoredReleases.name(session: self.session.state.storedNumber, packetID: packetID)
+        self.shard.store(.put(.setting(Stored.Setting(name: name, value: "1"))))
+    }
+
+    private func deleteStored(_ packetID: UInt16) {
+        let name: String = StoredReleases.name(session: self.session.state.storedNumber, packetID: packetID)
+        self.shard.store(.delete(.setting(name)))
+    }
+}
+
+/// Assigns stored `OwedReleases` to their sessions at startup. Each is a setting named
+/// `pubrel/<session>/<packet identifier>`, which earlier versions ignore.
+struct StoredReleases: Sendable {
+    static let settingPrefix: String = "pubrel/"
+
+    private var sessions: [UInt64: [UInt16]] = [:]
+    /// The settings that are malformed or that no session has taken.
+    private(set) var unusedNames: Set<String> = []
+
+    static func name(session: UInt64, packetID: UInt16) -> String { "\(Self.settingPrefix)\(session)/\(packetID)" }
+
+    /// Ignores settings of other kinds.
+    mutating func add(_ setting: Stored.Setting) {
+        guard setting.name.hasPrefix(Self.settingPrefix) else { return }
+        self.unusedNames.insert(setting.name)
+        let path: [Substring] = setting.name.split(separator: "/")
+        guard path.count == 3, let session = UInt64(path[1]), let packetID = UInt16(path[2]), packetID > 0 else {
+            return
+        }
+        self.sessions[session, default: []].append(packetID)
+    }
+
+    /// - Parameter client: an earlier version may have reused the session number for an ordinary client.
+    mutating func take(session: UInt64, client: ClientID) -> PacketIDSet {
+        var owed: PacketIDSet = PacketIDSet()
+        guard let packetIDs = self.sessions.removeValue(forKey: session), client.isBridge else { return owed }
+        for packetID in packetIDs {
+            _ = owed.insert(packetID)
+            self.unusedNames.remove(Self.name(session: session, packetID: packetID))
+        }
+        return owed
+    }
+}
