@@ -143,7 +143,8 @@ let package = Package(
         .target(
             name: "DunlinBridge",
             dependencies: [
-                "DunlinBridgeCore", "DunlinClient", "LocalBroker", "Protocol", "Support", nioCore, nioPosix, logging,
+                "DunlinBridgeCore", "DunlinClient", "DunlinFiles", "LocalBroker", "Protocol", "Support", nioCore,
+                nioPosix, nioSSL, logging,
             ],
             path: "Sources/Bridge",
             swiftSettings: settings
