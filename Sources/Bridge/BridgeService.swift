@@ -233,6 +233,7 @@ package actor BridgeService {
                 isEligible: bridge.plan.configuration.mayRun(on:),
                 now: now
             )
+            bridge.runner?.onPeers(bridge.history.activity)
         }
     }
 
@@ -294,6 +295,7 @@ package actor BridgeService {
         bridge.runner = runner
         bridge.runnerNumber = number
         bridge.history.onStart()
+        runner.onPeers(bridge.history.activity)
         Task {
             guard self.activeBridge(name, runnerNumber: number) != nil else { return }
             await runner.start()

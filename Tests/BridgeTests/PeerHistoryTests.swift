@@ -62,6 +62,6 @@ struct PeerHistoryTests {
     func duplicate() {
         var node = PlacementDriver(own: .active)
         node.poll(["a": .active])
-        #expect(node.history.activity == PeerActivity(hasPeers: true, lastContested: node.now))
+        #expect(node.history.activity == PeerActivity(hasPeers: true, hasRival: true, lastContested: node.now))
     }
 }

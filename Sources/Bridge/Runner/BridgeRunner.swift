@@ -51,6 +51,12 @@ package final class BridgeRunner: Sendable {
         self.context.eventLoop.execute { self.shell().retryNow() }
     }
 
+    /// Reports the result of a poll, on which the QoS of a running connection depends.
+    package func onPeers(_ peers: PeerActivity) {
+        guard self.context.plan.sendsExactlyOnce else { return }
+        self.context.eventLoop.execute { self.shell().onPeers(peers) }
+    }
+
     /// Whether this node reaches any of the bridge's addresses. Sends no MQTT, so a running bridge is not disturbed.
     package static func probe(_ plan: BridgePlan, on eventLoop: any EventLoop) async -> Bool {
         for server in plan.servers where !Task.isCancelled {

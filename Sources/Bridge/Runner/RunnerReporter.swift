@@ -10,6 +10,9 @@ final class RunnerReporter: Sendable {
         var status: BridgeRunnerStatus = BridgeRunnerStatus()
         /// Shown while the remote connection has no error of its own.
         var localProblem: String?
+        /// Why packets are withheld from the remote. This outlasts connections.
+        var refusal: String?
+        var doubt: SessionRecovery.Doubt?
         /// When each recent warning may be logged again.
         var muted: [String: NIODeadline] = [:]
         var published: Bool?
@@ -36,7 +39,7 @@ final class RunnerReporter: Sendable {
     var status: BridgeRunnerStatus {
         self.state.withLock { state in
             var status: BridgeRunnerStatus = state.status
-            status.error = status.error ?? state.localProblem
+            status.error = status.error ?? state.localProblem ?? state.refusal
             return status
         }
     }
@@ -47,6 +50,20 @@ final class RunnerReporter: Sendable {
 
     func setLocalProblem(_ problem: String?) {
         self.state.withLock { $0.localProblem = problem }
+    }
+
+    func setRefusal(_ problem: String?) {
+        self.state.withLock { $0.refusal = problem }
+        if let problem { self.warn("bridge continues without a refused packet; retrying it later", reason: problem) }
+    }
+
+    func setDoubt(_ doubt: SessionRecovery.Doubt?) {
+        guard self.state.withLock({ exchange(&$0.doubt, with: doubt) }) != doubt else { return }
+        guard let doubt else { return self.logger.notice("bridge forwards at QoS 2 again") }
+        self.logger.warning(
+            "bridge forwards QoS 2 messages at QoS 1 to prevent loss; duplicates are possible",
+            metadata: ["reason": "\(doubt)"]
+        )
     }
 
     func onConnected(_ attempt: RemoteAttempt) {

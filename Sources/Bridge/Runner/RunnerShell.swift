@@ -36,6 +36,7 @@ final class RunnerShell {
     private static let startTimeout: TimeAmount = .seconds(10)
     private static let reopenPause: TimeAmount = .milliseconds(250)
     private static let resubscribePause: TimeAmount = .seconds(30)
+    private static let contestInterval: TimeAmount = .seconds(5)
     private static let linger: TimeAmount = .seconds(1)
 
     private let context: Context
@@ -48,6 +49,9 @@ final class RunnerShell {
     private var generator: SystemRandomNumberGenerator = SystemRandomNumberGenerator()
     private var retryTimer: Scheduled<Void>?
     private var localTimer: Scheduled<Void>?
+    private var contestTimer: Scheduled<Void>?
+    /// The result of the latest poll.
+    private var peers: PeerActivity?
     private var peerRequest: BackgroundWork<PeerActivity>?
     private var started: EventLoopPromise<Void>?
     private var stopped: EventLoopPromise<Void>?
@@ -87,6 +91,12 @@ final class RunnerShell {
     func retryNow() {
         guard case .pausing = self.phase, self.schedule.networkFailingSince != nil else { return }
         self.endPause()
+    }
+
+    func onPeers(_ peers: PeerActivity) {
+        guard exchange(&self.peers, with: peers) != peers, case .spliced(let shell) = self.phase else { return }
+        self.recordDoubt()
+        shell.setFallback(self.recovery.doubt(peers: peers) != nil)
     }
 
     // MARK: The local connection
@@ -140,12 +150,6 @@ final class RunnerShell {
         guard case .due = self.phase, let local, local.isReady, let session: LocalSession = local.session else {
             return
         }
-        if self.recovery.isSweepRefused {
-            self.reporter.warn(
-                "bridge cannot release stale packet identifiers; QoS 2 messages may be lost",
-                reason: "the remote broker does not answer PUBREL for unknown identifiers; use qos 1"
-            )
-        }
         let attempt: RemoteAttempt = self.schedule.attempt
         let isClean: Bool = self.recovery.needsCleanStart(isPaired: session.isPaired) && !self.remoteSession.isDiscarded
         let connect: Connect = attempt.connect(self.plan.configuration, forcesCleanStart: isClean)
@@ -190,7 +194,7 @@ final class RunnerShell {
             local.link.clearReceipts {
                 // This may be called in the middle of the broker's own work.
                 self.context.eventLoop.assumeIsolated().execute {
-                    self.startSplice(remote, answer, isResumed: false, peers: PeerActivity())
+                    self.startSplice(remote, answer, isResumed: false, peers: self.peers ?? PeerActivity())
                 }
             }
         case .reconnect:
@@ -234,11 +238,14 @@ final class RunnerShell {
             local: .init(
                 isPaired: session.isPaired,
                 packetIDs: unfinished.packetIDs,
-                hasDropped: unfinished.hasDropped
+                hasDropped: unfinished.hasDropped,
+                isContested: session.isContested
             ),
             peers: peers,
             now: now
         )
+        setup.fallback = self.recovery.fallback
+        if let latest = self.peers { setup.fallback.isWanted = self.recovery.doubt(peers: latest) != nil }
         let splice: Splice = Splice(plan: self.plan, setup: setup, memory: self.memory, now: now)
         let shell: SpliceShell = SpliceShell(splice, local: local, remote: remote, counters: self.context.counters)
         self.phase = .spliced(shell)
@@ -251,7 +258,19 @@ final class RunnerShell {
         }
     }
 
+    /// Logs a change of QoS, and stores for later runners whether another copy may have used the remote session.
+    private func recordDoubt() {
+        self.contestTimer.take()?.cancel()
+        guard self.plan.sendsExactlyOnce, case .spliced(let shell) = self.phase, shell.isSending else { return }
+        let peers: PeerActivity = self.peers ?? PeerActivity()
+        self.reporter.setDoubt(self.recovery.doubt(peers: peers))
+        let isContested: Bool = self.recovery.isContested(peers: peers, lastHeard: shell.splice.lastHeard)
+        self.local?.update { $0.setContested(isContested) }
+        if isContested { self.contestTimer = self.after(Self.contestInterval) { self.recordDoubt() } }
+    }
+
     private func onSending(_ local: LocalConnection) {
+        self.recordDoubt()
         let isLost: Bool = self.remoteSession.takeLoss()
         local.update { local.link.resendRetained(filters: $0.onSending(isRemoteSessionLost: isLost)) }
         self.reporter.onConnected(self.schedule.attempt)
@@ -272,6 +291,8 @@ final class RunnerShell {
         case .subscriptionFailed(let problem):
             self.reporter.update { $0.error = problem }
             self.reporter.warn("bridge cannot subscribe at the remote broker; retrying", reason: problem)
+        case .withholding(let problem):
+            self.reporter.setRefusal(problem)
         case .rejected(let topic, let size, let reason):
             self.reporter.logger.warning(
                 "bridge rejected a message; it is not forwarded",
@@ -386,6 +407,7 @@ final class RunnerShell {
     private func end() {
         self.abandonAttempt()
         self.phase = .ended
+        self.contestTimer.take()?.cancel()
         self.peerRequest?.cancel()
         self.retryTimer.take()?.cancel()
         self.closeLocal()

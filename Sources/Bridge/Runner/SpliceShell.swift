@@ -30,7 +30,7 @@ final class SpliceShell {
     /// Nil after the end.
     private var onEvent: ((Event) -> Void)?
     private var window: Int = 0
-    private var isSending: Bool = false
+    private(set) var isSending: Bool = false
     private var timer: Scheduled<Void>?
     private var timerDeadline: NIODeadline = .distantFuture
     /// Writing can cause channel events, whose results are handled in another pass instead of recursively.
@@ -58,6 +58,11 @@ final class SpliceShell {
         self.onLocal(.read)
         self.onRemote(.read)
         self.onRemote(self.remote.isClosed ? .closed : .readComplete)
+    }
+
+    func setFallback(_ isWanted: Bool) {
+        self.splice.setFallback(isWanted, now: .now())
+        self.apply()
     }
 
     func stop() {

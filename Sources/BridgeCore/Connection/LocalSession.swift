@@ -8,6 +8,7 @@ import Support
 /// | marker | meaning |
 /// |---|---|
 /// | `$bridge/paired` | The remote holds no QoS 2 identifiers of an earlier local session. |
+/// | `$bridge/contested` | The remote may hold QoS 2 identifiers of another copy of this session. |
 /// | `$bridge/in/FILTER` | The remote session may have this subscription. |
 /// | `$bridge/out/TAG/FILTER` | Its retained messages were offered to the remote; `TAG` identifies the mapping. |
 package struct LocalSession: Sendable {
@@ -20,10 +21,12 @@ package struct LocalSession: Sendable {
     }
 
     private static let pairedMarker: String = "$bridge/paired"
+    private static let contestedMarker: String = "$bridge/contested"
     private static let incomingPrefix: String = "$bridge/in/"
     private static let outgoingPrefix: String = "$bridge/out/"
 
     package private(set) var isPaired: Bool
+    package private(set) var isContested: Bool
     /// Remote subscriptions that no rule needs any more.
     package private(set) var removedFilters: [String] = []
 
@@ -41,13 +44,14 @@ package struct LocalSession: Sendable {
         self.rules = plan.rules.outgoing.filters.map { Self.rule($0.filter, $0.qos, plan.configuration) }
         self.needsPairing = plan.sendsExactlyOnce
         self.isPaired = subscriptions.contains { $0.filter == Self.pairedMarker }
+        self.isContested = subscriptions.contains { $0.filter == Self.contestedMarker }
 
         // Filters are compared as bytes, because Swift equates strings that MQTT distinguishes.
         let outgoing: Set<[UInt8]> = Set(self.rules.map { Array($0.filter.utf8) })
         let incoming: Set<[UInt8]> = Set(plan.rules.incoming.filters.map { Array($0.filter.utf8) })
         var existing: [[UInt8]: QoS] = [:]
         var obsolete: [String] = []
-        for (filter, qos) in subscriptions where filter != Self.pairedMarker {
+        for (filter, qos) in subscriptions where filter != Self.pairedMarker && filter != Self.contestedMarker {
             let bytes: [UInt8] = Array(filter.utf8)
             existing[bytes] = qos
             if bytes.starts(with: Self.incomingPrefix.utf8) {
@@ -102,6 +106,12 @@ package struct LocalSession: Sendable {
     package mutating func pair() {
         guard !self.maySend, !self.pending.values.contains([Self.pairedMarker]) else { return }
         self.subscribe([Self.marker(Self.pairedMarker)])
+    }
+
+    package mutating func setContested(_ isContested: Bool) {
+        guard exchange(&self.isContested, with: isContested) != isContested else { return }
+        guard isContested else { return self.unsubscribe([Self.contestedMarker]) }
+        self.subscribe([Self.marker(Self.contestedMarker)])
     }
 
     /// The remote has confirmed the removal of these subscriptions.

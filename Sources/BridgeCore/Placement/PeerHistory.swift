@@ -61,6 +61,7 @@ package struct PeerHistory: Sendable {
             self.activity.lastContested = now
         }
         self.activity.isPeerUnreachable = isUnreachable
+        self.activity.hasRival = isRunning && isPeerRunning
         if isPeerRunning, !isRunning { self.hasSeenPeerRun = true }
     }
 

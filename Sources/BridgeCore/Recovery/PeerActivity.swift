@@ -8,6 +8,8 @@ package struct PeerActivity: Equatable, Sendable {
     package var isTakeover: Bool
     /// Such a member is unreachable now, and has neither left, been forgotten, nor refused a connection.
     package var isPeerUnreachable: Bool
+    /// Another node runs the bridge at the same time as this one.
+    package var hasRival: Bool
     /// When a member was last unreachable in that way, or ran the bridge at the same time as this node.
     package var lastContested: NIODeadline?
 
@@ -16,11 +18,13 @@ package struct PeerActivity: Equatable, Sendable {
         hasPeers: Bool = false,
         isTakeover: Bool = false,
         isPeerUnreachable: Bool = false,
+        hasRival: Bool = false,
         lastContested: NIODeadline? = nil
     ) {
         self.hasPeers = hasPeers
         self.isTakeover = isTakeover
         self.isPeerUnreachable = isPeerUnreachable
+        self.hasRival = hasRival
         self.lastContested = lastContested
     }
 }

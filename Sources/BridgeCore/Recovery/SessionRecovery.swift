@@ -6,6 +6,8 @@ package import NIOCore
 /// identifier that the other has not released, the remote discards one of the two messages. Releasing an identifier
 /// never loses a message, but duplicates it if it is then retransmitted. A copy therefore releases its own identifiers
 /// only if another copy may have reused them.
+///
+/// While another copy may exist, new messages go at QoS 1, so that a copy that knows of no rival is safe too.
 package struct SessionRecovery: Sendable {
     /// The local session at the start of a remote connection.
     package struct LocalState: Sendable {
@@ -15,11 +17,30 @@ package struct SessionRecovery: Sendable {
         package var packetIDs: [UInt16]
         /// The queue may have dropped messages that an earlier process sent.
         package var hasDropped: Bool
+        /// The stored value of `isContested(peers:lastHeard:)`, possibly from an earlier runner.
+        package var isContested: Bool
 
-        package init(isPaired: Bool, packetIDs: [UInt16], hasDropped: Bool) {
+        package init(isPaired: Bool, packetIDs: [UInt16], hasDropped: Bool, isContested: Bool = false) {
+            self.isContested = isContested
             self.isPaired = isPaired
             self.packetIDs = packetIDs
             self.hasDropped = hasDropped
+        }
+    }
+
+    /// Why QoS 2 messages are sent at QoS 1.
+    package enum Doubt: Sendable, CustomStringConvertible {
+        case unreachablePeer
+        case rival
+        case refusedSweep
+
+        package var description: String {
+            switch self {
+            case .unreachablePeer:
+                "an unreachable node may also be running the bridge; if it is gone for good, run `node forget`"
+            case .rival: "another node is also running the bridge"
+            case .refusedSweep: "the remote broker does not answer PUBREL for unknown packet identifiers; use qos 1"
+            }
         }
     }
 
@@ -33,6 +54,8 @@ package struct SessionRecovery: Sendable {
     /// How long bytes from the remote may have been in transit.
     private static let transitMax: TimeAmount = .seconds(60)
 
+    /// The initial state for the current connection.
+    package private(set) var fallback: QoSFallback = QoSFallback()
     private let sendsExactlyOnce: Bool
     private let packetIDMax: UInt16
     /// The last time at which the remote is known to have held only this copy's identifiers.
@@ -66,19 +89,38 @@ package struct SessionRecovery: Sendable {
         now: NIODeadline
     ) -> ReleaseSweep? {
         let scope: Scope = self.sendsExactlyOnce && isSessionPresent ? self.scope(local, peers) : .nothing
-        self.owesFullSweep = scope == .all
+        let skipsSweep: Bool = scope != .nothing && self.isSweepRefused
+        self.owesFullSweep = scope == .all || skipsSweep
         self.wasTakenOver = false
-        guard scope != .nothing, !self.isSweepRefused else {
-            self.connectedAt = scope == .nothing ? now : nil
+        self.connectedAt = skipsSweep ? nil : now
+        let kept: Set<UInt16> = self.owesFullSweep || !isSessionPresent ? [] : Set(local.packetIDs)
+        self.fallback = QoSFallback(isWanted: self.doubt(peers: peers) != nil, resumed: kept)
+        guard scope != .nothing, !skipsSweep else {
             self.unansweredSweeps = 0
             return nil
         }
-        self.connectedAt = now
         return ReleaseSweep(
             from: max(1, local.packetIDs.first ?? 1),
-            keeping: scope == .all ? [] : Set(local.packetIDs),
+            keeping: kept,
             packetIDMax: self.packetIDMax
         )
+    }
+
+    /// Why the current connection must not start QoS 2 exchanges, if so.
+    ///
+    /// It can return to QoS 2 without another sweep, because a connection of another copy would have displaced it.
+    package func doubt(peers: PeerActivity) -> Doubt? {
+        guard self.sendsExactlyOnce else { return nil }
+        if self.connectedAt == nil { return .refusedSweep }
+        if peers.isPeerUnreachable { return .unreachablePeer }
+        return peers.hasRival ? .rival : nil
+    }
+
+    /// Whether a runner that followed the current connection would have to release all identifiers.
+    package func isContested(peers: PeerActivity, lastHeard: NIODeadline) -> Bool {
+        guard self.doubt(peers: peers) == nil else { return true }
+        guard let contested = peers.lastContested, let connectedAt = self.connectedAt else { return false }
+        return contested > connectedAt && contested + Self.transitMax > lastHeard
     }
 
     /// - Parameters:
@@ -107,6 +149,7 @@ package struct SessionRecovery: Sendable {
             let wasContested: Bool = peers.lastContested.map { $0 > exclusiveAt } ?? false
             return peers.isPeerUnreachable || wasContested ? .all : .nothing
         }
+        if local.isContested { return .all }
         // After a takeover, both copies have the oldest messages under the same identifiers. After a restart they may not.
         if peers.isPeerUnreachable, !peers.isTakeover { return .all }
         return peers.hasPeers || local.hasDropped ? .foreign : .nothing

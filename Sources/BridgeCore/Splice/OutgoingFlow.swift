@@ -23,6 +23,9 @@ struct OutgoingFlow {
     var handshakes: OutgoingHandshakes
     var pacer: SendPacer = SendPacer()
     var probe: Probe = .unsent
+    /// The ping that follows a QoS 0 packet on trial, in place of an acknowledgement.
+    var trialProbe: Probe = .unsent
+    var fallback: QoSFallback = QoSFallback()
     /// Identifiers of the splice's own packets. A message with one of them waits.
     var reservedIDs: [UInt16] = []
     /// The part of the window that the state topic occupies.
@@ -47,6 +50,7 @@ struct OutgoingFlow {
     }
 
     var holdsMessages: Bool { self.held.readableBytes > 0 }
+    var isIdle: Bool { self.handshakes.count == 0 && self.reservedIDs.isEmpty }
     var isFull: Bool { self.held.readableBytes > Self.heldBytesHigh }
     var hasFreeSlot: Bool { self.handshakes.count + self.reservedSlots < self.window && self.handshakes.hasRoom }
 
@@ -74,6 +78,12 @@ struct OutgoingFlow {
         self.held.writeRange(frame.start..<frame.end, of: bytes)
     }
 
+    mutating func onPingAnswered(_ ping: Int, _ effects: inout SpliceEffects) {
+        guard self.probe == .sent(ping: ping) else { return }
+        self.probe = effects.memory.retained.isOnTrial ? .unsent : .answered
+        effects.memory.retained.onTrialPassed(now: effects.now)
+    }
+
     mutating func sendHeld(isPaused: Bool, _ effects: inout SpliceEffects) throws(ProtocolError) {
         self.deadline = .distantFuture
         guard !isPaused && self.holdsMessages else { return }
@@ -95,9 +105,16 @@ struct OutgoingFlow {
 
     /// Sends or rejects a message. Returns false if it must wait.
     private mutating func send(_ view: PublishView, in bytes: RawSpan, _ effects: inout SpliceEffects) -> Bool {
-        let qos: QoS = min(view.qos, self.limits.maximumQoS)
+        guard effects.memory.refusals.trial == nil else { return false }
+        var qos: QoS = min(view.qos, self.limits.maximumQoS)
+        if qos == .exactlyOnce {
+            guard let lowers = self.fallback.lowers(view.packetID, isIdle: self.handshakes.count == 0) else {
+                return false
+            }
+            if lowers { qos = .atLeastOnce }
+        }
         if qos != .atMostOnce && (!self.hasFreeSlot || self.reservedIDs.contains(view.packetID)) { return false }
-        if self.handshakes.isReleasing(view.packetID) { return false }
+        if self.handshakes.isReleasing(view.packetID) || effects.memory.retained.isOnTrial { return false }
         let header: PublishHeader = PublishHeader(
             version: effects.version,
             qos: qos,
@@ -109,18 +126,39 @@ struct OutgoingFlow {
         let matches: Bool = self.map.map(bytes.extracting(view.topic), into: &self.rewriter.topic) != nil
         let size: Int = self.rewriter.size(of: view, with: header)
         let identity: PoisonSearch.Identity = .init(packetID: view.packetID, payloadBytes: view.payload.count)
-        let isPoison: Bool = effects.memory.poison.isPoison(identity)
-        if let reason = self.rejection(matches: matches, size: size, isPoison: isPoison) {
+        var verdict: RetainedSearch.Verdict?
+        if qos == .atMostOnce && view.retain {
+            verdict = effects.memory.retained.verdict(topic: self.rewriter.topic, size: size, now: effects.now)
+        }
+        let isPoison: Bool = verdict == .reject || effects.memory.poison.isPoison(identity)
+        let isRepeated: Bool = view.retain && view.qos == .atMostOnce
+        let trial: NIODeadline? =
+            isRepeated ? effects.memory.refusals.trialTime(of: .retained(self.rewriter.topic)) : nil
+        let isWithheld: Bool = trial.map { $0 > effects.now } ?? false
+        if let reason = self.rejection(matches: matches, size: size, isPoison: isPoison || isWithheld) {
             effects.reject(topic: bytes.extracting(view.topic), size: size, reason: reason)
             effects.memory.poison.onRejected(identity)
             // QoS 2 continues with a PUBREL, because an earlier connection may have left the identifier at the remote.
             Self.acknowledge(view, &effects)
             return true
         }
+        if trial != nil && !self.isIdle { return false }
+        if verdict == .trial && self.probe != .answered {
+            if self.probe == .unsent && self.handshakes.count == 0 { self.probe = .needed }
+            return false
+        }
         guard self.admits(identity, qos: qos, size: size, &effects) else { return false }
+        if trial != nil {
+            effects.memory.refusals.beginTrial(of: .retained(self.rewriter.topic), now: effects.now)
+            self.trialProbe = .needed
+        } else if isRepeated {
+            effects.memory.refusals.onSentUnconfirmed(now: effects.now)
+        }
+        self.fallback.onSent(view.packetID)
         self.rewriter.write(view, in: bytes, with: header, into: &effects.remote.buffer)
         self.pacer.onSent(size: size, now: effects.now)
-        self.probe = .unsent
+        self.probe = verdict == .trial ? .needed : .unsent
+        if let verdict { effects.memory.retained.onSent(verdict, topic: self.rewriter.topic, size: size) }
         if qos == .atMostOnce {
             effects.counts.sent += 1
             Self.acknowledge(view, &effects)

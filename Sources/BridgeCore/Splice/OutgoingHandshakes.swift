@@ -88,6 +88,7 @@ struct OutgoingHandshakes {
 
     /// The remote broker closed the connection, possibly because of a message.
     func onSuspiciousClose(_ effects: inout SpliceEffects) {
+        effects.memory.retained.onClose(now: effects.now)
         let suspects: Deque<InflightQueue.Entry> = self.queue.entries.filter {
             $0.awaits == .pubAck || $0.awaits == .pubRec
         }
@@ -132,7 +133,9 @@ struct OutgoingHandshakes {
         if entry.qos == .atLeastOnce {
             effects.sendLocal(.pubAck, entry.packetID)
         } else {
-            effects.sendLocal(.pubRec, entry.packetID, endsHandshake ? .unspecifiedError : .success)
+            // After a fallback to QoS 1 the remote has nothing to release. An error code prevents the local PUBREL.
+            let isFallback: Bool = entry.awaits == .pubAck && self.remoteQoS == .exactlyOnce
+            effects.sendLocal(.pubRec, entry.packetID, endsHandshake || isFallback ? .unspecifiedError : .success)
         }
         if entry.awaits == .pubRec && !endsHandshake {
             self.queue.advance(index, to: .pubRel)

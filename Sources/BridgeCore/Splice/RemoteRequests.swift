@@ -20,6 +20,12 @@ struct RemoteRequests {
     private var unsentSubscriptions: [Subscription] = []
     private var unsentRemovals: [String]
     private var pending: [(packetID: UInt16, request: Request, expiry: NIODeadline)] = []
+    /// Requests that wait for their trial.
+    private var deferred: [(subject: RefusalSearch.Subject, request: Request)] = []
+    private var nextTrial: NIODeadline = .distantFuture
+    private var trialPacketID: UInt16?
+    /// Messages must wait, so that a trial can begin.
+    private(set) var isTrialDue: Bool = false
     private var nextRetry: NIODeadline = .distantFuture
     private var ungranted: Int = 0
     private var hasSubscribed: Bool = false
@@ -50,7 +56,8 @@ struct RemoteRequests {
         self.ungranted = self.unsentSubscriptions.count
     }
 
-    var deadline: NIODeadline { min(self.nextRetry, self.pending.first?.expiry ?? .distantFuture) }
+    var deadline: NIODeadline { min(self.nextRetry, self.nextTrial, self.pending.first?.expiry ?? .distantFuture) }
+    var hasPending: Bool { !self.pending.isEmpty }
 
     mutating func subscribeOnce(_ flow: inout OutgoingFlow, _ effects: inout SpliceEffects) {
         guard !self.hasSubscribed else { return }
@@ -60,12 +67,71 @@ struct RemoteRequests {
     }
 
     mutating func publishState(_ value: String, _ flow: inout OutgoingFlow, _ effects: inout SpliceEffects) {
+        guard self.state != nil else { return }
+        guard effects.memory.refusals.trialTime(of: .state) == nil else {
+            return self.deferred.append((.state, .state))
+        }
+        self.sendState(value, &flow, &effects)
+    }
+
+    /// Sends the next deferred request if it is due and nothing is in flight.
+    mutating func continueTrials(isRunning: Bool, _ flow: inout OutgoingFlow, _ effects: inout SpliceEffects) {
+        if let packetID = self.trialPacketID, !flow.reservedIDs.contains(packetID) {
+            self.trialPacketID = nil
+            effects.updateRefusals { $0.onTrialPassed() }
+        }
+        self.isTrialDue = false
+        self.nextTrial = .distantFuture
+        guard isRunning, effects.memory.refusals.trial == nil else { return }
+        for (index, item) in self.deferred.enumerated() {
+            if let time = effects.memory.refusals.trialTime(of: item.subject), time > effects.now {
+                self.nextTrial = min(self.nextTrial, time)
+                continue
+            }
+            self.isTrialDue = true
+            guard flow.isIdle else { return }
+            self.deferred.remove(at: index)
+            effects.memory.refusals.beginTrial(of: item.subject, now: effects.now)
+            self.send(item.request, &flow, &effects)
+            self.trialPacketID = flow.reservedIDs.first
+            if self.trialPacketID == nil { flow.trialProbe = .needed }
+            return
+        }
+    }
+
+    private mutating func send(_ request: Request, _ flow: inout OutgoingFlow, _ effects: inout SpliceEffects) {
+        switch request {
+        case .subscribe(let batch):
+            let packetID: UInt16 = self.reserve(for: request, &flow, now: effects.now)
+            Self.send(.subscribe(Subscribe(packetID: packetID, subscriptions: batch)), &effects)
+        case .unsubscribe(let batch):
+            let packetID: UInt16 = self.reserve(for: request, &flow, now: effects.now)
+            Self.send(.unsubscribe(Unsubscribe(packetID: packetID, filters: batch)), &effects)
+        case .state:
+            self.sendState("1", &flow, &effects)
+        }
+    }
+
+    /// Returns whether the request was deferred.
+    private mutating func deferIfSuspect(
+        _ request: Request,
+        _ subject: RefusalSearch.Subject,
+        _ search: RefusalSearch
+    ) -> Bool {
+        guard search.trialTime(of: subject) != nil else { return false }
+        self.deferred.append((subject, request))
+        return true
+    }
+
+    private mutating func sendState(_ value: String, _ flow: inout OutgoingFlow, _ effects: inout SpliceEffects) {
         guard var publish = self.state else { return }
         publish.payload = ByteBuffer(string: value)
         if !flow.hasFreeSlot { publish.qos = .atMostOnce }
         if publish.qos != .atMostOnce {
             publish.packetID = self.reserve(for: .state, &flow, now: effects.now)
             flow.reservedSlots += 1
+        } else {
+            effects.memory.refusals.onSentUnconfirmed(now: effects.now)
         }
         let start: Int64 = effects.remote.end
         Self.send(.publish(publish), &effects)
@@ -140,16 +206,19 @@ struct RemoteRequests {
 
     /// Subscribes before unsubscribing, so that replacing a filter with an overlapping one misses no message.
     private mutating func sendFilters(_ flow: inout OutgoingFlow, _ effects: inout SpliceEffects) {
-        for batch in self.batches(self.unsentSubscriptions, packetSize: flow.limits.packetSize, filter: \.filter) {
-            let packetID: UInt16 = self.reserve(for: .subscribe(batch), &flow, now: effects.now)
-            Self.send(.subscribe(Subscribe(packetID: packetID, subscriptions: batch)), &effects)
+        let search: RefusalSearch = effects.memory.refusals
+        let subscriptions: [Subscription] = exchange(&self.unsentSubscriptions, with: []).filter {
+            !self.deferIfSuspect(.subscribe([$0]), .subscription($0.filter), search)
         }
-        for batch in self.batches(self.unsentRemovals, packetSize: flow.limits.packetSize, filter: { $0 }) {
-            let packetID: UInt16 = self.reserve(for: .unsubscribe(batch), &flow, now: effects.now)
-            Self.send(.unsubscribe(Unsubscribe(packetID: packetID, filters: batch)), &effects)
+        let removals: [String] = exchange(&self.unsentRemovals, with: []).filter {
+            !self.deferIfSuspect(.unsubscribe([$0]), .removal($0), search)
         }
-        self.unsentSubscriptions = []
-        self.unsentRemovals = []
+        for batch in self.batches(subscriptions, packetSize: flow.limits.packetSize, filter: \.filter) {
+            self.send(.subscribe(batch), &flow, &effects)
+        }
+        for batch in self.batches(removals, packetSize: flow.limits.packetSize, filter: { $0 }) {
+            self.send(.unsubscribe(batch), &flow, &effects)
+        }
         self.nextRetry = .distantFuture
     }
 

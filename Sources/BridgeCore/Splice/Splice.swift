@@ -47,11 +47,14 @@ package struct Splice {
         var memory: SpliceMemory = memory
         memory.suspectsMessage = false
         memory.poison.onConnected()
+        memory.retained.onConnected(now: now)
+        memory.refusals.onConnected(now: now)
         memory.throttle.recover(now: now)
         let limits: RemoteLimits = RemoteLimits(plan: plan, setup: setup)
         self.sweep = setup.sweep
         self.effects = SpliceEffects(version: setup.version, memory: memory, now: now)
         self.outgoing = OutgoingFlow(plan: plan, limits: limits, throttle: memory.throttle)
+        self.outgoing.fallback = setup.fallback
         self.incoming = IncomingFlow(plan: plan, setup: setup)
         self.requests = RemoteRequests(plan: plan, setup: setup, limits: limits)
         self.keepAlive = RemoteKeepAlive(plan: plan, setup: setup, now: now)
@@ -183,8 +186,15 @@ package struct Splice {
     /// `byPeer` is false for a timeout or an unreachable network, which no message can have caused.
     package mutating func onRemoteClosed(byPeer: Bool, now: NIODeadline) {
         guard self.beginEvent(at: now) else { return }
-        if byPeer { self.outgoing.handshakes.onSuspiciousClose(&self.effects) }
+        if byPeer { self.onSuspiciousClose() }
         self.effects.end(.remoteClosed)
+    }
+
+    /// Switches QoS 2 messages to QoS 1 or back, once the messages in flight are finished.
+    package mutating func setFallback(_ isWanted: Bool, now: NIODeadline) {
+        guard self.beginEvent(at: now) else { return }
+        self.outgoing.fallback.isWanted = isWanted
+        self.finishEvent()
     }
 
     /// Begins a graceful disconnection, which ends the splice within a second.
@@ -267,7 +277,7 @@ package struct Splice {
             guard self.effects.ending == nil else { return }
             let packet: Disconnect = Self.disconnect(frame, in: bytes)
             if packet.reason.requestsThrottling { return self.effects.end(.throttled(packet.reason)) }
-            if packet.reason.mayBlameMessage { self.outgoing.handshakes.onSuspiciousClose(&self.effects) }
+            if packet.reason.mayBlameMessage { self.onSuspiciousClose() }
             self.effects.end(.remoteDisconnected(packet))
         default:
             switch try PacketDecoder.decode(frame, in: bytes, version: self.effects.version, from: .server) {
@@ -277,7 +287,11 @@ package struct Splice {
                 self.requests.onAnswer(.unsubAck, ack.packetID, ack.reasons, &self.outgoing, &self.effects)
             case .pingResp:
                 self.keepAlive.onPingResponse()
-                if self.outgoing.probe == .sent(ping: self.keepAlive.answeredPings) { self.outgoing.probe = .answered }
+                if self.outgoing.trialProbe == .sent(ping: self.keepAlive.answeredPings) {
+                    self.outgoing.trialProbe = .unsent
+                    self.effects.updateRefusals { $0.onTrialPassed() }
+                }
+                self.outgoing.onPingAnswered(self.keepAlive.answeredPings, &self.effects)
             default:
                 self.effects.end(.remoteProtocolError("unexpected CONNACK or AUTH"))
             }
@@ -298,6 +312,15 @@ package struct Splice {
         }
     }
 
+    private mutating func onSuspiciousClose() {
+        self.outgoing.handshakes.onSuspiciousClose(&self.effects)
+        let hasPending: Bool = self.requests.hasPending
+        let now: NIODeadline = self.effects.now
+        if self.effects.updateRefusals({ $0.onClose(hasPendingRequest: hasPending, now: now) }) {
+            self.effects.memory.suspectsMessage = true
+        }
+    }
+
     /// Reads even an invalid DISCONNECT: the connection ends anyway, and the reason determines how to continue.
     private static func disconnect(_ frame: Frame, in bytes: RawSpan) -> Disconnect {
         if case .disconnect(let packet)? = try? PacketDecoder.decode(frame, in: bytes, version: .v5, from: .server) {
@@ -313,7 +336,9 @@ package struct Splice {
     private var isStopping: Bool { self.phase == .draining || self.phase == .closing }
     private var isActive: Bool { !self.isStopping && self.effects.ending == nil }
     private var acceptsMessages: Bool { self.isActive && !self.incoming.isBlocked }
-    private var isPaused: Bool { !self.isActive || !self.isRemoteWritable || self.phase == .sweeping }
+    private var isPaused: Bool {
+        !self.isActive || !self.isRemoteWritable || self.phase == .sweeping || self.requests.isTrialDue
+    }
 
     private mutating func continueSweeping() {
         self.sweep?.write(into: &self.effects.remote.buffer)
@@ -327,10 +352,12 @@ package struct Splice {
     private mutating func startIfNeeded() {
         guard self.phase == .starting else { return }
         self.phase = .running
+        self.effects.memory.refusals.onConnected(now: self.effects.now)
         self.phaseDeadline = .distantFuture
         // Subscribing first ensures that a command sent in response to the state is received.
         self.requests.subscribeOnce(&self.outgoing, &self.effects)
         self.requests.publishState("1", &self.outgoing, &self.effects)
+        self.requests.continueTrials(isRunning: true, &self.outgoing, &self.effects)
     }
 
     private mutating func beginEvent(at now: NIODeadline) -> Bool {
@@ -341,6 +368,8 @@ package struct Splice {
     private mutating func finishEvent() {
         guard self.effects.ending == nil else { return }
         if self.phase == .sweeping { self.continueSweeping() }
+        if self.phase == .running { self.effects.memory.refusals.expire(now: self.effects.now) }
+        self.requests.continueTrials(isRunning: self.phase == .running, &self.outgoing, &self.effects)
         do throws(ProtocolError) {
             try self.outgoing.sendHeld(isPaused: self.isPaused, &self.effects)
         } catch {
@@ -349,6 +378,10 @@ package struct Splice {
         if self.outgoing.probe == .needed {
             self.keepAlive.ping(&self.effects)
             self.outgoing.probe = .sent(ping: self.keepAlive.sentPings)
+        }
+        if self.outgoing.trialProbe == .needed {
+            self.keepAlive.ping(&self.effects)
+            self.outgoing.trialProbe = .sent(ping: self.keepAlive.sentPings)
         }
         self.keepAlive.pingIfDue(&self.effects)
         if self.isStopping { self.continueStopping() }

@@ -16,6 +16,8 @@ package enum SpliceNotice: Equatable, Sendable {
     case unsubscribed([String])
     /// The splice subscribes again later.
     case subscriptionFailed(String)
+    /// Why packets are being withheld from the remote broker; nil if none are any more.
+    case withholding(String?)
     /// Reported at most once a minute. The topic is escaped, and the size is that of the packet.
     case rejected(topic: String, size: Int, reason: String)
     /// The local broker's answer to a packet that the shell wrote.
@@ -52,6 +54,15 @@ struct SpliceEffects {
     /// Always reports success, because Azure disconnects a client that reports an error.
     mutating func sendRemote(_ kind: AckKind, _ packetID: UInt16) {
         ShortPackets.write(kind, packetID: packetID, version: self.version, into: &self.remote.buffer)
+    }
+
+    /// Reports any change in what is withheld.
+    mutating func updateRefusals<Value>(_ body: (inout RefusalSearch) -> Value) -> Value {
+        let before: String? = self.memory.refusals.problem
+        let value: Value = body(&self.memory.refusals)
+        let after: String? = self.memory.refusals.problem
+        if after != before { self.notices.append(.withholding(after)) }
+        return value
     }
 
     mutating func reject(topic: RawSpan, size: Int, reason: @autoclosure () -> String) {

@@ -15,6 +15,7 @@ package struct SpliceSetup: Sendable {
     package var retainsState: Bool = true
     /// Identifiers to release before any message is sent.
     package var sweep: ReleaseSweep?
+    package var fallback: QoSFallback = QoSFallback()
 
     package init(version: ProtocolVersion, remote: ConnAck, local: ConnAck) {
         self.version = version

@@ -1,0 +1,31 @@
+/// Chooses between QoS 2 and QoS 1 for the QoS 2 messages of one connection.
+///
+/// QoS 1 leaves no identifier at the remote, so it cannot make the remote discard a message of another session copy.
+package struct QoSFallback: Sendable {
+    /// New messages are to be sent at QoS 1.
+    package var isWanted: Bool
+    /// Identifiers that the remote may hold from an earlier connection. QoS 1 would duplicate their messages.
+    private var resumed: Set<UInt16>
+    private var isLowering: Bool = false
+
+    package init(isWanted: Bool = false, resumed: Set<UInt16> = []) {
+        self.isWanted = isWanted
+        self.resumed = resumed
+    }
+
+    /// Whether to send the next message at QoS 1. Nil means waiting, because brokers keep order only within one QoS.
+    ///
+    /// - Parameter isIdle: no message is in flight.
+    mutating func lowers(_ packetID: UInt16, isIdle: Bool) -> Bool? {
+        // Resumed messages come first, so later uses of their identifiers are new messages.
+        if !self.resumed.isEmpty && !self.resumed.contains(packetID) { self.resumed = [] }
+        let lowers: Bool = self.isWanted && self.resumed.isEmpty
+        guard lowers == self.isLowering || isIdle else { return nil }
+        self.isLowering = lowers
+        return lowers
+    }
+
+    mutating func onSent(_ packetID: UInt16) {
+        if !self.resumed.isEmpty { self.resumed.remove(packetID) }
+    }
+}
