@@ -78,12 +78,6 @@ struct OutgoingFlow {
         self.held.writeRange(frame.start..<frame.end, of: bytes)
     }
 
-    mutating func onPingAnswered(_ ping: Int, _ effects: inout SpliceEffects) {
-        guard self.probe == .sent(ping: ping) else { return }
-        self.probe = effects.memory.retained.isOnTrial ? .unsent : .answered
-        effects.memory.retained.onTrialPassed(now: effects.now)
-    }
-
     mutating func sendHeld(isPaused: Bool, _ effects: inout SpliceEffects) throws(ProtocolError) {
         self.deadline = .distantFuture
         guard !isPaused && self.holdsMessages else { return }
@@ -114,7 +108,7 @@ struct OutgoingFlow {
             if lowers { qos = .atLeastOnce }
         }
         if qos != .atMostOnce && (!self.hasFreeSlot || self.reservedIDs.contains(view.packetID)) { return false }
-        if self.handshakes.isReleasing(view.packetID) || effects.memory.retained.isOnTrial { return false }
+        if self.handshakes.isReleasing(view.packetID) { return false }
         let header: PublishHeader = PublishHeader(
             version: effects.version,
             qos: qos,
@@ -126,11 +120,7 @@ struct OutgoingFlow {
         let matches: Bool = self.map.map(bytes.extracting(view.topic), into: &self.rewriter.topic) != nil
         let size: Int = self.rewriter.size(of: view, with: header)
         let identity: PoisonSearch.Identity = .init(packetID: view.packetID, payloadBytes: view.payload.count)
-        var verdict: RetainedSearch.Verdict?
-        if qos == .atMostOnce && view.retain {
-            verdict = effects.memory.retained.verdict(topic: self.rewriter.topic, size: size, now: effects.now)
-        }
-        let isPoison: Bool = verdict == .reject || effects.memory.poison.isPoison(identity)
+        let isPoison: Bool = effects.memory.poison.isPoison(identity)
         let isRepeated: Bool = view.retain && view.qos == .atMostOnce
         let trial: NIODeadline? =
             isRepeated ? effects.memory.refusals.trialTime(of: .retained(self.rewriter.topic)) : nil
@@ -143,10 +133,6 @@ struct OutgoingFlow {
             return true
         }
         if trial != nil && !self.isIdle { return false }
-        if verdict == .trial && self.probe != .answered {
-            if self.probe == .unsent && self.handshakes.count == 0 { self.probe = .needed }
-            return false
-        }
         guard self.admits(identity, qos: qos, size: size, &effects) else { return false }
         if trial != nil {
             effects.memory.refusals.beginTrial(of: .retained(self.rewriter.topic), now: effects.now)
@@ -157,8 +143,7 @@ struct OutgoingFlow {
         self.fallback.onSent(view.packetID)
         self.rewriter.write(view, in: bytes, with: header, into: &effects.remote.buffer)
         self.pacer.onSent(size: size, now: effects.now)
-        self.probe = verdict == .trial ? .needed : .unsent
-        if let verdict { effects.memory.retained.onSent(verdict, topic: self.rewriter.topic, size: size) }
+        self.probe = .unsent
         if qos == .atMostOnce {
             effects.counts.sent += 1
             Self.acknowledge(view, &effects)

@@ -88,7 +88,6 @@ struct OutgoingHandshakes {
 
     /// The remote broker closed the connection, possibly because of a message.
     func onSuspiciousClose(_ effects: inout SpliceEffects) {
-        effects.memory.retained.onClose(now: effects.now)
         let suspects: Deque<InflightQueue.Entry> = self.queue.entries.filter {
             $0.awaits == .pubAck || $0.awaits == .pubRec
         }

@@ -47,7 +47,6 @@ package struct Splice {
         var memory: SpliceMemory = memory
         memory.suspectsMessage = false
         memory.poison.onConnected()
-        memory.retained.onConnected(now: now)
         memory.refusals.onConnected(now: now)
         memory.throttle.recover(now: now)
         let limits: RemoteLimits = RemoteLimits(plan: plan, setup: setup)
@@ -291,7 +290,7 @@ package struct Splice {
                     self.outgoing.trialProbe = .unsent
                     self.effects.updateRefusals { $0.onTrialPassed() }
                 }
-                self.outgoing.onPingAnswered(self.keepAlive.answeredPings, &self.effects)
+                if self.outgoing.probe == .sent(ping: self.keepAlive.answeredPings) { self.outgoing.probe = .answered }
             default:
                 self.effects.end(.remoteProtocolError("unexpected CONNACK or AUTH"))
             }

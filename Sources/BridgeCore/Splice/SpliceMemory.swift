@@ -4,7 +4,6 @@ import NIOCore
 package struct SpliceMemory: Sendable {
     var throttle: SpliceThrottle = SpliceThrottle()
     var poison: PoisonSearch = PoisonSearch()
-    var retained: RetainedSearch = RetainedSearch()
     var refusals: RefusalSearch = RefusalSearch()
     var nextRejectionNotice: NIODeadline = .distantPast
     /// Whether a refusal of the state topic has been reported.
