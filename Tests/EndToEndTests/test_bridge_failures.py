@@ -57,7 +57,7 @@ def expect_queueing(node, *words):
     wait_for_error(node, *words)
     send_numbers(node, "plant/a", range(5), 1)
     wait_for_bridge(node, state="connecting", queued_messages=5, rejected=0, dropped=0)
-    assert "\nhq: " in command("bridges", folder=node.control).stdout
+    assert "\nhq: " in command("bridges", "--node", node.name, folder=node.control).stdout
     assert ask(node, "/readyz")[0] == 200
 
 
@@ -117,7 +117,12 @@ def test_tls_mistake_is_reported_and_can_be_corrected(gateway, tmp_path, kind, m
         listener += [f"certfile {good}/server.pem", f"keyfile {good}/server.key"]
     else:
         listener = [f"--mqtts-port={port}", f"--tls-ca={good}/ca.pem", "--tls-client-certificates=required"]
-        listener += [f"--tls-cert={good}/server.pem", f"--tls-key={good}/server.key", "--wss-port=off"]
+        listener += [
+            f"--tls-cert={good}/server.pem",
+            f"--tls-key={good}/server.key",
+            "--wss-port=off",
+            "--anonymous=private",
+        ]
     anonymous = {"to": f"mqtts://{REMOTE_ADDRESS}:{port}", "tls_ca": f"{used}/ca.pem"}
     correct = anonymous | {"tls_cert": f"{used}/client.pem", "tls_key": f"{used}/client.key"}
     with remote_broker(kind, tmp_path, listener) as remote:
@@ -220,7 +225,8 @@ def test_retransmission_keeps_the_identifier_and_sets_dup(gateway, remote, versi
     connection.expect_idle()
 
 
-@pytest.mark.parametrize("kind", ["mosquitto", full_only("dunlin")])
+@pytest.mark.full
+@pytest.mark.parametrize("kind", ["mosquitto", "dunlin"])
 def test_stale_identifiers_at_the_remote_swallow_no_message(gateway, tmp_path, kind):
     with remote_broker(kind, tmp_path) as remote:
         inbox = Inbox(remote, "plant/a")
@@ -364,6 +370,42 @@ def test_message_that_closes_the_connection_is_isolated_and_rejected(gateway, re
     wait_for_bridge(node, queued_messages=0, sent=2, rejected=1)
 
 
+@pytest.mark.full
+@pytest.mark.parametrize(
+    ("kind", "limit"), [("mosquitto", "max_packet_size 1000"), ("dunlin", "--max-packet-size=1000")]
+)
+def test_retained_qos_0_message_that_closes_every_connection_is_rejected(gateway, tmp_path, kind, limit):
+    with remote_broker(kind, tmp_path, [limit]) as remote, Client(remote) as client:
+        client.subscribe("plant/live")
+        node = gateway(f"mqtt://{remote.host}", version="3.1.1", retry_max=60, out=[rule("plant/#", qos=0)])
+        for number in range(9):
+            send(node, f"plant/{number}", bytes(5_000 if number == 4 else 10), retain=True)
+        wait_for_bridge(node, state="connected", rejected=1)
+        wait_for_error(node, "plant/4")
+        send(node, "plant/live", END, qos=0)
+        assert client.receive().payload == END
+        client.subscribe("plant/+")
+        assert {client.receive().topic for _ in range(8)} == {f"plant/{number}" for number in range(9) if number != 4}
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("values", [{"state_topic": "denied"}, {"in_": ["denied"]}], ids=["state", "subscription"])
+def test_request_that_closes_every_connection_blocks_no_message(gateway, remote, values):
+    node = gateway(remote.url, version="3.1.1", retry_max=60, **values)
+    send(node, "plant/a", b"1")
+    for attempt in range(10):
+        connection = remote.accept(present=attempt > 0)
+        kind, body = connection.read()
+        if b"denied" not in body:
+            break
+        connection.close()
+    message = connection.decode(kind, body)
+    assert message.payload == b"1"
+    connection.acknowledge(message)
+    wait_for_bridge(node, state="connected", queued_messages=0, sent=1)
+    wait_for_error(node, "acl")
+
+
 @pytest.mark.parametrize(("cause", "count"), [("timeout", 1), full_only("timeout", 7), full_only("takeover", 7)])
 def test_timeouts_and_takeovers_resend_without_rejecting(gateway, remote, cause, count):
     node = gateway(remote.url, ack_timeout=1 if cause == "timeout" else 60)
@@ -417,7 +459,7 @@ def test_failed_subscription_is_retried_while_sending_continues(gateway, remote,
     wait_for_bridge(node, state="connected", sent=2, error=None)
 
 
-@pytest.mark.parametrize("version", ["5", full_only("3.1.1"), full_only("3.1")])
+@pytest.mark.parametrize("version", ["5", full_only("3.1.1"), "3.1"])
 def test_remote_that_lost_its_session_is_subscribed_again(gateway, tmp_path, version):
     with remote_broker("mosquitto", tmp_path) as remote:
         node = gateway(f"mqtt://{remote.host}", version=version, in_=["commands/#"])
@@ -492,8 +534,8 @@ def test_backlog_that_fills_the_disk_drains_while_incoming_messages_wait(gateway
     disk = SmallDisk(tmp_path / "gateway")
     request.addfinalizer(disk.unmount)
     node = gateway(remote.url, out=["queue/#"], in_=["commands/#"])
-    topics = fill(node)
-    command_payload = bytes(100_000)
+    topics = fill(node, size=200_000)
+    command_payload = bytes(400_000)
     connection = remote.accept(ReceiveMaximum=1)
     oldest = connection.receive()
     connection.deliver("commands/a", command_payload, retain=True)

@@ -58,7 +58,14 @@ def client_tls(authority):
 
 
 def secure_remote(cluster, authority):
-    flags = [*authority.flags, "--tls-ca", authority.certificate, "--tls-client-certificates", "required"]
+    flags = [
+        *authority.flags,
+        "--tls-ca",
+        authority.certificate,
+        "--tls-client-certificates",
+        "required",
+        "--anonymous=private",
+    ]
     return cluster.node(address=REMOTE_ADDRESS, flags=flags, ports=STANDALONE | {"mqtts": 0, "wss": 0})
 
 
@@ -132,7 +139,7 @@ def test_uplink_flags_set_credentials_certificates_and_prefix(cluster, tmp_path,
 @pytest.mark.parametrize(
     ("scheme", "version"),
     [
-        case if case in [("mqtts", "3.1"), ("ws", "3.1.1"), ("wss", "5")] else full_only(*case)
+        case if case in [("mqtts", "3.1.1"), ("wss", "5")] else full_only(*case)
         for case in [
             (scheme, version) for scheme in ["mqtt", "mqtts", "ws", "wss"] for version in ["5", "3.1.1", "3.1"]
         ]
@@ -394,7 +401,7 @@ def test_reload_reconnects_only_changed_bridges_and_keeps_their_queues(gateway, 
         reload(node, r"bridges are unchanged.*line \d+.*keep-alive", hq=settings(new.url, keepalive=5))
         connection.expect_idle()
         assert payloads_so_far(node, steady) == []
-        shown = {item["setting"]: item["value"] for item in found(node, "settings")["settings"]}
+        shown = {item["setting"]: item.get("value") for item in found(node, "settings")["settings"]}
         assert (shown["bridges.alarms.to"], shown["bridges.alarms.password"]) == (new.url, "***")
         assert "hunter2" not in json.dumps(shown) + node.log()
 
