@@ -24,22 +24,29 @@ struct RecoveryOutgoingModel {
         var queue: [Entry] = []
         var lastPacketID: UInt16 = 0
         var peers = PeerActivity()
+        var isContested = false
         var recovery = SessionRecovery(sendsExactlyOnce: true, packetIDMax: RecoveryOutgoingModel.packetIDMax)
 
         /// The stored state in a new process.
         func loaded(peers: PeerActivity) -> Copy {
-            Copy(queue: self.queue, lastPacketID: self.lastPacketID, peers: peers)
+            Copy(queue: self.queue, lastPacketID: self.lastPacketID, peers: peers, isContested: self.isContested)
         }
 
         var local: SessionRecovery.LocalState {
             let head = self.queue.prefix(self.queue.count(where: \.isReceived) + RecoveryOutgoingModel.window)
-            return .init(isPaired: true, packetIDs: head.filter(\.isInherited).map(\.packetID), hasDropped: false)
+            return .init(
+                isPaired: true,
+                packetIDs: head.filter(\.isInherited).map(\.packetID),
+                hasDropped: false,
+                isContested: self.isContested
+            )
         }
     }
 
     static let packetIDMax: UInt16 = 15
     static let window = 3
 
+    var refusesSweeps = false
     private let remote: Remote
     private let recovers: Bool
     private var generator: SplitMix64
@@ -73,8 +80,10 @@ struct RecoveryOutgoingModel {
     mutating func connectBriefly(_ copy: inout Copy) { self.connect(&copy, steps: self.random(below: 60)) }
 
     /// Runs a connection until the queue is empty or `steps` packets have arrived. Returns whether it could publish.
+    ///
+    /// - Parameter change: a poll result that arrives during the connection.
     @discardableResult
-    mutating func connect(_ copy: inout Copy, steps: Int = .max) -> Bool {
+    mutating func connect(_ copy: inout Copy, steps: Int = .max, change: PeerActivity? = nil) -> Bool {
         self.now = self.now + .seconds(1)
         var sweep = copy.recovery.onConnected(
             isSessionPresent: true,
@@ -83,6 +92,13 @@ struct RecoveryOutgoingModel {
             now: self.now
         )
         if !self.recovers { sweep = nil }
+        if self.refusesSweeps, sweep != nil {
+            copy.recovery.onDisconnected(sweep: sweep, lastHeard: self.now)
+            return false
+        }
+        var fallback = self.recovers ? copy.recovery.fallback : QoSFallback()
+        var lowered: Set<UInt16> = []
+        let changeStep = change == nil ? 0 : 1 + self.random(below: 60)
         // A request without a message is a PUBREL.
         var requests: [(packetID: UInt16, message: Int?)] = []
         var answers: [(packetID: UInt16, isComplete: Bool)] = []
@@ -94,15 +110,32 @@ struct RecoveryOutgoingModel {
         // Sweeps that get no answer at all mean that the remote refuses them, which is tested separately.
         while step < steps || sweep?.hasAnswer == false {
             step += 1
+            if let change, step == changeStep {
+                copy.peers = change
+                fallback.isWanted = copy.recovery.doubt(peers: change) != nil
+            }
+            if sweep?.isFinished != false {
+                copy.isContested = copy.recovery.isContested(peers: copy.peers, lastHeard: self.now)
+            }
             while sweep?.isFinished != false, sent < min(Self.window, copy.queue.count) {
                 let entry = copy.queue[sent]
                 if copy.queue.prefix(sent).contains(where: { $0.packetID == entry.packetID }) { break }
+                if !entry.isReceived {
+                    guard let lowers = fallback.lowers(entry.packetID, isIdle: sent == 0) else { break }
+                    fallback.onSent(entry.packetID)
+                    if lowers { lowered.insert(entry.packetID) }
+                }
                 requests.append((entry.packetID, entry.isReceived ? nil : entry.message))
                 sent += 1
             }
             if requests.isEmpty, answers.isEmpty { break }
             if answers.isEmpty || !requests.isEmpty && self.random(below: 2) == 0 {
                 let request = requests.removeFirst()
+                if let message = request.message, lowered.remove(request.packetID) != nil {
+                    self.delivered.append(message)
+                    answers.append((request.packetID, true))
+                    continue
+                }
                 self.receive(request.message, packetID: request.packetID)
                 answers.append((request.packetID, request.message == nil))
                 continue

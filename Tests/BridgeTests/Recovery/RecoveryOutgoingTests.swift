@@ -55,6 +55,53 @@ struct RecoveryOutgoingTests {
         }
     }
 
+    @Test(
+        "a connection changes its QoS without duplicates or reordering",
+        arguments: Model.Remote.allCases,
+        [false, true]
+    )
+    func switching(remote: Model.Remote, startsInDoubt: Bool) {
+        for seed in self.seeds {
+            var model = Model(remote, seed: seed)
+            var copy = Model.Copy(peers: PeerActivity(isPeerUnreachable: startsInDoubt))
+            if !startsInDoubt { self.run(&copy, in: &model) }
+            for _ in 0..<8 { model.publish(at: &copy) }
+            model.connect(&copy, change: PeerActivity(isPeerUnreachable: !startsInDoubt))
+            #expect(model.delivered == Array(0..<model.published), "seed \(seed)")
+        }
+    }
+
+    @Test("a member that is believed dead runs again without causing loss", arguments: Model.Remote.allCases)
+    func unknownRival(remote: Model.Remote) {
+        for seed in self.seeds {
+            var model = Model(remote, seed: seed)
+            var original = Model.Copy()
+            self.run(&original, in: &model)
+            var copies = [
+                original.loaded(peers: PeerActivity(hasPeers: true, isPeerUnreachable: true)),
+                self.promote(original, in: &model, isUnreachable: false),
+            ]
+            for _ in 0..<8 { self.run(&copies[model.random(below: 2)], in: &model) }
+            for side in copies.indices { model.connect(&copies[side]) }
+            #expect(model.lost == [], "seed \(seed)")
+        }
+    }
+
+    @Test("refused sweeps lose nothing", arguments: Model.Remote.allCases)
+    func refusedSweeps(remote: Model.Remote) {
+        for seed in self.seeds {
+            var model = Model(remote, seed: seed)
+            model.refusesSweeps = true
+            var original = Model.Copy()
+            self.run(&original, in: &model)
+            var copies = [original.loaded(peers: PeerActivity(hasPeers: true))]
+            copies.append(self.promote(original, in: &model, isUnreachable: false))
+            for _ in 0..<8 { self.run(&copies[model.random(below: 2)], in: &model) }
+            for side in copies.indices { for _ in 0..<4 { model.connect(&copies[side]) } }
+            #expect(model.lost == [], "seed \(seed)")
+        }
+    }
+
     private func lostInPartition(_ remote: Model.Remote, seed: UInt64, recovers: Bool) -> Set<Int> {
         var model = Model(remote, seed: seed, recovers: recovers)
         var original = Model.Copy()
@@ -62,11 +109,9 @@ struct RecoveryOutgoingTests {
         var copies = [original, self.promote(original, in: &model, isUnreachable: true)]
         let isolated = PeerActivity(hasPeers: true, isPeerUnreachable: true)
         copies[0].peers = isolated
-        // The original continues, but does not use a whole cycle of identifiers before the replica's first sweep.
-        model.publish(at: &copies[0])
-        model.connectBriefly(&copies[0])
-        while !model.connect(&copies[1], steps: model.random(below: 60)) {}
-        for _ in 0..<12 {
+        // The original may use whole cycles of identifiers before the replica's first sweep.
+        for _ in 0..<model.random(below: 6) { self.run(&copies[0], in: &model) }
+        for _ in 0..<model.random(below: 12) {
             let side = model.random(below: 2)
             if model.random(below: 5) == 0 { copies[side] = copies[side].loaded(peers: isolated) }
             model.publish(at: &copies[side])
@@ -74,6 +119,7 @@ struct RecoveryOutgoingTests {
         }
         var merged = copies.remove(at: model.random(below: 2))
         merged.peers = PeerActivity(hasPeers: true, lastContested: model.now + .milliseconds(1))
+        if model.random(below: 2) == 0 { merged = merged.loaded(peers: PeerActivity(hasPeers: true)) }
         for entry in copies[0].queue where !entry.isReceived { Model.enqueue(entry.message, at: &merged) }
         self.run(&merged, in: &model)
         model.connect(&merged)

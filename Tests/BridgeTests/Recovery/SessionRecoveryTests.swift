@@ -99,7 +99,9 @@ struct SessionRecoveryTests {
         #expect(bridge.recovery.needsCleanStart(isPaired: false))
         #expect(!bridge.recovery.needsCleanStart(isPaired: true))
         #expect(bridge.connect(peers) == [])
-        #expect(bridge.connect(peers) == self.foreign)
+        #expect(bridge.recovery.fallback.isWanted)
+        #expect(bridge.connect(peers) == self.all)
+        #expect(!bridge.recovery.fallback.isWanted)
     }
 
     @Test("a sweep of all identifiers takes four round trips")
