@@ -48,6 +48,13 @@ extension TakeoverShell {
         self.carryOut(self.core.onMessage(message, from: peer, now: self.loop.now))
     }
 
+    func onTime() {
+        let now: NIODeadline = self.loop.now
+        let promoting: Set<NodeID> = self.failover.core.pendingPromotions
+        self.core.prolongBridgeClaims(promoting: promoting, now: now)
+        self.carryOut(self.core.onTime(now))
+    }
+
     func standInKnown(_ name: String, of owner: NodeID) {
         self.carryOut(self.core.onStandIn(name, of: owner, now: self.loop.now))
     }

@@ -478,7 +478,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
         // looks again after a while.
         self.loop.scheduleTask(deadline: min(deadline, self.loop.now + Self.timerDistance)) {
             bound.value.isTimerArmed = false
-            bound.value.carryOut(bound.value.core.onTime(bound.eventLoop.now))
+            bound.value.onTime()
         }
     }
 }

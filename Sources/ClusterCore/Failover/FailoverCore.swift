@@ -98,6 +98,14 @@ package struct FailoverCore: Sendable {
         }
     }
 
+    /// The primaries whose replicas are promoted, or are expected to be by a reachable member.
+    package var pendingPromotions: Set<NodeID> {
+        let expected: [NodeID] = self.heldReplicas.values.joined().filter { owner in
+            self.adoptsEarly && self.absences[owner.name] != nil && !self.isRecovered(owner)
+        }
+        return Set(self.openCopies.keys).union(expected)
+    }
+
     /// What to tell a node that has restarted.
     package func successor(of name: String, before epoch: UInt64) -> LinkHello.Successor? {
         (self.openCopies.filter { $0.key.name == name }.map(\.value) + (self.successors[name].map { [$0] } ?? []))

@@ -225,6 +225,26 @@ extension TakeoverCore {
         }
     }
 
+    /// Renews the waits of bridges for replicas that are being promoted. Call it before `onTime`.
+    ///
+    /// Other clients stop waiting, and their sessions are merged later. A bridge with a new session would release the
+    /// packet identifiers that are in flight, and send new messages ahead of its backlog.
+    package mutating func prolongBridgeClaims(promoting owners: Set<NodeID>, now: NIODeadline) {
+        guard !owners.isEmpty else { return }
+        let deadline: NIODeadline = now + self.settings.standInTimeout
+        for (clientID, number) in self.claimsByClient where SessionClaim.isBridge(clientID) {
+            guard let claim = self.claims[number], claim.isForAnyNode, claim.refusal == nil,
+                claim.arrivals.values.allSatisfy(\.isPartial), !claim.paging.isActive
+            else { continue }
+            for owner in owners {
+                if let due = claim.copies[owner] { self.claims[number]?.copies[owner] = max(due, deadline) }
+                if let name = self.standIns[owner], let due = claim.owners[name] {
+                    self.claims[number]?.owners[name] = max(due, deadline)
+                }
+            }
+        }
+    }
+
     /// Ends waits for stand-ins that do not come.
     mutating func onCopyTime(_ number: UInt64, now: NIODeadline) {
         guard let copies = self.claims[number]?.copies, !copies.isEmpty else { return }

@@ -27,6 +27,9 @@ package struct SessionClaim: Sendable {
     package let isNew: Bool
     /// Called on the target's shard.
     let reply: @Sendable (Shard, ClaimReply) -> Void
+
+    /// Whether the client ID is that of a bridge's local session.
+    package static func isBridge(_ clientID: String) -> Bool { clientID.utf8.starts(with: BridgeSession.prefix.utf8) }
 }
 
 /// What a node tells others of a session that it has.

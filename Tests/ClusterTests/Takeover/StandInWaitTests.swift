@@ -49,6 +49,31 @@ struct StandInWaitTests {
         )
     }
 
+    @Test("only a bridge waits for as long as a promotion takes", arguments: ["$bridge/hq", "s"], [false, true])
+    func slowPromotion(client: String, isLinked: Bool) {
+        var core = self.cutOff()
+        let (number, _) = core.onConnect(
+            clientID: client,
+            userName: nil,
+            discards: false,
+            epoch: 9,
+            copies: [self.owner],
+            now: self.now
+        )
+        if isLinked {
+            _ = core.onStandIn("a~7", of: self.owner, now: self.now)
+            _ = core.onLinkUp("a~7", now: self.now)
+        }
+        let later = self.now + .minutes(10)
+        core.prolongBridgeClaims(promoting: [self.owner], now: later)
+        let during = self.finishes(core.onTime(later), number)
+        #expect(during == (client == "s"))
+        let end = later + core.settings.standInTimeout
+        core.prolongBridgeClaims(promoting: [], now: end)
+        let afterwards = self.finishes(core.onTime(end), number)
+        #expect(afterwards != during)
+    }
+
     @Test("a claim begins again if the stand-in has given the session to a node that had answered")
     func givenMeanwhile() {
         var core = self.core()
