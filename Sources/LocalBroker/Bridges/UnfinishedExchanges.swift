@@ -40,7 +40,7 @@ extension UnfinishedExchanges {
         let cycle: Int = Int(UInt16.max)
         // The most entries that `OutboundLog` has in flight, including finished ones.
         let count: Int = min(log.tail.count, max(1_024, 2 * window))
-        let fromHead: Int? = log.entries.last.map { Int($0.packetID) } ?? log.tail.firstRestoredID.map { Int($0) - 1 }
+        let fromHead: Int? = log.entries.last.map { Int($0.packetID) } ?? log.tail.firstPacketID.map { Int($0) - 1 }
         let fromEnd: Int = Int(log.lastPacketID) + cycle - log.tail.count % cycle
         for previous in [fromHead, fromEnd].compactMap({ $0 }) {
             for offset in 0..<count { self.packetIDs.append(UInt16((previous + offset) % cycle + 1)) }

@@ -42,7 +42,7 @@ struct SessionLedger: Sendable {
     init(restoring log: OutboundLog) {
         self.isRestored = true
         let count: Int = log.entries.count + log.tail.count
-        guard let first = log.entries.first?.packetID ?? log.tail.firstRestoredID else { return }
+        guard let first = log.entries.first?.packetID ?? log.tail.firstPacketID else { return }
         self.firstRestored = first
         self.restoredCount = UInt16(clamping: max(count, Int(log.lastPacketID &- self.firstRestored) + 1))
     }

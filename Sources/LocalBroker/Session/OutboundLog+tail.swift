@@ -10,8 +10,8 @@ extension OutboundLog {
         var bytes = 0
         /// Their numbers are above this one, those in memory are not.
         var after: UInt64 = 0
-        /// The packet identifier that the tail began with, if it was loaded from storage.
-        var firstRestoredID: UInt16?
+        /// The packet identifier of the oldest one. After a removal, this assumes that identifiers are consecutive.
+        var firstPacketID: UInt16?
     }
 
     /// Whether the next message belongs to the tail. Waiting messages may take `memory` bytes.
@@ -42,6 +42,7 @@ extension OutboundLog {
     mutating func appendToTail(_ entry: inout Entry, storedAs number: UInt64) {
         if self.tail.count == 0 { self.tail.after = self.lastMessage }
         self.setNumber(number, of: &entry)
+        if self.tail.count == 0 { self.tail.firstPacketID = entry.packetID }
         self.tail.count += 1
         self.tail.bytes += Int(entry.length)
     }
@@ -57,6 +58,7 @@ extension OutboundLog {
             self.tail.count += 1
             self.tail.bytes += Int(last.length)
             self.tail.after = last.message - 1
+            if last.packetID != 0 { self.tail.firstPacketID = last.packetID }
         }
         if self.tail.count > before { self.compact() }
     }
@@ -65,7 +67,7 @@ extension OutboundLog {
     mutating func restoreInTail(_ stored: Stored.Delivery) {
         if self.tail.count == 0 {
             self.tail.after = self.lastMessage
-            self.tail.firstRestoredID = stored.packetID
+            self.tail.firstPacketID = stored.packetID
         }
         self.lastMessage = stored.message
         self.lastPacketID = stored.packetID
@@ -91,5 +93,6 @@ extension OutboundLog {
         self.tail.count -= 1
         self.tail.bytes = max(0, self.tail.bytes - Int(stored.size))
         self.tail.after = stored.message
+        if stored.packetID != 0 { self.tail.firstPacketID = stored.packetID % UInt16.max + 1 }
     }
 }

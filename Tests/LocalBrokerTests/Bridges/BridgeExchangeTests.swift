@@ -53,6 +53,25 @@ struct BridgeExchangeTests {
         #expect(Set(self.exchanges(state, window: 20).packetIDs).isSuperset(of: [65_534, 65_535, 1, 20_000, 20_001]))
     }
 
+    @Test("identifiers are found after a failover if the whole queue is in storage", arguments: [false, true])
+    func unreadQueue(isPaged: Bool) {
+        var state = SessionState()
+        self.append(3, to: &state)
+        if isPaged {
+            let entries = state.log.entries
+            state = SessionState()
+            for var entry in entries {
+                let number = entry.message
+                state.log.appendToTail(&entry, storedAs: number)
+            }
+        } else {
+            state.log.moveToTail(memory: 0)
+        }
+        state.log.lastPacketID = 3 + 16_384
+        #expect(state.log.entries.isEmpty)
+        #expect(self.exchanges(state, window: 20).packetIDs.starts(with: [1, 2, 3]))
+    }
+
     @Test("a finished message does not hide a later one with its identifier")
     func reusedIdentifier() {
         var state = SessionState()
