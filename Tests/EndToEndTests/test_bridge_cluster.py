@@ -35,7 +35,8 @@ STARTED = "starting the bridge on this node"
 
 
 def settings(uplink, qos=1):
-    return {"to": uplink.url, "out": [{"topics": "plant/#", "qos": qos}], "in": ["commands/#"]}
+    # A failover leaves a gap in the packet identifiers. Unoptimized builds need seconds to cross it with a full window.
+    return {"to": uplink.url, "out": [{"topics": "plant/#", "qos": qos}], "in": ["commands/#"], "max-inflight": 100}
 
 
 def state(node, name="hq"):
