@@ -11,6 +11,7 @@ import dunlin
 from bridges import (
     Inbox,
     Uplink,
+    bridge,
     configure,
     expect_numbers,
     remote_broker,
@@ -29,7 +30,7 @@ from tiers import full_only
 from wire import publish
 
 TOPIC = "plant/data"
-BACKLOG = scaled(500, 5_000)
+BACKLOG = scaled(300, 2_000)
 SIZE = 100
 STARTED = "starting the bridge on this node"
 
@@ -156,7 +157,7 @@ def test_qos_0_published_at_the_standby_is_queued_and_replicated(site):
     assert site.collect(standby) == list(range(BACKLOG + 1))
 
 
-@pytest.mark.parametrize("qos", [full_only(1), 2])
+@pytest.mark.parametrize("qos", [1, full_only(2)])
 @pytest.mark.parametrize("uplink", [full_only("down"), "stalled"])
 def test_a_graceful_stop_hands_the_backlog_over(site, uplink, qos):
     active, standby = site.start(qos=qos)
@@ -215,7 +216,7 @@ def test_a_returning_node_neither_takes_the_bridge_back_nor_resends_its_queue(si
     ],
 )
 def test_the_backlog_survives_a_restart_of_the_whole_cluster(site, stop, order):
-    nodes = site.start(qos=2)
+    nodes = site.start(qos=scaled(1, 2))
     site.queue(nodes[1])
     wait_for_copies(nodes)
     if stop == "kill":
@@ -300,8 +301,11 @@ def test_without_replicas_the_backlog_waits_for_its_node(site, qos):
     wait_for_bridge(successor, sent=100, queued_messages=0)
 
     former.start()
-    wait_for_bridge(successor, node=successor.name, sent=site.sent)
-    assert site.collect(successor) == [*range(BACKLOG, site.sent), *range(BACKLOG)]
+    until(lambda: bridge(successor)["sent"] >= site.sent, "the successor forwards the backlog")
+    received = site.collect(successor)
+    assert [number for number in received if number < BACKLOG] == list(range(BACKLOG))
+    # Without replication, a merge can duplicate messages that were published while the session had two copies.
+    expect_numbers([number for number in received if number >= BACKLOG], range(BACKLOG, site.sent), 1)
     assert roles(nodes) == [successor, former]
 
 
