@@ -13,8 +13,19 @@ enum SQLiteStatements {
             default: others.append(index)
             }
         }
-        for index in order.sorted(by: { $0 < $1 }).map(\.index) + others {
-            try self.apply(changes[index], to: database)
+        var remaining: ArraySlice<Int> = ArraySlice(order.sorted(by: { $0 < $1 }).map(\.index) + others)
+        while let index: Int = remaining.popFirst() {
+            var range: DeletionRange? = DeletionRange(changes[index])
+            let count: Int = remaining.count
+            while let next = remaining.first.flatMap({ DeletionRange(changes[$0]) }), range?.extend(with: next) == true
+            {
+                remaining.removeFirst()
+            }
+            if let range, remaining.count < count {
+                try range.apply(to: database)
+            } else {
+                try self.apply(changes[index], to: database)
+            }
         }
     }
 
