@@ -2,6 +2,7 @@ import DunlinBridgeCore
 import LocalBroker
 import Logging
 import NIOCore
+import Protocol
 import Synchronization
 
 /// Makes a runner's state visible in its status, the log and the local state topics.
@@ -39,7 +40,8 @@ final class RunnerReporter: Sendable {
     var status: BridgeRunnerStatus {
         self.state.withLock { state in
             var status: BridgeRunnerStatus = state.status
-            status.error = status.error ?? state.localProblem ?? state.refusal
+            let fallback: String? = state.doubt.map { "forwarding at QoS 1 instead of 2: \($0)" }
+            status.error = status.error ?? state.localProblem ?? state.refusal ?? fallback
             return status
         }
     }
@@ -68,7 +70,13 @@ final class RunnerReporter: Sendable {
 
     func onConnected(_ attempt: RemoteAttempt) {
         self.update { $0.isConnected = true }
-        self.logger.info("bridge connected", metadata: ["address": "\(attempt.displayAddress)"])
+        let version: String =
+            switch attempt.dialect.version {
+            case .v31: "3.1"
+            case .v311: "3.1.1"
+            case .v5: "5"
+            }
+        self.logger.info("bridge connected", metadata: ["address": "\(attempt.displayAddress)", "mqtt": "\(version)"])
         self.publishState(isConnected: true)
     }
 
