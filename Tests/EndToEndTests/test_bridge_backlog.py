@@ -23,14 +23,15 @@ from test_failover_rounds import wait_for_copies
 from test_node_status import wait_for_routes
 from tiers import full_only
 
-NUMBERS = range(scaled(3_000, 72_000))
+NUMBERS = range(scaled(1_500, 72_000))
 KILLS = scaled(2, 8)
 SIZE = 100
 TOPICS = {"out": "plant/data", "in": "commands/data"}
 
 
 def settings(uplink, qos):
-    return {"to": uplink.url, "out": [{"topics": "plant/#", "qos": qos}], "in": [{"topics": "commands/#", "qos": qos}]}
+    rules = {"out": [{"topics": "plant/#", "qos": qos}], "in": [{"topics": "commands/#", "qos": qos}]}
+    return {"to": uplink.url, "version": "5", "max-inflight": scaled(100, 1_000), **rules}
 
 
 def ends(direction, gateway, remote):

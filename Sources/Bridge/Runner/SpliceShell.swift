@@ -19,6 +19,24 @@ final class SpliceShell {
         case ended(SpliceEnding)
     }
 
+    /// What the splice requires after an event.
+    private struct Demand {
+        let window: Int
+        let readsLocal: Bool
+        let readsRemote: Bool
+        let deadline: NIODeadline?
+        let hasEnded: Bool
+
+        /// Nothing is changed, but without `inout` each property access would copy the whole splice.
+        init(_ splice: inout Splice) {
+            self.window = splice.localWindow
+            self.readsLocal = splice.readsLocal
+            self.readsRemote = splice.readsRemote
+            self.deadline = splice.deadline
+            self.hasEnded = splice.ending != nil
+        }
+    }
+
     private(set) var splice: Splice
     /// A message was forwarded or rejected.
     private(set) var hasProgress: Bool = false
@@ -108,8 +126,9 @@ final class SpliceShell {
             for notice in self.splice.takeNotices() { onEvent(.notice(notice)) }
             self.updateWindow(onEvent)
             self.writeOutputs()
-            self.local.endpoint.setReading(self.splice.readsLocal)
-            self.remote.setReading(self.splice.readsRemote)
+            let demand: Demand = Demand(&self.splice)
+            self.local.endpoint.setReading(demand.readsLocal)
+            self.remote.setReading(demand.readsRemote)
         }
         self.isApplying = false
         let counts: SpliceCounts = self.splice.takeCounts()
@@ -117,14 +136,14 @@ final class SpliceShell {
             self.hasProgress = true
             self.counters.add(sent: counts.sent, received: counts.received, rejected: counts.rejected)
         }
-        guard self.splice.ending != nil || self.local.endpoint.isClosed else { return self.armTimer() }
+        guard Demand(&self.splice).hasEnded || self.local.endpoint.isClosed else { return self.armTimer() }
         self.onEvent = nil
         self.timer.take()?.cancel()
         onEvent(.ended(self.splice.ending ?? .localDisconnected(.unspecifiedError)))
     }
 
     private func updateWindow(_ onEvent: (Event) -> Void) {
-        let wanted: Int = self.splice.localWindow
+        let wanted: Int = Demand(&self.splice).window
         guard wanted != self.window, self.splice.ending == nil else { return }
         // The splice wants a window only when its sweep is finished.
         guard self.local.session?.maySend == true else { return self.local.update { $0.pair() } }
@@ -151,7 +170,9 @@ final class SpliceShell {
 
     /// Deadlines move later with every message, so the timer is left to fire early instead of being rescheduled.
     private func armTimer() {
-        guard let deadline = self.splice.deadline, deadline < self.timerDeadline, self.onEvent != nil else { return }
+        guard let deadline = Demand(&self.splice).deadline, deadline < self.timerDeadline, self.onEvent != nil else {
+            return
+        }
         self.timer?.cancel()
         self.timerDeadline = deadline
         self.timer = self.eventLoop.assumeIsolated().scheduleTask(deadline: deadline) {

@@ -36,6 +36,7 @@ package struct Splice {
     private var requests: RemoteRequests
     private var keepAlive: RemoteKeepAlive
     private var strays: StrayReceipts
+    private var coalescing: WriteCoalescing = WriteCoalescing()
     private var localInput: SpliceInput = SpliceInput()
     private var remoteInput: SpliceInput = SpliceInput()
     private var isLocalWritable: Bool = true
@@ -82,7 +83,7 @@ package struct Splice {
         // A broker may stop reading until its own output is read, so pausing both sides could deadlock.
         if !self.isLocalWritable { return true }
         guard self.isRemoteWritable else { return false }
-        return !self.outgoing.isFull || self.outgoing.handshakes.awaitedReleases > 0 || self.incoming.unanswered > 0
+        return self.awaitsLocalAnswer || !(self.outgoing.isFull || self.coalescing.isWaiting)
     }
 
     package var readsRemote: Bool {
@@ -93,7 +94,7 @@ package struct Splice {
     /// When to call `onDeadline`.
     package var deadline: NIODeadline? {
         guard self.effects.ending == nil else { return nil }
-        var next: NIODeadline = min(self.phaseDeadline, self.keepAlive.deadline)
+        var next: NIODeadline = min(self.phaseDeadline, min(self.keepAlive.deadline, self.coalescing.deadline))
         next = min(next, min(self.outgoing.deadline, self.outgoing.handshakes.deadline))
         next = min(next, min(self.requests.deadline, self.strays.deadline))
         next = min(next, min(self.blockedDeadline, self.effects.memory.throttle.nextRecovery))
@@ -126,6 +127,8 @@ package struct Splice {
         do throws(ProtocolError) {
             let length: Int = try self.readLocal(buffer.readableBytesSpan)
             self.localInput.keep(buffer, from: length)
+            let inFlight: Int = self.outgoing.handshakes.count
+            self.coalescing.onRead(bytes: new.readableBytes, inFlight: inFlight, window: self.localWindow, now: now)
         } catch {
             self.effects.end(.localProtocolError(error.message))
         }
@@ -335,6 +338,7 @@ package struct Splice {
     private var isStopping: Bool { self.phase == .draining || self.phase == .closing }
     private var isActive: Bool { !self.isStopping && self.effects.ending == nil }
     private var acceptsMessages: Bool { self.isActive && !self.incoming.isBlocked }
+    private var awaitsLocalAnswer: Bool { self.outgoing.handshakes.awaitedReleases > 0 || self.incoming.unanswered > 0 }
     private var isPaused: Bool {
         !self.isActive || !self.isRemoteWritable || self.phase == .sweeping || self.requests.isTrialDue
     }
@@ -385,6 +389,11 @@ package struct Splice {
         self.keepAlive.pingIfDue(&self.effects)
         if self.isStopping { self.continueStopping() }
         if self.incoming.isBlocked { self.continueBlocked() }
+        self.coalescing.update(
+            inFlight: self.outgoing.handshakes.count,
+            awaitsLocalAnswer: self.awaitsLocalAnswer,
+            now: self.effects.now
+        )
         self.startTimeouts(now: self.effects.now)
     }
 

@@ -1,0 +1,30 @@
+import NIOCore
+
+/// Lets a steady stream of small outgoing messages share writes, and therefore packets and acknowledgements.
+///
+/// Like Nagle's algorithm, it waits only while a message is unacknowledged. It never delays a backlog, which fills the
+/// window, or an occasional message.
+struct WriteCoalescing {
+    static let delay: TimeAmount = .milliseconds(5)
+    /// A read of this size is already worth a write of its own.
+    private static let batchBytes: Int = 16 << 10
+
+    /// When the wait ends, or the distant future if there is none.
+    private(set) var deadline: NIODeadline = .distantFuture
+    private var lastRead: NIODeadline?
+
+    var isWaiting: Bool { self.deadline != .distantFuture }
+
+    /// Bytes from the local broker have been processed.
+    mutating func onRead(bytes: Int, inFlight: Int, window: Int, now: NIODeadline) {
+        let isSteady: Bool = self.lastRead.map { now - $0 < Self.delay * 2 } ?? false
+        let waits: Bool = isSteady && bytes < Self.batchBytes && inFlight < window / 2
+        self.deadline = waits ? now + Self.delay : .distantFuture
+        self.lastRead = now
+    }
+
+    /// - Parameter awaitsLocalAnswer: a handshake cannot continue until the local connection is read.
+    mutating func update(inFlight: Int, awaitsLocalAnswer: Bool, now: NIODeadline) {
+        if inFlight == 0 || awaitsLocalAnswer || now >= self.deadline { self.deadline = .distantFuture }
+    }
+}
