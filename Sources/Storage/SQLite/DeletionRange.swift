@@ -1,7 +1,10 @@
-/// Deletions of consecutive messages, or of a session's deliveries of consecutive messages.
+/// Deletions of one shard's consecutive messages, or of a session's deliveries of them.
 ///
 /// A draining queue produces long ranges. One statement for each saves a tree search per row.
 struct DeletionRange {
+    /// The low six bits of a message number identify its shard.
+    private static let step: Int64 = 64
+
     /// Nil for rows of the message table.
     private let session: UInt64?
     private let first: Int64
@@ -24,17 +27,22 @@ struct DeletionRange {
 
     /// Adds a range if it directly follows this one.
     mutating func extend(with next: DeletionRange) -> Bool {
-        guard next.session == self.session, self.last < .max, next.first == self.last + 1 else { return false }
+        guard next.session == self.session, next.first > self.last, next.first == self.last &+ Self.step else {
+            return false
+        }
         self.last = next.last
         return true
     }
 
     func apply(to database: Database) throws {
-        let bounds: [DatabaseValue] = [self.first.stored, self.last.stored]
-        guard let session else { return try database.run("DELETE FROM message WHERE number BETWEEN ? AND ?", bounds) }
-        try database.run(
-            "DELETE FROM delivery WHERE message BETWEEN ? AND ? AND session = ?",
-            bounds + [session.stored]
-        )
+        let bounds: [DatabaseValue] = [self.first.stored, self.last.stored, Self.step.stored]
+        if let session {
+            try database.run(
+                "DELETE FROM delivery WHERE message BETWEEN ?1 AND ?2 AND (message - ?1) % ?3 = 0 AND session = ?4",
+                bounds + [session.stored]
+            )
+        } else {
+            try database.run("DELETE FROM message WHERE number BETWEEN ?1 AND ?2 AND (number - ?1) % ?3 = 0", bounds)
+        }
     }
 }
