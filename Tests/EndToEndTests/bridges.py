@@ -228,7 +228,8 @@ class Inbox:
         self._client_id: str = unique("inbox")
         self._topic: str = topic
         with Flow(broker, self._client_id) as flow:
-            flow.subscribe(topic, 2)
+            # mosquitto 2.0.11 needs minutes to deliver a deep queue at QoS 2.
+            flow.subscribe(topic, 1 if isinstance(broker, Mosquitto) else 2)
 
     def collect(self, source: Broker, destination: Broker, qos: int) -> list[int]:
         """Publishes a final message at `source`, and returns the numbers that reach `destination` before it."""

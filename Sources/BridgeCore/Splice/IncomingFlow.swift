@@ -15,7 +15,7 @@ struct IncomingFlow {
     private var rewriter: PublishRewriter = PublishRewriter()
     /// One queue for QoS 1 and one for QoS 2, which the local broker may answer at different speeds.
     private var queues: [InflightQueue] = [InflightQueue(), InflightQueue()]
-    private var releases: Int = 0
+    private var completions: CompletionOrder = CompletionOrder()
     /// The local broker had no room for a message, which the remote broker resends only on a new connection.
     private(set) var isBlocked: Bool = false
 
@@ -27,7 +27,7 @@ struct IncomingFlow {
     }
 
     /// The number of packets whose answers depend on the local broker.
-    var unanswered: Int { self.queues[0].entries.count + self.queues[1].entries.count + self.releases }
+    var unanswered: Int { self.queues[0].entries.count + self.queues[1].entries.count + self.completions.releases }
 
     /// Larger packets are not buffered. The margin allows for a topic that a rule shortens.
     var bufferedPacketSize: Int { self.packetSize + TopicName.bytesMax }
@@ -42,6 +42,7 @@ struct IncomingFlow {
             return self.reject(prefix, in: bytes, "the incoming message is invalid: \(error.message)", &effects)
         }
         guard view.topicAlias == 0 else { return effects.end(.remoteProtocolError("unexpected topic alias")) }
+        if view.qos == .exactlyOnce { self.completions.onPublish(view.packetID) }
         guard self.map.map(bytes.extracting(view.topic), into: &self.rewriter.topic) != nil else {
             return self.drop(view.packetID, view.qos, &effects)
         }
@@ -75,17 +76,13 @@ struct IncomingFlow {
 
     /// Every PUBREL is forwarded, because the local session may know its identifier from an earlier connection.
     mutating func onRelease(_ packetID: UInt16, _ effects: inout SpliceEffects) {
-        self.releases += 1
+        self.completions.onRelease(packetID)
         effects.sendLocal(.pubRel, packetID)
     }
 
     /// Handles a PUBACK, PUBREC or PUBCOMP of the local broker.
     mutating func onAnswer(_ ack: SpliceAck, _ effects: inout SpliceEffects) {
-        if ack.kind == .pubComp {
-            guard self.releases > 0 else { return }
-            self.releases -= 1
-            return effects.sendRemote(.pubComp, ack.packetID)
-        }
+        if ack.kind == .pubComp { return self.completions.onComplete(ack.packetID, &effects) }
         let queue: Int = Self.queue(ack.kind)
         guard let index = self.queues[queue].index(of: ack.packetID) else { return }
         if ack.reason == .quotaExceeded {

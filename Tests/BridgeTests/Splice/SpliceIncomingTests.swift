@@ -117,4 +117,22 @@ import Testing
         #expect(rig.ending?.description.hasPrefix("the remote broker sent an invalid packet") == true)
         #expect(rig.toLocal().isEmpty)
     }
+
+    @Test(arguments: [UInt16(1_000), 1_100])
+    func aFloodOfExchangesIsCompletedNewestFirst(count: UInt16) throws {
+        let rig = try SpliceRig()
+        for id in 1...count {
+            rig.fromRemote(self.message("commands/a", id, .exactlyOnce))
+            rig.fromLocal(self.ack(.pubRec, id))
+        }
+        _ = rig.toRemote()
+        // The remote abandons the first exchange, which must not hold up the others.
+        for id in 2...count {
+            rig.fromRemote(self.ack(.pubRel, id))
+            rig.fromLocal(self.ack(.pubComp, id))
+        }
+        var expected: [Packet] = (2...count).map { self.ack(.pubComp, $0) }
+        if count > 1_024 { expected.reverse() }
+        #expect(rig.toRemote() == expected)
+    }
 }
