@@ -1,3 +1,5 @@
+import Protocol
+
 /// Decides when the PUBCOMP packets of incoming messages are sent. MQTT does not prescribe their order.
 ///
 /// mosquitto 2.0.11 sends a whole new window each time its oldest message is completed. A deep backlog would soon be in
