@@ -80,6 +80,7 @@ struct EmbeddedBridgeTests {
             try await node.updateBridges([broken])
             let device = try await Self.connect(node, "device")
             try await device.publish("plant/a", "queued")
+            try await eventually("the message is queued") { await node.bridges().contains { $0.queuedMessages == 1 } }
 
             try await node.updateBridges([])
             try await device.publish("plant/a", "not queued")

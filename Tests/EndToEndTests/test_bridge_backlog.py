@@ -47,7 +47,7 @@ def budget(generator):
 
 @pytest.mark.parametrize("direction", TOPICS)
 @pytest.mark.parametrize(
-    ("kind", "qos"), [("mosquitto", 2), ("dunlin", 2), full_only("mosquitto", 1), full_only("dunlin", 1)]
+    ("kind", "qos"), [("mosquitto", 2), full_only("dunlin", 2), full_only("mosquitto", 1), full_only("dunlin", 1)]
 )
 def test_backlog_survives_kills_and_power_losses(cluster, tmp_path, seed, kind, qos, direction):
     generator = random.Random(seed)
@@ -81,7 +81,12 @@ def test_backlog_survives_kills_and_power_losses(cluster, tmp_path, seed, kind, 
 @pytest.mark.parametrize("direction", TOPICS)
 @pytest.mark.parametrize(
     ("kind", "failure"),
-    [("mosquitto", "host"), full_only("mosquitto", "process"), full_only("dunlin", "host"), ("dunlin", "process")],
+    [
+        full_only("mosquitto", "host"),
+        full_only("mosquitto", "process"),
+        full_only("dunlin", "host"),
+        ("dunlin", "process"),
+    ],
 )
 def test_backlog_survives_the_destruction_of_the_active_gateway(
     cluster, network, tmp_path, seed, kind, failure, direction
@@ -91,6 +96,9 @@ def test_backlog_survives_the_destruction_of_the_active_gateway(
         uplinks = {f"n{host.number}": stack.enter_context(Uplink(remote, host.prefix, 1883)) for host in network.hosts}
         flags = ["--max-queued-messages", "1000000"]
         flags += configure(tmp_path / "dunlin.yaml", hq=settings(uplinks["n1"], 2))
+        if failure == "process":
+            # A stalled node must not be declared dead. A killed one is detected by its refused connections.
+            flags += ["--gossip-profile", "wan"]
         hosts = Hosts(cluster, network, tmp_path, flags)
         nodes = hosts.start(2)
         name = wait_for_bridge(nodes[0], state="connected")["node"]

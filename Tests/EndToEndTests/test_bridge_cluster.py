@@ -36,8 +36,10 @@ STARTED = "starting the bridge on this node"
 
 
 def settings(uplink, qos=1):
+    rules = {"out": [{"topics": "plant/#", "qos": qos}], "in": ["commands/#"]}
+    # A failed uplink closes new connections, which would make the version "auto" fall back to MQTT 3.
     # A failover leaves a gap in the packet identifiers. Unoptimized builds need seconds to cross it with a full window.
-    return {"to": uplink.url, "out": [{"topics": "plant/#", "qos": qos}], "in": ["commands/#"], "max-inflight": 100}
+    return {"to": uplink.url, "version": "5", "max-inflight": 100, **rules}
 
 
 def state(node, name="hq"):
@@ -73,7 +75,8 @@ class Site:
 
     def add(self, flags=(), **bridges):
         name = f"n{len(self._cluster.nodes) + 1}"
-        flags = ["--data", str(self._directory / name), "--drain-time", "0", *flags]
+        # A stalled node must not be declared dead. A killed one is detected by its refused connections.
+        flags = ["--data", str(self._directory / name), "--drain-time", "0", "--gossip-profile", "wan", *flags]
         flags += self.configure(name, **bridges) if bridges else []
         node = self._cluster.node(name, join=self._cluster.nodes, flags=flags)
         for member in self._cluster.nodes:
@@ -185,7 +188,8 @@ def test_a_graceful_stop_loses_no_live_traffic(site):
     site.expect_all(standby)
 
 
-@pytest.mark.parametrize("stop", ["kill", full_only("terminate")])
+@pytest.mark.full
+@pytest.mark.parametrize("stop", ["kill", "terminate"])
 def test_a_returning_node_neither_takes_the_bridge_back_nor_resends_its_queue(site, stop):
     former, successor = nodes = site.start()
     site.queue(former)
@@ -204,19 +208,11 @@ def test_a_returning_node_neither_takes_the_bridge_back_nor_resends_its_queue(si
     assert STARTED not in former.log(start)
 
 
-@pytest.mark.parametrize(
-    ("stop", "order"),
-    [
-        ("kill", "together"),
-        full_only("kill", "active first"),
-        full_only("kill", "standby first"),
-        full_only("terminate", "together"),
-        full_only("terminate", "active first"),
-        full_only("terminate", "standby first"),
-    ],
-)
+@pytest.mark.full
+@pytest.mark.parametrize("order", ["together", "active first", "standby first"])
+@pytest.mark.parametrize("stop", ["kill", "terminate"])
 def test_the_backlog_survives_a_restart_of_the_whole_cluster(site, stop, order):
-    nodes = site.start(qos=scaled(1, 2))
+    nodes = site.start(qos=2)
     site.queue(nodes[1])
     wait_for_copies(nodes)
     if stop == "kill":
@@ -234,7 +230,8 @@ def test_the_backlog_survives_a_restart_of_the_whole_cluster(site, stop, order):
     site.expect_all(roles(nodes)[0])
 
 
-@pytest.mark.parametrize("stop", ["kill", full_only("terminate")])
+@pytest.mark.full
+@pytest.mark.parametrize("stop", ["kill", "terminate"])
 def test_a_node_excluded_by_nodes_queues_but_never_connects(site, stop):
     excluded, eligible = nodes = [site.add(hq=settings(site.uplink) | {"nodes": ["n2"]}) for _ in range(2)]
     assert roles(nodes) == [eligible, excluded]
@@ -322,6 +319,7 @@ def test_node_check_reports_different_and_missing_bridges(site):
     assert check(standby)["differences"] == []
 
 
+@pytest.mark.full
 def test_a_reload_keeps_the_queue_and_moves_the_bridge_only_if_it_must(site):
     active, standby = nodes = site.start()
     site.queue(standby)

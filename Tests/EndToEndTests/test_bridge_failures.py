@@ -283,7 +283,7 @@ def test_refused_and_oversize_messages_are_rejected(gateway, remote, qos):
     ("kind", "limit", "version"),
     [
         ("mosquitto", "acl_file {acl}", "5"),
-        ("mosquitto", "message_size_limit 1000", "5"),
+        full_only("mosquitto", "message_size_limit 1000", "5"),
         full_only("mosquitto", "max_packet_size 1000", "5"),
         full_only("mosquitto", "acl_file {acl}", "3.1.1"),
         full_only("mosquitto", "message_size_limit 1000", "3.1.1"),
@@ -352,6 +352,7 @@ def test_other_errors_reject_a_message_the_third_time(gateway, remote, qos):
     wait_for_bridge(node, sent=1, rejected=1)
 
 
+@pytest.mark.full
 def test_message_that_closes_the_connection_is_isolated_and_rejected(gateway, remote):
     node = gateway(remote.url, version="3.1.1")
     send(node, "plant/a", b"before", b"poison", b"after")
@@ -459,7 +460,7 @@ def test_failed_subscription_is_retried_while_sending_continues(gateway, remote,
     wait_for_bridge(node, state="connected", sent=2, error=None)
 
 
-@pytest.mark.parametrize("version", ["5", full_only("3.1.1"), "3.1"])
+@pytest.mark.parametrize("version", ["5", full_only("3.1.1"), full_only("3.1")])
 def test_remote_that_lost_its_session_is_subscribed_again(gateway, tmp_path, version):
     with remote_broker("mosquitto", tmp_path) as remote:
         node = gateway(f"mqtt://{remote.host}", version=version, in_=["commands/#"])

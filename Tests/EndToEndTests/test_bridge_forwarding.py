@@ -216,6 +216,7 @@ def test_qos_of_a_rule_is_exact_or_a_maximum(gateway, remote, upgrades):
     node = gateway(remote.url, upgrade_qos=upgrades, out=[rule(f"plant/{qos}", qos=qos) for qos in range(3)])
     send(node, "plant/0", b"never queued")
     send(node, "plant/1", b"queued if upgraded", qos=0)
+    wait_for_bridge(node, queued_messages=int(upgrades))
     send(node, "plant/1", END)
     connection = remote.accept()
     assert [message.payload for message in connection.take_until(END)] == [b"queued if upgraded"] * upgrades
@@ -228,8 +229,10 @@ def test_qos_of_a_rule_is_exact_or_a_maximum(gateway, remote, upgrades):
 def test_upgraded_messages_survive_a_restart(gateway, remote):
     node = gateway(remote.url)
     send(node, "plant/a", b"1", qos=0)
+    wait_for_bridge(node, queued_messages=1)
     assert node.terminate() == 0
     send(node.start(), "plant/a", b"2", qos=0)
+    wait_for_bridge(node, queued_messages=2)
     assert payloads_so_far(node, remote.accept()) == [b"1", b"2"]
 
 
@@ -322,10 +325,14 @@ def test_full_queue_drops_by_its_policy(gateway, remote, policy):
     node = gateway(remote.url, flags, queue_size="256K", queue_full=policy)
     numbers = range(600)
     send_numbers(node, "plant/a", numbers, 1, 1_000)
-    item = bridge(node)
-    kept = item["queued_messages"]
-    assert 200 <= kept <= 262 and item["queued_bytes"] <= 256 * 1_024
-    assert item["dropped"] == len(numbers) - kept
+
+    def settled():
+        item = bridge(node)
+        is_counted = item["queued_messages"] + item["dropped"] == len(numbers)
+        return is_counted and item["queued_bytes"] <= 256 * 1_024 and item
+
+    kept = until(settled, "the queue fits its limit, and all other messages count as dropped")["queued_messages"]
+    assert 200 <= kept <= 262
     assert node.terminate() == 0
     node.start()
     connection = remote.accept()

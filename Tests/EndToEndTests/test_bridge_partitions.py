@@ -6,12 +6,11 @@ import random
 import pytest
 
 from bridges import Inbox, Uplink, configure, remote_broker, send_numbers, wait_for_bridge, wait_for_subscription
-from dunlin import scaled, until
+from dunlin import until
 from mock_server import Peer, listen
 from outage import Hosts, wait_for_merge
 from test_failover_rounds import wait_for_copies
 from test_node_status import wait_for_routes
-from tiers import full_only
 from wire import CONNACK, PUBCOMP, PUBREC, PUBREL, packet, publish, u16
 
 # A PUBREL and a PUBCOMP for every packet identifier.
@@ -19,18 +18,19 @@ SWEEP_BYTES = 8 * 65_535
 SIZE = 4_000
 # More than the uplink carries in one turn, so that each turn leaves exchanges unfinished.
 PER_TURN = 200
-TURNS = scaled(3, 6)
+TURNS = 6
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("network", [2], indirect=True)
 @pytest.mark.parametrize(
     ("kind", "version", "direction"),
     [
         ("mosquitto", "3.1.1", "out"),
-        full_only("mosquitto", "5", "out"),
-        full_only("dunlin", "5", "out"),
-        full_only("mosquitto", "5", "in"),
-        full_only("dunlin", "5", "in"),
+        ("mosquitto", "5", "out"),
+        ("dunlin", "5", "out"),
+        ("mosquitto", "5", "in"),
+        ("dunlin", "5", "in"),
     ],
 )
 def test_partitioned_gateways_take_turns_without_loss(cluster, network, tmp_path, seed, kind, version, direction):
@@ -103,6 +103,8 @@ def test_stale_receipts_discard_only_retransmissions(cluster, tmp_path, failure)
     with listen() as server:
         settings = {"to": f"mqtt://127.0.0.1:{server.getsockname()[1]}", "version": "5"}
         flags = configure(tmp_path / "dunlin.yaml", hq=settings | {"in": [{"topics": "data/#", "qos": 2}]})
+        # A stalled node must not be declared dead.
+        flags += ["--gossip-profile", "wan"]
         first = survivor = cluster.node(flags=["--data", str(tmp_path / "first"), *flags])
         with resume(server) as peer:
             if failure == "failover":

@@ -81,10 +81,7 @@ class Service:
             elif kind == PINGREQ:
                 self.connection.send(packet(PINGRESP))
             elif kind == SUBSCRIBE:
-                filters = self.connection.grant(body)
-                assert len(filters) <= self.limits.filters_per_subscribe
-                assert all(options & 3 == 1 for options in filters.values())
-                self.filters |= set(filters)
+                self.grant(body)
             else:
                 message = self.connection.decode(kind, body)
                 messages.append(message)
@@ -92,6 +89,13 @@ class Service:
                 total += message.size
                 self._check(message, inflight, len(messages), total)
         return messages[:-1]
+
+    def grant(self, body=None):
+        """Answers a SUBSCRIBE, by default the next packet."""
+        filters = self.connection.grant(body)
+        assert len(filters) <= self.limits.filters_per_subscribe
+        assert all(options & 3 == 1 for options in filters.values())
+        self.filters |= set(filters)
 
     def _check(self, message, inflight, count, total):
         assert message.qos == 1
@@ -133,6 +137,8 @@ def test_preset_overrides_settings_that_the_service_refuses(gateway, remote, nam
     send(node, "plant/a", b"1", END, qos=2)
     service = Service(remote, SERVICES[name])
     assert [message.payload for message in service.collect()] == [b"1"]
+    while len(service.filters) < len(filters):
+        service.grant()
     assert service.filters == set(filters)
     wait_for_bridge(node, state="connected", queued_messages=0, sent=2)
     node.wait_for_log("warn.*qos")

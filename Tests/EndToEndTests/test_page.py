@@ -281,6 +281,7 @@ def test_the_overview_lists_bridges_and_shows_remote_text_literally(pair, page):
     expect(page.get_by_role("link", name="Bridge hq is not connected")).to_be_visible()
 
 
+@WIDE
 @pytest.mark.parametrize(("skew_ms", "warns"), [(59_999, False), (60_000, False), (60_001, True), (-60_001, True)])
 def test_the_overview_warns_about_clock_skew_above_60_seconds(pair, page, skew_ms, warns):
     wait_for_links(*pair)
