@@ -141,7 +141,9 @@ final class RunnerShell {
         self.reporter.setLocalProblem("the bridge's session is not available on this node\(code); check the node's log")
         self.abandonAttempt()
         self.closeLocal()
-        self.localTimer = self.after(Self.reopenPause) { self.openLocal() }
+        // If an operator has ended the session, nothing is queued until the bridge subscribes again.
+        let pause: TimeAmount = reason == .administrativeAction ? .zero : Self.reopenPause
+        self.localTimer = self.after(pause) { self.openLocal() }
     }
 
     // MARK: Connecting to the remote

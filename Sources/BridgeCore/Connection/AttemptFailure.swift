@@ -43,7 +43,7 @@ package enum AttemptFailure: Equatable, Sendable {
         case .transport(let text, .tls):
             return "\(text); \(Self.tlsAdvice(text))"
         case .transport(let text, .webSocket):
-            return text
+            return text.contains("WebSocket upgrade") ? text : "\(text); check the scheme, port and path in 'to'"
         case .closed:
             let advice: String =
                 server.isEncrypted
