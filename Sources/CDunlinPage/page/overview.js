@@ -128,8 +128,8 @@ function showBridges(element, bridges) {
     bridge.error && h("div", { class: "weak" }, bridge.error),
   ];
   const columns = [
-    [words.name, (bridge) => bridge.name],
-    [words.node, (bridge) => bridge.node],
+    [words.name, (bridge) => bridge.name, "short"],
+    [words.node, (bridge) => bridge.node, "short"],
     [words.state, (bridge) => h("div", {}, state(bridge))],
     [labels.address, (bridge) => bridge.address ?? "–"],
     [labels.queued, (bridge) => `${count(bridge.queued_messages)} (${bytes(bridge.queued_bytes)})`, "number"],
