@@ -131,6 +131,16 @@ class Backlog:
                     return first, time.time()
         sys.exit(f"nothing arrived for {self._queue.timeout:g} s; {sum(1 for _ in expected):,} messages are missing")
 
+    def receive_in_any_order(self) -> float:
+        """Returns the wall-clock time at which all messages have arrived."""
+        missing = {self._end, *self._queue.payloads()}
+        with self._subscriber, contextlib.suppress(TimeoutError):
+            for payload in self._queue.receive(self._subscriber):
+                missing.discard(payload)
+                if not missing:
+                    return time.time()
+        sys.exit(f"nothing arrived for {self._queue.timeout:g} s; {len(missing):,} messages are missing")
+
 
 @contextlib.contextmanager
 def remote_broker(options: argparse.Namespace, data: bool) -> Iterator[Node]:
@@ -306,11 +316,12 @@ def forwarding_cost(options: argparse.Namespace, remote: Node, broker: str, case
             backlog = Backlog(options, gateway, remote, options.messages)
             before = cpu_seconds(gateway)
             uplink.open()
-            _, last = backlog.receive()
+            # mosquitto reorders messages that it receives during a connection attempt.
+            last = backlog.receive_in_any_order() if broker == "mosquitto" else backlog.receive()[1]
             count, seconds = options.messages, last - uplink.connection_times[0]
         else:
             # Waits for the bridge to connect, and warms it up.
-            Backlog(options, gateway, remote, 100).receive()
+            Backlog(options, gateway, remote, 100).receive_in_any_order()
             before = cpu_seconds(gateway)
             count, seconds = publish_live(options, gateway, remote, case)
         return 1e6 * (cpu_seconds(gateway) - before) / count, count / seconds
