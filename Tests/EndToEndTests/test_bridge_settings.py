@@ -56,9 +56,11 @@ def test_uplink_settings_combine_from_all_sources(run):
     assert shown["uplink-to"] == ("tcp://127.0.0.1:1", "DUNLIN_UPLINK_TO")
 
 
-def test_the_reference_example_is_valid(run):
-    (example,) = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/reference/bridges.md").read_text(), re.DOTALL)
-    assert "bridges.hq.out" in rows(run(example))
+def test_the_examples_in_the_guide_are_valid(run):
+    examples = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/guides/bridges.md").read_text(), re.DOTALL)
+    assert examples
+    for example in examples:
+        assert any(re.fullmatch(r"bridges\..+\.out", key) for key in rows(run(example)))
 
 
 @pytest.mark.parametrize(
@@ -91,6 +93,9 @@ def test_an_invalid_key_is_refused_with_its_line_and_the_fix(run, extra, place, 
         ("bridges: [{name: hq}]", "", "expected bridge names"),
         ("bridge: {hq: {out: a}}", "", "did you mean bridges?"),
         ("", f"--uplink-to {ADDRESS} --uplink-out a", "needs uplink-client-id"),
+        ("", f"{UPLINK} --uplink-to http://127.0.0.1", "--uplink-to: "),
+        ("", f"{UPLINK} --uplink-client-id a#", "--uplink-client-id: "),
+        ("", f"{UPLINK} --uplink-out a/#/b", "--uplink-out: "),
         ("", f"{UPLINK} --uplink-in a/#/b", "--uplink-in: "),
         ("", f"{UPLINK} --uplink-prefix site7", "such as site7/"),
         (MINIMAL.replace("hq:", "uplink:"), UPLINK, "already defined"),

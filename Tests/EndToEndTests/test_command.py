@@ -254,6 +254,9 @@ def test_each_setting_that_does_not_take_every_text_says_what_it_takes():
     texts = {"console-user", "console-viewer", "jwt-user-claim", "jwt-audience", "jwt-issuer", "response-information", "ws-origin", "gossip-label"}
     paths = {"config", "data", "cluster-key-file", "password-file", "acl-file", "jwt-secret-file", "jwt-key-file"}
     paths |= {"tls-crl", "log-file"}
+    paths |= {"uplink-password-file", "uplink-tls-ca", "uplink-tls-cert", "uplink-tls-key"}
+    # These are validated together, as a bridge; see test_bridge_settings.py.
+    texts |= {"uplink-to", "uplink-client-id", "uplink-out", "uplink-in", "uplink-user"}
     lists = {"join", "protocol-version"}
     paths |= {"console-token-file", "tls-cert", "tls-key", "tls-ca", "link-tls-cert", "link-tls-key", "link-tls-ca"}
     for key, (value, _source) in settings(run("config")).items():
