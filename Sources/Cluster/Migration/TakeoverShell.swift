@@ -111,7 +111,10 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
         self.tables[peer] = nil
         self.cuts[peer] = nil
         self.core.awaitNextStandIn(after: peer, if: self.failover.hasSeveralCopies, now: self.loop.now)
-        self.carryOut(self.core.onPeerGone(peer, hasCopies: self.failover.hasCopies(peer), now: self.loop.now))
+        let hasCopies: Bool = self.failover.hasCopies(peer)
+        // Promoted replicas stop before the links do.
+        let isStopping: Bool = self.hub.isStopping || self.failover.succession?.isStopping == true
+        self.carryOut(self.core.onPeerGone(peer, hasCopies: hasCopies, isStopping: isStopping, now: self.loop.now))
         self.willFlush.onPeerGone(peer)
     }
 

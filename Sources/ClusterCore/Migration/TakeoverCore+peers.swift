@@ -58,7 +58,13 @@ extension TakeoverCore {
     /// The peer is declared dead or has left, and with it everything that was on its way to it.
     ///
     /// - Parameter hasCopies: there may be a stand-in for it soon.
-    package mutating func onPeerGone(_ peer: String, hasCopies: Bool = false, now: NIODeadline) -> [Action] {
+    /// - Parameter isStopping: this node is shutting down, so it must not store part of a session that the peer keeps.
+    package mutating func onPeerGone(
+        _ peer: String,
+        hasCopies: Bool = false,
+        isStopping: Bool = false,
+        now: NIODeadline
+    ) -> [Action] {
         self.linked.remove(peer)
         self.alive.remove(peer)
         self.onHeard(peer)
@@ -106,7 +112,7 @@ extension TakeoverCore {
                 self.endings.note(.cancelled(claim: number), to: peer, until: now + self.settings.giveTimeout)
                 if hasCopies { self.awaitStandIn(of: peer, for: number, now: now) }
                 // A session that no client waits for comes later, as a whole, from the copy.
-                if arrival.transfer == nil || hasCopies && self.claims[number]?.isForAnyNode == false {
+                if arrival.transfer == nil || (hasCopies || isStopping) && self.claims[number]?.isForAnyNode == false {
                     actions += self.drop(number, peer)
                 }
             }

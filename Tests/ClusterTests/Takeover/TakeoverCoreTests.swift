@@ -37,6 +37,17 @@ struct TakeoverCoreTests {
         return (core, number)
     }
 
+    @Test("a stopping node leaves an incompletely transferred session with its source")
+    func stopDuringTransfer() {
+        var (core, number) = self.merging()
+        let offer = TakeoverMessage.subscriptions(claim: number, epoch: 5, isLast: true, stragglers: [], ByteBuffer())
+        _ = core.onMessage(offer, from: "b", now: self.now)
+        _ = core.onInstalled(number, oldOwner: "b", tableSequence: 1, now: self.now)
+        #expect(core.claims[number]?.arrivals["b"]?.transfer != nil)
+        let actions = core.onPeerGone("b", isStopping: true, now: self.now)
+        #expect(actions == [.abandon(number, oldOwner: "b"), .finish(number, oldOwners: [], nil)])
+    }
+
     @Test("a merge waits for a slow peer instead of starting again")
     func slowMerge() {
         var (core, number) = self.merging()
