@@ -89,6 +89,18 @@ public struct ACLFile: Sendable {
     /// Whether rules depend on a client's user name.
     package var namesUsers: Bool { !self.users.isEmpty || self.patterns.bytes.contains("%u".utf8) }
 
+    /// Each section as its heading followed by its distinct rules in sorted order.
+    var canonicalSections: [[UInt8]] {
+        var sections: [(String, RuleList)] = [("anonymous", self.anonymous), ("pattern", self.patterns)]
+        sections += self.users.map { ("user \($0.key.text)", $0.value) }
+        sections += self.clients.map { ("clientid \($0.key.text)", $0.value) }
+        return sections.map { (heading: String, list: RuleList) -> [UInt8] in
+            let rules: Set<ArraySlice<UInt8>> = Set(list.bytes.split(separator: 0x0A))
+            let sorted: [ArraySlice<UInt8>] = rules.sorted { $0.lexicographicallyPrecedes($1) }
+            return Array(([ArraySlice(heading.utf8)] + sorted).joined(separator: [0x0A]))
+        }
+    }
+
     /// No rules: everything is denied.
     public init() {}
 

@@ -1,0 +1,64 @@
+import Crypto
+import Support
+
+/// Digests of the password file and ACL file that are in force, for comparing nodes.
+///
+/// They do not depend on paths, comments or the order of lines. They cannot be used to guess a password, because they
+/// include the salts without revealing them.
+package struct AccessFileDigests: Codable, Equatable, Sendable {
+    /// The user names; nil without a password file.
+    package var users: String?
+    /// The user names with their password hashes; nil without a password file.
+    package var passwords: String?
+    /// Nil without an ACL file.
+    package var rules: String?
+
+    init(passwords: PasswordBook?, rules: ACLFile?) {
+        if let hashes: [UserName: PasswordHash] = passwords?.hashes {
+            self.users = Self.digest(of: hashes.keys.map { Array($0.text.utf8) })
+            self.passwords = Self.digest(of: hashes.map { Array("\($0.key.text):\($0.value)".utf8) })
+        }
+        self.rules = rules.map { Self.digest(of: $0.canonicalSections) }
+    }
+
+    /// Combines distinct entries regardless of their order.
+    private static func digest(of entries: [[UInt8]]) -> String {
+        var combined: [UInt8] = [UInt8](repeating: 0, count: 16)
+        for entry in entries {
+            for (index, byte) in zip(combined.indices, SHA256.hash(data: entry)) { combined[index] ^= byte }
+        }
+        return Base64.encode(combined)
+    }
+}
+
+/// The digests of all access files of a broker.
+package struct AccessFileReport: Codable, Equatable, Sendable {
+    package var brokerWide: AccessFileDigests
+    /// The files that apply to each listener, by its name.
+    package var listeners: [String: AccessFileDigests]
+}
+
+extension Broker {
+    /// Takes time proportional to the size of the files, so it must not be called on an event loop.
+    package func accessFileReport() -> AccessFileReport {
+        let access: AccessControl = self.shared.access
+        let files: (passwords: [String: PasswordBook], rules: [String: ACLFile]) = access.files
+        var computed: [[String?]: AccessFileDigests] = [:]
+        func digests(_ passwords: AccessFile, _ acl: AccessFile) -> AccessFileDigests {
+            let passwordPath: String? = passwords.resolved(access.configuration.passwordFile)
+            let aclPath: String? = acl.resolved(access.configuration.aclFile)
+            if let known: AccessFileDigests = computed[[passwordPath, aclPath]] { return known }
+            let result: AccessFileDigests = AccessFileDigests(
+                passwords: passwordPath.flatMap { files.passwords[$0] },
+                rules: aclPath.flatMap { files.rules[$0] }
+            )
+            computed[[passwordPath, aclPath]] = result
+            return result
+        }
+        var report: AccessFileReport = AccessFileReport(brokerWide: digests(.inherited, .inherited), listeners: [:])
+        for listener in self.shared.configuration.listeners {
+            report.listeners[listener.name] = digests(listener.passwordFile, listener.aclFile)
+        }
+        return report
+    }
+}
