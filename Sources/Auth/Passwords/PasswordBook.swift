@@ -10,6 +10,8 @@ package struct PasswordBook: Sendable {
     static let knownMax = 50_000
 
     package private(set) var hashes: [UserName: PasswordHash] = [:]
+    /// Users whose hash is unusable. No other source may authenticate them.
+    package let lockedOut: Set<UserName>
     /// What every wrong password costs: as much as the most expensive hash of the file, whether the user exists or not.
     package private(set) var effort = PasswordEffort()
     private var known: [[UInt8]: PasswordHash] = [:]
@@ -26,6 +28,7 @@ package struct PasswordBook: Sendable {
     package init(_ file: PasswordFile, key: [UInt8], earlier: PasswordBook? = nil) {
         self.key = key
         self.hashes = file.hashes
+        self.lockedOut = Set(file.lockedOut.map { UserName($0.user) })
         self.scramKey = Self.scramKey(file)
         self.scramIterations = self.hashes.values.compactMap { $0.scram?.iterations }.sorted()
         self.effort = self.hashes.values.reduce(PasswordEffort()) { $0.joined(with: $1.effort) }

@@ -5,6 +5,9 @@ public struct AccessConfiguration: Sendable {
     /// A file of rules that say who may publish and subscribe to what, as `ACLFile` describes it. With such a file
     /// everything that no rule allows is denied.
     public var aclFile: String?
+    /// Whether the users and roles of the cluster's directory apply, on every listener. Its users and anonymous clients
+    /// may then do only what a role or the ACL file allows. A `Broker` that is no `ClusterNode` has an empty directory.
+    public var usesDirectory: Bool = false
     /// Whether a retained message is given to new subscribers only while the ACL file lets the client that published it
     /// write to its topic. Messages of clients with a `TopicGrant` are not judged.
     public var checksRetainedSource = false
@@ -26,6 +29,8 @@ public struct AccessConfiguration: Sendable {
     /// How many clients may wait for authentication, and how many questions for an authorizer. Beyond that clients are
     /// refused with 0x89 (server busy), and questions are answered with no.
     public var maximumPendingDecisions = 500
+    /// Checks the credentials of users that neither the directory nor the password file has.
+    package var service: (any AuthenticationService)?
     var decisionTimer = DecisionTimer()
 
     /// The defaults.
@@ -36,7 +41,7 @@ public struct AccessConfiguration: Sendable {
 
     /// Whether anything authenticates the clients of a listener with this password file.
     func checksCredentials(with passwords: AccessFile) -> Bool {
-        if passwords.resolved(self.passwordFile) != nil { return true }
+        if passwords.resolved(self.passwordFile) != nil || self.usesDirectory || self.service != nil { return true }
         return self.jwt != nil || self.authenticator != nil || !self.enhancedAuthenticators.isEmpty
     }
 }

@@ -3,6 +3,7 @@ extension BrokerConfiguration {
     /// interface, such as the web console, admit those users by default.
     package var isOpenToLocalUsers: Bool {
         guard self.access.aclFile == nil, self.access.authorizer == nil else { return false }
+        guard !self.access.usesDirectory, self.access.service == nil else { return false }
         // An authenticator is asked first, and may refuse or restrict anonymous clients whatever the listener allows.
         guard self.access.authenticator == nil else { return false }
         for listener in self.listeners {

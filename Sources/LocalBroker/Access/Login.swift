@@ -13,6 +13,8 @@ final class Login {
     var exchange: EnhancedExchange?
     /// Data of the last step of enhanced authentication; it goes into CONNACK.
     var finalData: [UInt8]?
+    /// The client's rules changed while it was waiting for its session.
+    var hasNewRules: Bool = false
     /// The user that the client claims to be.
     var userName: String? { self.exchange?.userName ?? self.request.certificateUser ?? self.request.userName }
 
@@ -123,7 +125,7 @@ final class EnhancedExchange {
         switch step {
         case .challenge(let data): return .challenge(data)
         case .failure(let explanation):
-            return .decided(.refused(.notAuthorized, "client refused: \(explanation)"), data: nil)
+            return .decided(.refused(access.scramFailure, "client refused: \(explanation)"), data: nil)
         case .success(let user, let serverFinal):
             guard let verifier = self.verifier else { preconditionFailure("SCRAM succeeded without a verifier") }
             return .decided(access.verdict(provedBy: verifier, user: user, passwords: passwords), data: serverFinal)

@@ -6,8 +6,10 @@ struct ClientProof: Sendable {
     enum Means: Hashable, Sendable {
         /// Not by a file: the client is anonymous, or an authenticator or its certificate vouches for it.
         case none
-        /// By a password that matches this hash.
-        case password(PasswordHash)
+        /// By a password that matches these hashes. Only a directory user with conflicting versions has several.
+        case password([PasswordHash])
+        /// By the authentication service, which decides only about names that no local source has.
+        case service
         /// By a token that this key signed.
         case token(keyID: String)
     }
@@ -15,10 +17,14 @@ struct ClientProof: Sendable {
     var means: Means
     /// The client as hooks see it; nil until somebody asks, or is expected to.
     var info: ClientInfo?
+    /// The external service that authorizes the client's topics.
+    var topics: (any TopicService)?
 
     static let none = ClientProof(means: .none)
 
-    static func password(_ hash: PasswordHash) -> ClientProof { ClientProof(means: .password(hash)) }
+    static func password(_ hashes: [PasswordHash]) -> ClientProof { ClientProof(means: .password(hashes)) }
+
+    static func service(topics: (any TopicService)?) -> ClientProof { ClientProof(means: .service, topics: topics) }
 
     static func token(keyID: String) -> ClientProof { ClientProof(means: .token(keyID: keyID)) }
 }

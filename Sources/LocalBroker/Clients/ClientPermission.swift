@@ -30,7 +30,7 @@ extension Broker {
             guard TopicFilter.isValid(filter) else { return .denied }
             guard let access = connection.clientAccess else { return .allowed }
             if access.rules?.coverage(of: Array(filter.utf8)) == .nothing { return .denied }
-            return access.authorizer == nil && access.hooks?.subscribe == nil ? .allowed : .undecided
+            return !access.asksAboutTopics && access.hooks?.subscribe == nil ? .allowed : .undecided
         }
     }
 

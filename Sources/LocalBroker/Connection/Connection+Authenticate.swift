@@ -13,6 +13,8 @@ extension Connection {
     /// Authenticates the client. Its packets wait meanwhile. Calls `onVerdict`, now or later.
     func authenticate(_ login: Login, method: String?, data: [UInt8]?) {
         self.login = login
+        let claimedID: String? = self.listener.configuration.usesUserNameAsClientID ? nil : login.request.clientID
+        guard self.passesBans(clientID: claimedID, userName: login.userName) else { return }
         if let tls = self.listener.configuration.tls, tls.userNameFromCertificate, tls.clientCertificates == .required,
             self.peerCommonName == nil
         {
@@ -132,6 +134,10 @@ extension Connection {
         if self.listener.configuration.usesUserNameAsClientID, !self.takeUserNameAsClientID(client, login) { return }
         let configuration = self.access.configuration
         let clientID = login.request.clientID
+        // Only now are both names final.
+        guard self.passesBans(clientID: clientID, userName: client.userName),
+            self.passesAccount(clientID: clientID, userName: client.userName)
+        else { return }
         let rules = self.access.rules(
             clientID: clientID,
             userName: client.userName,
@@ -143,7 +149,7 @@ extension Connection {
             proof.info = self.makeClientInfo(userName: client.userName, attachment: client.attachment)
         }
         if client.userName != nil || rules != nil || configuration.authorizer != nil || login.exchange != nil
-            || proof.info != nil
+            || proof.info != nil || proof.topics != nil || client.expiresAt != nil
         {
             self.clientAccess = ClientAccess(
                 clientID: clientID,

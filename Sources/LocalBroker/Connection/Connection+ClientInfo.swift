@@ -24,7 +24,8 @@ extension Connection {
             )
             return info
         }
-        let proof = ClientProof(means: access.proof.means, info: info)
+        var proof: ClientProof = access.proof
+        proof.info = info
         access.update(proof: proof, grant: access.grant, expiry: access.expiry, rules: access.rules)
         return info
     }

@@ -102,10 +102,15 @@ extension Connection {
         if publish.topicAlias != 0 { try self.resolveAlias(of: publish, in: &message) }
         if self.isBridgeLink, !self.admitFromBridge(&message, PublishedPacket(publish)) { return true }
         if self.checksMessages { try self.applyListenerPolicy(to: &message) }
-        if message.isClosed(to: session.clientID) {
+        let isCommand: Bool = self.shard.shared.access.directory.hasUsers && message.isDynamicSecurityCommand
+        if isCommand || message.isClosed(to: session.clientID) {
             guard !self.waitsForHook() else { return false }
             self.countReceived(message)
-            self.refuse(PublishedPacket(publish), .notAuthorized, "$SYS topics are reserved for the broker")
+            let text: String =
+                isCommand
+                ? "dynamic security commands are not supported; use 'node user' or the HTTP API"
+                : "$SYS topics are reserved for the broker"
+            self.refuse(PublishedPacket(publish), .notAuthorized, text)
             return true
         }
         return try self.take(publish, message, session)

@@ -359,7 +359,7 @@ final class Connection: ChannelInboundHandler {
         self.sendConnAck(isPresent: isPresent)
         if self.isOpen { self.noteConnected() }
         if self.shard.shared.traces.isWanted { self.beginTrace() }
-        self.login = nil
+        let hasNewRules: Bool = self.login.take()?.hasNewRules == true
         guard self.isOpen else { return }
         self.logConnected()
         self.scheduleSilenceCheck()
@@ -367,7 +367,7 @@ final class Connection: ChannelInboundHandler {
         session.state.log.onReconnect()
         BridgeReceipts(shard: self.shard, session: session).onConnected()
         self.restoreGate(of: session)
-        self.judgeMessages()
+        if hasNewRules { self.reauthorizeTopics() } else { self.judgeMessages() }
         if self.version == .v5, !self.isBridgeLink {
             self.receivedLimit = session.state.received.count + Int(self.shard.shared.configuration.receiveMaximum)
         }

@@ -48,15 +48,15 @@ extension Shard {
     /// Adds its publisher to a retained message, if the file of rules is what allows it to publish.
     func addPublisher(_ session: Session?, to message: inout MessageView) {
         let access = self.shared.access
-        guard access.configuration.checksRetainedSource, let session, !session.isApplication,
+        guard access.configuration.checksRetainedSource, let session, !session.isApplication, !session.isBridge,
             session.connection.map({ $0.clientAccess?.grant == nil }) ?? !access.mayGrant
         else { return }
         var name: String = session.clientID.text
         if let listener: ListenerContext = session.listener {
             switch listener.configuration.aclFile {
             case .inherited: break
-            case .off: return
-            case .path: name = "\(listener.configuration.name)\0\(name)"
+            case .off where !access.configuration.usesDirectory: return
+            case .off, .path: name = "\(listener.configuration.name)\0\(name)"
             }
         } else if access.listeners.possibleACLs != [AccessFile.inherited] {
             // It is not known which ACL allowed the will of a restored session.

@@ -426,6 +426,7 @@ extension Shard {
     }
 
     func scheduleTimer(of session: Session) {
+        DirectorySweep.endIfUserIsDeleted(session, on: self)
         let due = min(session.endDue, session.willDue)
         guard due < .distantFuture else { return }
         self.schedule(

@@ -1,0 +1,152 @@
+import Protocol
+import Support
+import Synchronization
+
+/// The order in which the sources of authentication are asked.
+extension AccessControl {
+    /// Whether the application is asked, or told, about each client that connects.
+    var showsClients: Bool {
+        self.configuration.authenticator != nil || !self.configuration.enhancedAuthenticators.isEmpty
+            || self.keepsClientInfo.load(ordering: .relaxed)
+    }
+
+    /// Authenticates a client if that takes no time; nil if `verdict` must be called.
+    func immediateVerdict(
+        _ request: AuthenticationRequest,
+        policy: BrokerConfiguration.AnonymousPolicy?,
+        passwords: AccessFile = .inherited
+    ) -> LoginVerdict? {
+        if self.configuration.authenticator != nil { return nil }
+        if let user = request.certificateUser { return .accepted(AcceptedClient(userName: user), .none) }
+        guard self.configuration.checksCredentials(with: passwords) else { return self.openVerdict(request, policy) }
+        if request.isAnonymous { return Self.anonymousVerdict(request, policy ?? .nobody) }
+        guard let user = request.userName, let password = request.password else { return nil }
+        return self.cachedVerdict(user: user, password: password, passwords)
+    }
+
+    /// Nothing authenticates the listener's clients. So names and passwords are ignored, and no rule for a user
+    /// applies: anybody could claim to be that user.
+    private func openVerdict(
+        _ request: AuthenticationRequest,
+        _ policy: BrokerConfiguration.AnonymousPolicy?
+    ) -> LoginVerdict {
+        if let policy = policy ?? (self.authenticatesSomeClients ? .nobody : nil) {
+            return Self.anonymousVerdict(request, policy)
+        }
+        guard !self.allowsPublicAddresses, !request.isFromPrivateAddress else { return .anonymous }
+        return .refused(
+            .notAuthorized,
+            "client refused: connections from public addresses require authentication (setting: --allow-public)"
+        )
+    }
+
+    private static func anonymousVerdict(
+        _ request: AuthenticationRequest,
+        _ policy: BrokerConfiguration.AnonymousPolicy
+    ) -> LoginVerdict {
+        var setting: String {
+            let name = request.listener
+            let hasFlag = ["mqtt", "mqtts", "ws", "wss"].contains(name)
+            let own = hasFlag ? "--\(name)-anonymous for this listener" : "'anonymous' in listener \(name)"
+            return "(setting: --anonymous, or \(own))"
+        }
+        switch policy {
+        case .everyone: return .anonymous
+        case .privateAddresses where request.isFromPrivateAddress: return .anonymous
+        case .privateAddresses:
+            return .refused(
+                .notAuthorized,
+                "client refused: anonymous access from public addresses is not allowed \(setting)"
+            )
+        case .nobody: return .refused(.notAuthorized, "client refused: anonymous access is not allowed \(setting)")
+        }
+    }
+
+    /// Authenticates a client by all configured means, one after the other.
+    func verdict(
+        _ request: AuthenticationRequest,
+        policy: BrokerConfiguration.AnonymousPolicy?,
+        passwords: AccessFile,
+        now: UInt64
+    ) async -> LoginVerdict {
+        if let verdict = await self.authenticatorVerdict(request) { return verdict }
+        return await self.explained(self.ownVerdict(request, policy, passwords, now: now), request)
+    }
+
+    /// Authenticates a client by the broker's own means.
+    private func ownVerdict(
+        _ request: AuthenticationRequest,
+        _ policy: BrokerConfiguration.AnonymousPolicy?,
+        _ passwords: AccessFile,
+        now: UInt64
+    ) async -> LoginVerdict {
+        if let user = request.certificateUser { return .accepted(AcceptedClient(userName: user), .none) }
+        if request.isAnonymous { return Self.anonymousVerdict(request, policy ?? .nobody) }
+        if let tokens = self.tokens, let password = request.password, JWTKeySet.looksLikeToken(password) {
+            return await tokens.verdict(password, userName: request.userName, now: now)
+        }
+        if let service = self.configuration.service,
+            self.requiredHashes(of: request.userName ?? "", in: passwords) == nil
+        {
+            return await service.verdict(request, now: now)
+        }
+        guard let password = request.password else {
+            return .refused(.badUserNameOrPassword, "client refused: no password given")
+        }
+        return await self.passwordVerdict(request, password, passwords)
+    }
+
+    /// The decision of the embedder's authenticator; nil if there is none or it leaves the decision to others.
+    func authenticatorVerdict(_ request: AuthenticationRequest) async -> LoginVerdict? {
+        guard let authenticator = self.configuration.authenticator else { return nil }
+        let decision = await PasswordTurns.$origin.withValue(request.origin) {
+            await authenticator.authenticate(request)
+        }
+        switch decision {
+        case .accept(let client): return await self.explained(Self.accepted(client), request)
+        case .refuse(let reason):
+            let verdict = LoginVerdict.refused(
+                Self.connAckReason(reason),
+                "client refused: rejected by the authenticator"
+            )
+            return await self.explained(verdict, request)
+        case .pass: return nil
+        }
+    }
+
+    /// Adds what the embedder's authenticator has to say about a refusal. Only MQTT 5 can tell the client.
+    private func explained(_ verdict: LoginVerdict, _ request: AuthenticationRequest) async -> LoginVerdict {
+        guard request.version == .v5, case .refused(let reason, let text) = verdict,
+            let explanation = await self.configuration.authenticator?.explanation(of: reason, for: request)
+        else { return verdict }
+        return .explained(reason, text, explanation)
+    }
+
+    static func accepted(_ client: AcceptedClient) -> LoginVerdict {
+        if let wrong = client.grant?.invalidFilter {
+            return .refused(
+                .notAuthorized,
+                "client refused: its permissions contain the invalid topic filter '\(wrong)'"
+            )
+        }
+        return .accepted(client, .none)
+    }
+
+    /// A reason that CONNACK may carry.
+    static func connAckReason(_ reason: ReasonCode) -> ReasonCode {
+        reason.isError && reason.isAllowed(in: .connAck, from: .server) ? reason : .notAuthorized
+    }
+
+    /// Begins an exchange; nil if the method is not offered.
+    func beginExchange(_ method: String, _ request: AuthenticationRequest, passwords: AccessFile) -> EnhancedExchange? {
+        if let own = self.configuration.enhancedAuthenticators.first(where: { $0.method == method }) {
+            return EnhancedExchange(method: method, form: .own(own.begin(request)))
+        }
+        guard method == SCRAMServer.method, self.configuration.allowsSCRAM,
+            self.passwordPath(passwords) != nil || self.configuration.usesDirectory
+        else { return nil }
+        var generator = SystemRandomNumberGenerator()
+        let nonce = Base64.encode((0..<18).map { _ in UInt8.random(in: .min ... .max, using: &generator) })
+        return EnhancedExchange(method: method, form: .scram(SCRAMServer(nonce: nonce), passwords))
+    }
+}

@@ -1,0 +1,107 @@
+import NIOPosix
+import Protocol
+import Synchronization
+
+/// Checks passwords against the directory and the password files.
+extension AccessControl {
+    func passwordPath(_ passwords: AccessFile) -> String? { passwords.resolved(self.configuration.passwordFile) }
+
+    /// The hashes that a user's password must all match. Empty if no password works; nil if the name is unknown.
+    func requiredHashes(of user: String, in passwords: AccessFile) -> [PasswordHash]? {
+        if let hashes: [PasswordHash] = self.directory.passwordHashes(of: user) { return hashes }
+        guard let path: String = self.passwordPath(passwords) else { return nil }
+        return self.state.withLock { (state: inout State) -> [PasswordHash]? in
+            if let hash: PasswordHash = state.passwords[path]?.hashes[UserName(user)] { return [hash] }
+            return state.passwords[path]?.lockedOut.contains(UserName(user)) == true ? [] : nil
+        }
+    }
+
+    /// Accepts a password that has been verified before; nil for any other.
+    func cachedVerdict(user: String, password: [UInt8], _ passwords: AccessFile) -> LoginVerdict? {
+        if let hashes: [PasswordHash] = self.directory.passwordHashes(of: user) {
+            guard self.directory.isVerified(password, for: hashes) else { return nil }
+            return .accepted(AcceptedClient(userName: user), .password(hashes))
+        }
+        guard let path: String = self.passwordPath(passwords) else { return nil }
+        let hash: PasswordHash? = self.state.withLock { $0.passwords[path]?.known(user: user, password: password) }
+        return hash.map { .accepted(AcceptedClient(userName: user), .password([$0])) }
+    }
+
+    func passwordVerdict(
+        _ request: AuthenticationRequest,
+        _ password: [UInt8],
+        _ passwords: AccessFile
+    ) async -> LoginVerdict {
+        let user: String = request.userName ?? ""
+        let hashes: [PasswordHash] = self.requiredHashes(of: user, in: passwords) ?? []
+        guard await self.verify(password, hashes, passwords, from: request.origin),
+            // The password may have changed meanwhile.
+            self.isInForce(.password(hashes), userName: user, passwords: passwords)
+        else {
+            let reason: String = self.directory.account(named: user)?.lockReason ?? "wrong user name or password"
+            return .refused(.badUserNameOrPassword, "client refused: \(reason)")
+        }
+        if self.directory.account(named: user) != nil {
+            self.directory.remember(password, for: hashes)
+        } else if let path: String = self.passwordPath(passwords), let hash: PasswordHash = hashes.first {
+            self.state.withLock { $0.passwords[path]?.remember(user: user, password: password, hash: hash) }
+        }
+        return .accepted(AcceptedClient(userName: user), .password(hashes))
+    }
+
+    private func verify(
+        _ password: [UInt8],
+        _ hashes: [PasswordHash],
+        _ passwords: AccessFile,
+        from origin: Admission.Origin?
+    ) async -> Bool {
+        guard let effort: PasswordEffort = self.effort(passwords), let pool = self.pool else { return false }
+        let isRight = await self.turns.run(for: origin) {
+            // This throws if the client is gone or the broker stops. Then nobody needs the answer.
+            try? await pool.runIfActive {
+                if !hashes.isEmpty, hashes.allSatisfy({ $0.matches(password: password) }) { return true }
+                // A wrong password takes the same time whether the user exists or not, and whatever the number of
+                // rounds.
+                effort.remaining(after: hashes.first?.effort).spend(on: password)
+                return false
+            }
+        }
+        return isRight == true
+    }
+
+    /// The cost of the most expensive hash; nil if the listener has no source of passwords.
+    private func effort(_ passwords: AccessFile) -> PasswordEffort? {
+        let directory: PasswordEffort? = self.directory.passwordEffort
+        guard let path: String = self.passwordPath(passwords),
+            let file: PasswordEffort = self.state.withLock({ $0.passwords[path]?.effort })
+        else { return directory }
+        return directory?.joined(with: file) ?? file
+    }
+
+    // MARK: SCRAM
+
+    /// Disabled and deleted users get 0x86, and other failures must look the same.
+    var scramFailure: ReasonCode { self.configuration.usesDirectory ? .badUserNameOrPassword : .notAuthorized }
+
+    /// A user's verifier, or a decoy that no password matches.
+    func scramVerifier(for user: String, passwords: AccessFile) -> SCRAMVerifier {
+        let hashes: [PasswordHash]? = self.requiredHashes(of: user, in: passwords)
+        // One exchange cannot prove a password for several salts.
+        if let hashes, hashes.count == 1, let verifier: SCRAMVerifier = hashes[0].scram { return verifier }
+        if !self.configuration.usesDirectory, let path: String = self.passwordPath(passwords),
+            let decoy: SCRAMVerifier = self.state.withLock({ $0.passwords[path]?.scramVerifier(for: user) })
+        {
+            return decoy
+        }
+        return self.directory.scramDecoy(for: user)
+    }
+
+    /// The client proved its password by SCRAM with this verifier.
+    func verdict(provedBy verifier: SCRAMVerifier, user: String, passwords: AccessFile) -> LoginVerdict {
+        let hashes: [PasswordHash] = self.requiredHashes(of: user, in: passwords) ?? []
+        guard hashes.count == 1, hashes[0].scram == verifier else {
+            return .refused(self.scramFailure, "client refused: the password has changed")
+        }
+        return .accepted(AcceptedClient(userName: user), .password(hashes))
+    }
+}

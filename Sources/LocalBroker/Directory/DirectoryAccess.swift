@@ -1,0 +1,133 @@
+import NIOCore
+import Support
+import Synchronization
+
+/// Looks up clients in the directory, and keeps the state that this node derives from it. Safe on any thread.
+final class DirectoryAccess: Sendable {
+    private static let verifiedMax: Int = 100_000
+
+    let contents: SharedDirectory = SharedDirectory()
+    /// Whether users and roles apply. Bans always do.
+    let hasUsers: Bool
+    private let key: [UInt8]
+    /// Keyed digests of verified passwords. Each includes the hashes, so a new password invalidates it.
+    private let verified: Mutex<Set<[UInt8]>> = Mutex([])
+    private let tracker: Mutex<DeletionTracker> = Mutex(DeletionTracker())
+    /// The lowest version identifier of any user. It is secret, the same on all nodes and after a restart, and rarely
+    /// changes. Decoy salts without these properties would reveal which users do not exist.
+    private let decoyKey: Mutex<UInt128?> = Mutex(nil)
+
+    /// - Parameter key: random and secret.
+    init(hasUsers: Bool, key: [UInt8]) {
+        self.hasUsers = hasUsers
+        self.key = key
+    }
+
+    /// Updates the derived state, and returns what the shards have to check.
+    func onChanged(_ keys: some Sequence<DirectoryKey>) -> DirectoryImpact {
+        var impact: DirectoryImpact = DirectoryImpact()
+        var users: [RecordHistory] = []
+        let directory: Directory = self.contents.read { $0 }
+        for key in keys {
+            if key.kind.banKind != nil {
+                impact.hasBans = true
+            } else if self.hasUsers, key.kind == .role {
+                impact.hasRoles = true
+            } else if self.hasUsers, let record: DirectoryRecord = directory.record(for: key) {
+                impact.users.insert(UserName(key.name))
+                users.append(RecordHistory(record))
+            }
+        }
+        impact.deletedUsers = self.tracker.withLock { $0.onChanged(users) }
+        if let lowest: UInt128 = users.lazy.map({ $0.lowestIdentifier }).min() {
+            self.decoyKey.withLock { $0 = min($0 ?? lowest, lowest) }
+        }
+        return impact
+    }
+
+    // MARK: Lookups
+
+    /// - Parameter now: the wall clock in milliseconds; read only if there are bans.
+    func isBanned(clientID: String?, userName: String?, address: SocketAddress?, now: () -> UInt64) -> Bool {
+        guard self.contents.mayHaveRecords else { return false }
+        return self.contents.read { (directory: Directory) -> Bool in
+            guard directory.hasBans else { return false }
+            let bytes: [UInt8] = address?.withIPBytes { [UInt8]($0) } ?? []
+            return directory.isBanned(
+                clientID: clientID,
+                userName: userName,
+                address: bytes.isEmpty ? nil : bytes,
+                now: Int64(clamping: now())
+            )
+        }
+    }
+
+    /// Nil if the directory has never held the name.
+    func account(named name: String?) -> DirectoryAccount? {
+        guard self.hasUsers, let name else { return nil }
+        return self.contents.read { $0.account(named: name) }
+    }
+
+    /// What a client's roles allow and deny; nil if roles do not apply to it.
+    func rights(of account: DirectoryAccount?, userName: String?, clientID: String) -> DirectoryRights? {
+        guard self.hasUsers, account != nil || (userName ?? "").isEmpty else { return nil }
+        // Large roles are compiled outside the lock.
+        let directory: Directory = self.contents.read { $0 }
+        guard let account else { return directory.anonymousRights(clientID: Array(clientID.utf8)) }
+        return directory.rights(of: account, clientID: Array(clientID.utf8))
+    }
+
+    // MARK: Passwords
+
+    var passwordEffort: PasswordEffort? { self.hasUsers ? self.contents.read { $0.passwordEffort } : nil }
+
+    /// Empty if no password works; nil if the directory has never held the name.
+    func passwordHashes(of user: String) -> [PasswordHash]? {
+        guard let account: DirectoryAccount = self.account(named: user) else { return nil }
+        return account.lockReason == nil ? account.passwordHashes : []
+    }
+
+    func isVerified(_ password: [UInt8], for hashes: [PasswordHash]) -> Bool {
+        let digest: [UInt8] = self.digest(password, hashes)
+        return self.verified.withLock { $0.contains(digest) }
+    }
+
+    func remember(_ password: [UInt8], for hashes: [PasswordHash]) {
+        let digest: [UInt8] = self.digest(password, hashes)
+        self.verified.withLock { (verified: inout Set<[UInt8]>) -> Void in
+            if verified.count >= Self.verifiedMax { verified.removeFirst() }
+            verified.insert(digest)
+        }
+    }
+
+    private func digest(_ password: [UInt8], _ hashes: [PasswordHash]) -> [UInt8] {
+        // No hash contains a space or NUL.
+        let prefix: String = hashes.map { $0.description }.joined(separator: " ") + "\0"
+        return HMACSHA256.code(of: Array(prefix.utf8) + password, key: self.key)
+    }
+
+    /// A verifier that no password matches, with a stable salt and the iteration count of some real user.
+    func scramDecoy(for user: String) -> SCRAMVerifier {
+        let identifier: UInt128? = self.decoyKey.withLock { $0 }
+        let key: [UInt8] = identifier.map { Array(String($0).utf8) } ?? self.key
+        let code: [UInt8] = HMACSHA256.code(of: Array("decoy \(user)".utf8), key: key)
+        let salt: [UInt8] = Array(code.prefix(16))
+        let counts: [Int: Int] = self.contents.read { $0.scramIterations }
+        let share: UInt64 = code.suffix(4).reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
+        let total: Int = counts.values.reduce(0, +)
+        var position: Int = Int((share * UInt64(total)) >> 32)
+        for iterations in counts.keys.sorted() {
+            position -= counts[iterations] ?? 0
+            if position < 0 { return SCRAMVerifier(salt: salt, iterations: iterations) }
+        }
+        return SCRAMVerifier(salt: salt, iterations: PasswordHash.defaultIterations)
+    }
+}
+
+extension DirectoryAccount {
+    /// Why no credentials of this user are accepted, for the log.
+    var lockReason: String? {
+        if self.isDeleted { return "the user was deleted" }
+        return self.isDisabled ? "the user is disabled" : nil
+    }
+}

@@ -1,0 +1,14 @@
+/// Which clients a change of the directory may affect.
+struct DirectoryImpact: Sendable {
+    var users: Set<UserName> = []
+    /// Those of `users` whose sessions end.
+    var deletedUsers: Set<UserName> = []
+    var hasRoles: Bool = false
+    var hasBans: Bool = false
+
+    var affectsRights: Bool { self.hasRoles || !self.users.isEmpty }
+
+    func affectsRights(of user: UserName?) -> Bool { self.hasRoles || user.map { self.users.contains($0) } == true }
+
+    func deletes(_ user: UserName?) -> Bool { user.map { self.deletedUsers.contains($0) } == true }
+}

@@ -1,0 +1,98 @@
+import Protocol
+
+/// Applies a change of the directory to a shard's connections and then its sessions, in slices.
+final class DirectorySweep: Sendable {
+    private static let stepsMax: Int = 5_000
+    /// The cost of compiling a client's rules or ending a session, relative to skipping one.
+    private static let stepsPerChange: Int = 20
+
+    private let impact: DirectoryImpact
+    private let done: @Sendable () -> Void
+
+    /// - Parameter done: called once for each shard.
+    init(impact: DirectoryImpact, done: @escaping @Sendable () -> Void) {
+        self.impact = impact
+        self.done = done
+    }
+
+    func start(on shard: Shard) {
+        shard.lastRetainedSource = nil
+        self.checkConnections(Array(shard.connections.keys)[...], shard)
+    }
+
+    private func checkConnections(_ ids: ArraySlice<UInt64>, _ shard: Shard) {
+        shard.beginTick()
+        var steps: Int = 0
+        var rest: ArraySlice<UInt64> = ids
+        while steps < Self.stepsMax, let id: UInt64 = rest.popFirst() {
+            if let connection: Connection = shard.connections[id] { steps += self.check(connection) }
+        }
+        guard rest.isEmpty else { return self.resume(on: shard) { [rest] in self.checkConnections(rest, $0) } }
+        guard self.impact.affectsRights else { return self.done() }
+        self.checkSessions(from: 0, shard)
+    }
+
+    /// - Returns: the number of steps taken.
+    private func check(_ connection: Connection) -> Int {
+        // A client that has not sent CONNECT is checked when it does.
+        guard connection.isOpen, !connection.isBridgeLink, connection.core.phase != .awaitingConnect else { return 1 }
+        let userName: String? = connection.clientAccess?.userName
+        let user: UserName? = userName.map { UserName($0) }
+        var steps: Int = 1
+        if self.impact.deletes(user) {
+            connection.will = nil
+            connection.revoke(.badUserNameOrPassword, "the user was deleted")
+        } else if self.impact.affectsRights(of: user) {
+            steps = Self.stepsPerChange * (1 + (connection.session?.state.subscriptions.count ?? 0))
+            if connection.passesAccount(clientID: connection.clientID, userName: userName) { connection.reauthorize() }
+        }
+        if self.impact.hasBans, connection.isOpen {
+            _ = connection.passesBans(clientID: connection.clientID, userName: userName)
+        }
+        return connection.isOpen ? steps : steps + Self.stepsPerChange
+    }
+
+    private func checkSessions(from slot: Int, _ shard: Shard) {
+        shard.beginTick()
+        var deleted: [Session] = []
+        let next: Int? = shard.walkSessions(from: slot, stepsMax: Self.stepsMax) { (session: Session) -> Int in
+            guard self.impact.affectsRights(of: session.state.userName) else { return 0 }
+            if session.connection == nil { session.readable = .unknown }
+            guard self.impact.deletes(session.state.userName) else { return 0 }
+            deleted.append(session)
+            return Self.stepsPerChange
+        }
+        for session in deleted { shard.handOver(Self.prepareDeletion(of: session)) }
+        guard let next else { return self.done() }
+        self.resume(on: shard) { self.checkSessions(from: next, $0) }
+    }
+
+    /// Continues after the loop has served its sockets.
+    private func resume(on shard: Shard, _ step: @escaping @Sendable (Shard) -> Void) {
+        let mailbox: ShardMailbox = shard.shared.mailboxes[shard.index]
+        shard.turns.schedule(for: self) { mailbox.post(.command(step)) }
+    }
+
+    /// Ends an offline session whose user was deleted before it was restored, adopted or migrated.
+    static func endIfUserIsDeleted(_ session: Session, on shard: Shard) {
+        guard shard.shared.access.directory.account(named: session.state.userName?.text)?.isDeleted == true else {
+            return
+        }
+        let request: HandOver = Self.prepareDeletion(of: session)
+        // The caller is still working on the session.
+        shard.shared.mailboxes[shard.index].post(.command { $0.handOver(request) })
+    }
+
+    /// Discards the session's will, and returns a request that ends the session as soon as it is not migrating.
+    private static func prepareDeletion(of session: Session) -> HandOver {
+        session.delayedWill = nil
+        return HandOver(
+            clientID: session.clientID,
+            previous: session.owner,
+            target: session.subscriberID,
+            discards: false,
+            newcomer: .application(ClientOrder(farewell: Farewell(.notAuthorized), isDeletion: true, done: {})),
+            reply: { _ in }
+        )
+    }
+}
