@@ -297,7 +297,7 @@ struct LoginTests {
                 for shard in broker.broker.shards {
                     try await shard.eventLoop.submit {
                         for connection in shard.value.connections.values {
-                            connection.onVerdict(.accepted(AcceptedClient(userName: "alice"), .password(old)))
+                            connection.onVerdict(.accepted(AcceptedClient(userName: "alice"), .password([old])))
                         }
                     }.get()
                 }
