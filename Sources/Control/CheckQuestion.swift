@@ -16,7 +16,7 @@ package struct CheckQuestion: ControlQuestion {
     package struct Difference: Codable, Equatable, Sendable {
         package enum Kind: String, Codable, CaseIterable, Sendable {
             case rejected, dead, silent, unlinked, unknown, link, behind, table, retained, clock, backup, replicas,
-                backlog, bridge
+                backlog, bridge, files, directory
         }
 
         package var kind: Kind
@@ -230,7 +230,7 @@ extension CheckQuestion.Difference.Kind {
     /// What to do about it.
     fileprivate var advice: String {
         switch self {
-        case .rejected: "Give all nodes the same --cluster-key-file."
+        case .rejected: "Give all nodes the same --cluster-key-file or --cluster-secret."
         case .dead:
             "Restart the node or restore its network. If it will not return, remove it with \"node forget NAME\"."
         case .silent:
@@ -264,7 +264,14 @@ extension CheckQuestion.Difference.Kind {
             Restore or add nodes until the cluster has more nodes than the "replicas" setting. "node status" on the \
             affected node shows whether a replica is syncing.
             """
+        case .files:
+            "Copy the same file to all nodes, or use --users and \"node user\" to replicate users automatically."
         case .bridge: "Give all nodes the same \"bridges\" settings, and reload them with SIGHUP."
+        case .directory:
+            """
+            Run all nodes with the same release, --data and the same --users setting; they then exchange users, roles \
+            and bans within seconds. To resolve a conflict, repeat the change that should apply.
+            """
         case .backlog:
             """
             These messages are lost if the affected node stops. Restore the unreachable nodes, or run "node forget" \

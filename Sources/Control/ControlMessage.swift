@@ -16,8 +16,8 @@ import Foundation
 /// so fields may be added. A change of meaning needs a new version.
 package enum ControlMessage {
     package static let version = 1
-    /// The longest question: the longest client identifier fits in, in base64.
-    package static let questionBytesMax = 128 * 1024
+    /// The longest question: the largest role fits in.
+    package static let questionBytesMax = 1024 * 1024
     /// The longest answer: enough for a table of 4,096 members with all their tags.
     package static let answerBytesMax = 16 * 1024 * 1024
     /// The longest answer to another node, which comes between messages.
@@ -51,8 +51,11 @@ package enum ControlMessage {
 
     /// - Returns: the line, with its line end.
     package static func encode(_ message: some Encodable) throws -> [UInt8] {
+        let encoder: JSONEncoder = JSONEncoder()
+        // Escaped slashes could push a page of base64 over the size limit.
+        encoder.outputFormatting = .withoutEscapingSlashes
         // Without `prettyPrinted` there is no other line end.
-        Array(try JSONEncoder().encode(message)) + [Self.lineEnd]
+        return Array(try encoder.encode(message)) + [Self.lineEnd]
     }
 }
 

@@ -10,6 +10,9 @@ extension ClusterNode {
     package var answers: ControlAnswers {
         var answers = self.reports
         self.addActions(to: &answers)
+        let directory: DirectoryService = self.directoryService
+        answers.add(DirectoryChangeQuestion.self) { await directory.answer($0) }
+        answers.add(DirectoryListQuestion.self) { directory.answer($0) }
         let handler: ForgetQuestionHandler? = self.forgetHandler
         answers.add(ForgetQuestion.self) { question in
             guard let handler else { throw ControlFailure.isAlone }
@@ -60,12 +63,20 @@ extension ClusterNode {
         answers.add(DeadMembers.self) { _ in
             DeadMembers.Answer(await status.ring?.members() ?? [], feed.replacements.withLock { $0 })
         }
+        answers.add(AccessFilesQuestion.self) { _ in broker.accessFileReport() }
+        let directory: DirectoryService = self.directoryService
         answers.add(CheckQuestion.self) { _ in
             guard let ring = status.ring else { throw ControlFailure.isAlone }
             guard let cluster = status.cluster else {
                 throw ControlFailure("cluster links are disabled on this node (--link-port off)")
             }
             async let bridges: BridgeSurvey = BridgeSurvey.take(from: status)
+            async let files: [CheckQuestion.Difference] = AccessFilesQuestion.differences(
+                of: identity.name,
+                broker: broker,
+                cluster: cluster
+            )
+            async let directories: [CheckQuestion.Difference] = directory.differences()
             let check: ClusterCheck = await cluster.check()
             let replacements: MemberReplacements = feed.replacements.withLock { $0 }
             let dead: [String] = try await DeadMembers.find(ring: ring, cluster: cluster, replacements)
@@ -79,6 +90,8 @@ extension ClusterNode {
                 isRejected: isRejected
             )
             answer.add(await bridges.differences)
+            answer.add(await directories)
+            answer.add(try await files)
             return answer
         }
         answers.add(TraceQuestion.self) { question in
@@ -127,8 +140,8 @@ extension ClusterNode {
     private static func refuseActions(in answers: inout ControlAnswers, of name: String) {
         let refusal = ControlFailure(
             """
-            \(name) does not accept commands from other nodes because the cluster has no --cluster-key-file; send \
-            the command directly to \(name)
+            \(name) does not accept commands from other nodes because the cluster has no --cluster-key-file or \
+            --cluster-secret; send the command directly to \(name)
             """
         )
         answers.add(DisconnectQuestion.self) { _ in throw refusal }
@@ -138,14 +151,20 @@ extension ClusterNode {
     /// Answers the questions of other nodes from now on. What changes something only if they have proven that they belong to the
     /// cluster.
     func answerOtherNodes() {
-        let isProven = self.configuration.clusterKeyFile != nil || self.configuration.linkCertificates != nil
+        let isProven = self.configuration.authenticatesLinks
         var answers = self.reports
         if isProven { self.addActions(to: &answers) } else { Self.refuseActions(in: &answers, of: self.name) }
+        // Responses contain password hashes, so this is not among the actions that commands and the API can reach.
+        if isProven {
+            answers.add(DirectoryQuestion.self) { [directory = self.directoryService] in try await directory.answer($0)
+            }
+        }
         // This request needs no cluster key. It affects only members that this node already considers gone, and without
         // a key any peer can announce by gossip that a member has left.
         if let handler: ForgetQuestionHandler = self.forgetHandler {
             answers.add(ForgetLocallyQuestion.self) { await handler.answerLocally($0) }
         }
+        if self.hasAuthenticatedLinks, let add = self.state.withLock({ $0.consoleAnswers }) { add(&answers) }
         self.addBridgePlacement(to: &answers)
         self.cluster?.answerQuestions { [answers] question in
             ByteBuffer(

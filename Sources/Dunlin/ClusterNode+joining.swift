@@ -35,6 +35,9 @@ extension ClusterNode {
         if !self.isEnding {
             await self.untilEnd(cluster) { await cluster.awaitFailoverRoutes(within: Self.failoverTimeout) }
         }
+        if !self.isEnding {
+            await cancelWhenGracefulShutdown { await self.directoryService.awaitFirstExchange() }
+        }
         guard !isInStep, !self.isEnding else { return }
         let isAlone = await !ring.members().contains { !$0.isLocal && $0.isReachable }
         guard knowsOthers || !isAlone else { return }

@@ -30,6 +30,7 @@ public final class ClusterNode: Service {
     let fate: NodeFate
     let memberFeed: MemberFeed
     let bridgeService: BridgeService
+    let directoryService: DirectoryService
     let state = Mutex(State())
 
     struct State {
@@ -44,6 +45,8 @@ public final class ClusterNode: Service {
         var isLeaving = false
         /// Nil if the application stops the node itself, and nobody else can.
         var requestStop: (@Sendable () -> Void)?
+        /// Adds the console's handlers for requests from authenticated peers.
+        var consoleAnswers: (@Sendable (inout ControlAnswers) -> Void)?
         /// The end, once it has begun.
         var stop: Task<Void, Never>?
     }
@@ -63,6 +66,13 @@ public final class ClusterNode: Service {
         self.ring = ring
         self.fate = fate
         self.memberFeed = memberFeed
+        self.directoryService = DirectoryService(
+            broker: broker,
+            cluster: cluster,
+            ring: ring,
+            support: configuration.directorySupport,
+            logger: configuration.logger
+        )
         var peers: BridgePeers?
         if let cluster, let ring {
             let stored: Set<String> = Set(broker.keptMembers.map(\.name)).subtracting([broker.identity.name])
@@ -240,6 +250,7 @@ public final class ClusterNode: Service {
     private func end() async {
         await self.bridgeService.release()
         await self.broker.closeClients()
+        await self.directoryService.stop()
         await self.cluster?.stop()
         await self.ring?.leave()
         await self.ring?.shutdown()

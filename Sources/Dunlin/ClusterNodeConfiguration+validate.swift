@@ -9,6 +9,8 @@ extension ClusterNodeConfiguration {
     func validate() throws(ClusterNodeError) {
         try self.validateNames()
         try self.validateNumbers()
+        try self.validateClusterSecret()
+        try self.validateDirectory()
         _ = try self.bridgePlans()
         if self.gossipPort == nil || self.linkPort == nil {
             let port = self.gossipPort == nil ? "gossipPort" : "linkPort"
@@ -62,7 +64,7 @@ extension ClusterNodeConfiguration {
             throw Self.wrong("\(setting) must be between \(range.lowerBound) and \(range.upperBound), but is \(number)")
         }
         let least = GossipConfiguration.packetBytesLeast(
-            isEncrypted: self.clusterKeyFile != nil,
+            isEncrypted: self.hasClusterKey,
             label: self.gossipLabel ?? ""
         )
         let most = GossipConfiguration.packetBytesMost

@@ -21,6 +21,24 @@ extension ClusterService {
         return answers ?? []
     }
 
+    /// Asks one node, and waits for the full timeout even if it missed the last request.
+    package func askPatiently(
+        _ question: ByteBuffer,
+        of name: String,
+        within timeout: TimeAmount
+    ) async -> PeerAnswer.Outcome {
+        // Fails only if the loop is gone, and the links with it.
+        let answers: [PeerAnswer]? = try? await self.loop.flatSubmit {
+            self.state.value.requests.ask(question, of: [name], within: timeout, isPatient: true)
+        }.get()
+        return answers?.first?.outcome ?? .unlinked
+    }
+
+    /// From now on, calls `observer` on the link loop with the name of each peer to which a link opens.
+    package func observeNewLinks(_ observer: @escaping @Sendable (String) -> Void) {
+        self.loop.execute { self.state.value.requests.linkObserver = observer }
+    }
+
     /// Answers other nodes' questions from now on.
     ///
     /// - Parameter answerer: its answers have at most a mebibyte.

@@ -14,11 +14,15 @@ final class PeerRequests: LinkRequestHandler {
     let failover: FailoverCoordinator
     /// Responds to other nodes' requests; nil if this node does not.
     var answerer: (@Sendable (ByteBuffer) async -> ByteBuffer)?
+    /// Called with a peer's name when the link to it opens.
+    var linkObserver: (@Sendable (String) -> Void)?
     /// Pending consistency checks, by number.
     var gatherings: [UInt64: CheckGathering] = [:]
     var lastCheck: UInt64 = 0
     /// Pending requests, by number.
     private(set) var questions: [UInt64: PeerQuestion] = [:]
+    /// The pending requests that wait for their full timeout.
+    private var patientQuestions: Set<UInt64> = []
     private var lastQuestion: UInt64 = 0
     /// Peers that did not respond to the last request.
     private var silentPeers: Set<String> = []
@@ -29,10 +33,12 @@ final class PeerRequests: LinkRequestHandler {
     }
 
     /// - Parameter names: whom to ask; nil for all members.
+    /// - Parameter isPatient: whether the full timeout also applies to peers that missed the last request.
     func ask(
         _ question: ByteBuffer,
         of names: Set<String>?,
-        within timeout: TimeAmount
+        within timeout: TimeAmount,
+        isPatient: Bool = false
     ) -> EventLoopFuture<[PeerAnswer]> {
         self.lastQuestion += 1
         let number = self.lastQuestion
@@ -43,6 +49,7 @@ final class PeerRequests: LinkRequestHandler {
             return promise.futureResult
         }
         self.questions[number] = asked
+        if isPatient { self.patientQuestions.insert(number) }
         // If a link fails meanwhile, its peer counts as silent.
         for peer in self.hub.peers.values where names?.contains(peer.name) ?? !self.failover.isStandIn(peer.name) {
             guard peer.outgoing.phase == .up, let version = peer.outgoing.feed?.version else {
@@ -58,16 +65,25 @@ final class PeerRequests: LinkRequestHandler {
         }
         self.finishIfAnswered(number)
         self.hub.loop.assumeIsolated().scheduleTask(in: min(timeout, Self.patienceWithSilent)) { [weak self] in
-            guard let self, let asked = self.questions[number] else { return }
+            guard !isPatient, let self, let asked = self.questions[number] else { return }
             if asked.silent.allSatisfy(self.silentPeers.contains) { self.finish(number) }
         }
         self.hub.loop.assumeIsolated().scheduleTask(in: timeout) { [weak self] in self?.finish(number) }
         return promise.futureResult
     }
 
+    func onLinkUp(_ name: String) {
+        // These were sent on an earlier link, so their responses cannot arrive.
+        for number in self.patientQuestions where self.questions[number]?.silent.contains(name) == true {
+            self.finish(number)
+        }
+        self.linkObserver?(name)
+    }
+
     func onStopping() {
         // What answers others refers to this node, which would never be freed.
         self.answerer = nil
+        self.linkObserver = nil
         for number in Array(self.questions.keys) { self.finish(number) }
         self.finishChecks()
     }
@@ -78,6 +94,7 @@ final class PeerRequests: LinkRequestHandler {
 
     private func finish(_ number: UInt64) {
         guard let question = self.questions.removeValue(forKey: number) else { return }
+        guard self.patientQuestions.remove(number) == nil else { return question.finish() }
         // Names of peers that are gone are not kept.
         self.silentPeers = self.silentPeers.union(question.silent).filter { self.hub.peers[$0] != nil }
         question.finish()

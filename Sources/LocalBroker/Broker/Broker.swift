@@ -102,6 +102,8 @@ public final class Broker: Sendable {
             clock: storage?.clock ?? SteadyClock(startMilliseconds: start.wallMilliseconds, at: start.uptime)
         )
         try await storage?.loadRetained(into: shared)
+        storage?.loadKeptOut(into: shared, now: start.uptime)
+        let directoryKeys: [DirectoryKey] = try await storage?.loadDirectory(into: access.directory.contents) ?? []
         access.watchFiles(shared.reloader) { [mailboxes = shared.mailboxes] in
             for mailbox in mailboxes { mailbox.post(.command { $0.reauthorizeClients() }) }
         }
@@ -124,6 +126,7 @@ public final class Broker: Sendable {
             storage: storage,
             identity: storage?.identity ?? BrokerIdentity(configuration, nowMilliseconds: start.wallMilliseconds)
         )
+        if !directoryKeys.isEmpty { await broker.directoryDidChange(directoryKeys) }
         broker.periodicWork.add(every: Self.reloadInterval, mayHang: true) {
             // This fails only if the thread pool is shut down, and then the process is ending.
             try? await NIOThreadPool.singleton.runIfActive { shared.reloader.check(always: false) }

@@ -58,9 +58,13 @@ struct BrokerStorage: Sendable {
     let peerPositions: [PeerPosition]
     /// The cluster members that the process before had met.
     let knownMembers: [KnownMember]
+    /// The temporary bans that were stored at the start.
+    let keptOut: [StoredKeepOut]
     /// The number of the last batch that an earlier process has stored for copies; 0 for none.
     let lastBatch: UInt64
     let hasHadCopies: Bool
+    /// Whether any users, roles or bans were stored at the start.
+    let hasDirectory: Bool
     /// The boot epoch of the last process that had the sessions, and its last batch; nil if no copy has what it stored.
     let lastBootEpoch: UInt64
     let lastPosition: BatchPosition?
@@ -170,12 +174,15 @@ struct BrokerStorage: Sendable {
         var knownMembers: [KnownMember] = []
         var lastBatch: BatchPosition?
         var lastBootEpoch: UInt64 = 0
+        var keptOut: [StoredKeepOut] = []
         var use: SessionsUse?
+        var hasDirectory: Bool = false
         var key: StorageKey?
         repeat {
             let page = try await storage.read(.settings, after: key, limit: Self.pageCount)
             for case .setting(let setting) in page {
                 switch setting.name {
+                case _ where setting.isDirectoryRecord: hasDirectory = true
                 case Self.bootEpochName:
                     lastBootEpoch = UInt64(setting.value) ?? 0
                     identity.bootEpoch = BrokerIdentity.bootEpoch(after: lastBootEpoch, at: now)
@@ -184,7 +191,9 @@ struct BrokerStorage: Sendable {
                 case KnownMember.settingName: knownMembers = KnownMember.read(setting)
                 case Self.sessionsName: use = SessionsUse(setting.value)
                 case BatchPosition.settingName: lastBatch = BatchPosition(setting)
-                default: if let position = PeerPosition(setting) { positions.append(position) }
+                default:
+                    if let position = PeerPosition(setting) { positions.append(position) }
+                    if let row = StoredKeepOut(setting) { keptOut.append(row) }
                 }
             }
             key = page.last?.key
@@ -193,7 +202,9 @@ struct BrokerStorage: Sendable {
         let stale = positions.dropFirst(Self.peerPositionsMax)
         positions.removeLast(stale.count)
         self.clock = clock
+        self.hasDirectory = hasDirectory
         self.peerPositions = positions
+        self.keptOut = keptOut
         self.knownMembers = knownMembers
         self.lastBatch = lastBatch?.last(after: lastBootEpoch) ?? 0
         self.hasHadCopies = lastBatch != nil

@@ -73,6 +73,7 @@ final class StorageWriter: Sendable {
     /// Used by the writing task: who waits for changes that are not written yet.
     private let delayed: Mutex<(delay: WriteDelay, tickets: [Ticket])>
     private let alarm: WriterAlarm = WriterAlarm()
+    let separateWrites: SeparateWrites = SeparateWrites()
 
     /// - Parameter shards: how many shards submit changes.
     init(
@@ -186,6 +187,7 @@ final class StorageWriter: Sendable {
     ) async {
         self.state.withLock { $0.loop = loop }
         await self.writeAll(on: loop, onDone)
+        self.separateWrites.close()
         self.alarm.cancel()
         if self.space?.hasBacklog == true {
             self.logger.warning("stopping with messages that did not fit on the disk; their senders must resend them")
@@ -244,6 +246,9 @@ final class StorageWriter: Sendable {
     }
 
     private func nextBatch(orEmpty: Bool) async -> Batch? {
+        while let request: SeparateWrites.Request = self.separateWrites.next() {
+            await request.write(to: self.storage)
+        }
         if let space = self.space {
             let hasPendingChanges: Bool = self.pending.withLock { !$0.isEmpty }
             await space.measureIfDue(hasPendingChanges: hasPendingChanges)

@@ -15,6 +15,9 @@ protocol LinkRequestHandler: AnyObject {
 
     func onReport(_ part: CheckReport, from link: OutgoingLink) throws(LinkError)
 
+    /// Requests can be sent to the peer from now on.
+    func onLinkUp(_ name: String)
+
     /// The links are closing, so no further responses will arrive.
     func onStopping()
 }

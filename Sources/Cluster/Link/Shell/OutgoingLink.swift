@@ -301,6 +301,7 @@ package final class OutgoingLink: LinkOpener {
         self.isAnnounced = true
         self.hub.observer?.linkChanged(peer: self.name, isUp: true)
         self.hub.lifecycle?.linkAnnounced(self.name)
+        self.hub.requestHandler?.onLinkUp(self.name)
         // One that gossip has not told of yet may be of a release without copies.
         if self.hub.knowsAllMembers { self.hub.onConnected() }
     }

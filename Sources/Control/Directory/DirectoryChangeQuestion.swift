@@ -1,0 +1,48 @@
+package import LocalBroker
+package import NIOCore
+
+/// Changes a user, role or ban on this node, and waits for the other members to confirm it.
+package struct DirectoryChangeQuestion: ControlQuestion {
+    package static let command: String = "directory-change"
+    /// How long a caller should wait. The node gives up on other members much earlier.
+    package static let timeout: TimeAmount = .seconds(60)
+
+    package struct Answer: Codable, Equatable, Sendable {
+        /// The node that was asked.
+        package var node: String
+        /// The members that have not stored and applied the change, sorted. Includes this node if its write failed.
+        package var pending: [String]
+        /// Set if nothing was changed because the change was refused.
+        package var refusal: DirectoryRefusal?
+        /// The number of records written.
+        package var changed: Int
+        /// The records that the change names but left as they were, such as names that an import skipped.
+        package var skipped: [DirectoryKey]
+
+        package init(
+            node: String = "",
+            pending: [String] = [],
+            refusal: DirectoryRefusal? = nil,
+            changed: Int = 0,
+            skipped: [DirectoryKey] = []
+        ) {
+            self.node = node
+            self.pending = pending
+            self.refusal = refusal
+            self.changed = changed
+            self.skipped = skipped
+        }
+    }
+
+    package var change: DirectoryChange
+    /// Who made the change, for the log.
+    package var author: String
+    /// Reports the result without changing anything.
+    package var isDryRun: Bool
+
+    package init(change: DirectoryChange, author: String, isDryRun: Bool = false) {
+        self.change = change
+        self.author = author
+        self.isDryRun = isDryRun
+    }
+}

@@ -1,0 +1,73 @@
+import Cluster
+import Gossip
+import NIOCore
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// The result of a request to a peer.
+enum DirectoryResponse: Sendable {
+    case answer(DirectoryQuestion.Answer)
+    /// The peer runs a release without a directory.
+    case unsupported
+    /// There is no link, the request timed out, or the peer returned an error.
+    case failed
+}
+
+/// The other nodes, as directory replication needs them.
+protocol DirectoryPeers: Sendable {
+    func members() async -> DirectoryMembers
+    func ask(_ question: DirectoryQuestion, of peer: String) async -> DirectoryResponse
+}
+
+/// Reaches peers over the cluster's links, which must be authenticated.
+struct LinkedDirectoryPeers: DirectoryPeers {
+    let cluster: ClusterService
+    let ring: GossipNode
+
+    func members() async -> DirectoryMembers {
+        var members: DirectoryMembers = DirectoryMembers(remembered: Set(await self.ring.missingStoredMembers()))
+        for member in await self.ring.members() where !member.isLocal && member.tags["role"] == "dunlin" {
+            if member.state == .left {
+                members.left.insert(member.name)
+            } else if member.isReachable, member.tags[ClusterService.linkTag] != nil {
+                members.reachable.insert(member.name)
+            } else {
+                members.unreachable.insert(member.name)
+            }
+        }
+        return members
+    }
+
+    func ask(_ question: DirectoryQuestion, of peer: String) async -> DirectoryResponse {
+        typealias Request = ControlMessage.Question<DirectoryQuestion>
+        typealias Response = ControlMessage.Answer<DirectoryQuestion.Answer>
+        // Strings and integers can always be encoded.
+        guard
+            let line: [UInt8] = try? ControlMessage.encode(Request(command: DirectoryQuestion.command, body: question))
+        else { return .failed }
+        switch await self.cluster.askPatiently(ByteBuffer(bytes: line), of: peer, within: Self.timeout(question)) {
+        case .silent, .unlinked: return .failed
+        case .old: return .unsupported
+        case .answer(let buffer):
+            // The decoding error is dropped, because it could quote a record.
+            let response: Response? = try? JSONDecoder().decode(Response.self, from: Data(buffer.readableBytesView))
+            if let answer: DirectoryQuestion.Answer = response?.body { return .answer(answer) }
+            // All earlier releases end their error for an unknown command with these words.
+            let isOld: Bool = response?.error?.hasSuffix("the command '\(DirectoryQuestion.command)'") == true
+            return isOld ? .unsupported : .failed
+        }
+    }
+
+    /// A response with records may need a long time on a slow network.
+    private static func timeout(_ question: DirectoryQuestion) -> TimeAmount {
+        switch question {
+        case .page: .seconds(30)
+        case .changes, .confirm: .seconds(3)
+        case .summary: .seconds(1)
+        }
+    }
+}

@@ -1,0 +1,126 @@
+import Logging
+import Support
+
+/// Pulls from each peer in a task of its own, so that a peer that hangs does not delay the others.
+actor DirectoryPuller {
+    /// How long a bulk transfer waits for one from another peer, which is likely to bring the same records.
+    private static let bulkWaitMax: Duration = .seconds(4)
+
+    private struct Peer {
+        /// How much of its directory this node has.
+        var position: DirectoryQuestion.Position?
+        /// Whether the next pull ignores the position. Bucket pages have a longer timeout than recent changes.
+        var comparesBuckets: Bool = false
+        /// Whether a pull has been requested since the current one began.
+        var isDue: Bool = false
+        var task: Task<Void, Never>?
+        var attempts: Int = 0
+        var hasInvalidRecords: Bool = false
+    }
+
+    private let store: DirectoryStore
+    private let transport: any DirectoryPeers
+    private let logger: Logger
+    private let progress: AsyncCondition = AsyncCondition()
+    private var peers: [String: Peer] = [:]
+    private var bulkSources: Set<String> = []
+    private var isStopped: Bool = false
+
+    init(store: DirectoryStore, transport: any DirectoryPeers, logger: Logger) {
+        self.store = store
+        self.transport = transport
+        self.logger = logger
+    }
+
+    /// Starts a pull, or schedules one after the current one.
+    func request(_ name: String) {
+        guard !self.isStopped else { return }
+        self.peers[name, default: Peer()].isDue = true
+        guard self.peers[name]?.task == nil else { return }
+        self.peers[name]?.task = Task { await self.run(name) }
+    }
+
+    /// Pulls from all reachable members, and forgets the others.
+    func requestAll() async {
+        let names: Set<String> = await self.transport.members().reachable
+        self.peers = self.peers.filter { names.contains($0.key) || $0.value.task != nil }
+        for name in names { self.request(name) }
+    }
+
+    /// Waits until a pull from each reachable member has succeeded, or a further attempt has failed.
+    ///
+    /// - Returns: false if the time ran out.
+    func pullFromAll(within limit: Duration) async -> Bool {
+        await self.requestAll()
+        let before: [String: Int] = self.peers.mapValues(\.attempts)
+        return await self.progress.wait(atMost: limit) {
+            before.allSatisfy { (name: String, attempts: Int) -> Bool in
+                guard let peer: Peer = self.peers[name] else { return true }
+                return peer.position != nil || peer.task == nil || peer.attempts >= attempts + 2
+            }
+        }
+    }
+
+    /// - Returns: whether this node has the peer's directory up to `position`.
+    func pull(from name: String, upTo position: DirectoryQuestion.Position, within limit: Duration) async -> Bool {
+        if self.peers[name]?.position?.includes(position) != true { self.request(name) }
+        return await self.progress.wait(atMost: limit) { self.peers[name]?.position?.includes(position) == true }
+    }
+
+    func stop() {
+        self.isStopped = true
+        for peer in self.peers.values { peer.task?.cancel() }
+    }
+
+    private func run(_ name: String) async {
+        while self.peers[name]?.isDue == true, !self.isStopped {
+            self.peers[name]?.isDue = false
+            do {
+                let position: DirectoryQuestion.Position? = try await self.pullOnce(from: name)
+                self.peers[name]?.comparesBuckets = position == nil
+                if let position { self.peers[name]?.position = position }
+                self.peers[name]?.hasInvalidRecords = false
+            } catch {
+                if self.peers[name]?.hasInvalidRecords == false {
+                    self.logger.error(
+                        "cannot read a peer's directory; run the same release on all nodes",
+                        metadata: ["peer": "\(name.logged)", "reason": "\(plainDescription(of: error))"]
+                    )
+                }
+                self.peers[name]?.hasInvalidRecords = true
+            }
+            self.bulkSources.remove(name)
+            self.peers[name]?.attempts += 1
+            self.progress.broadcast()
+        }
+        self.peers[name]?.task = nil
+        self.progress.broadcast()
+    }
+
+    /// - Returns: the position reached; nil if the peer did not respond or this node is stopping.
+    private func pullOnce(from name: String) async throws -> DirectoryQuestion.Position? {
+        let peer: Peer = self.peers[name] ?? Peer()
+        let start: DirectoryQuestion.Position? = peer.comparesBuckets ? nil : peer.position
+        var pull: DirectoryPull = DirectoryPull(after: start, into: self.store.snapshot)
+        while let question: DirectoryQuestion = pull.question {
+            guard !self.isStopped, case .answer(let answer) = await self.transport.ask(question, of: name) else {
+                return nil
+            }
+            try pull.onAnswer(answer, directory: self.store.snapshot)
+            guard pull.isBulk, !self.bulkSources.contains(name) else { continue }
+            if !self.bulkSources.isEmpty {
+                await self.progress.wait(atMost: Self.bulkWaitMax) { self.bulkSources.isEmpty }
+                pull = DirectoryPull(after: start, into: self.store.snapshot)
+            }
+            self.bulkSources.insert(name)
+        }
+        guard let changed: Int = await self.store.merge(pull.records) else { return nil }
+        if changed > 0 {
+            self.logger.info(
+                "directory updated from a peer",
+                metadata: ["peer": "\(name.logged)", "records": "\(changed)"]
+            )
+        }
+        return pull.position
+    }
+}

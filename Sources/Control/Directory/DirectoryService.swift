@@ -1,0 +1,203 @@
+package import Cluster
+package import Gossip
+package import LocalBroker
+package import Logging
+import Support
+
+/// Changes, lists and replicates a node's users, roles and bans.
+package final class DirectoryService: Sendable {
+    struct Timing: Sendable {
+        /// Between periodic pulls, and between attempts of a failed write.
+        var interval: Duration = .seconds(5)
+        /// How long a change waits for members that are neither dead nor responding.
+        var confirmation: Duration = .seconds(8)
+        /// For each of the two steps before a receipt. Together they stay below the request's timeout.
+        var receiptStep: Duration = .seconds(1)
+        var firstExchange: Duration = .seconds(30)
+        var surveyRetry: Duration = .milliseconds(300)
+    }
+
+    private let node: String
+    private let support: DirectorySupport
+    private let store: DirectoryStore
+    /// These three are nil without authenticated links.
+    private let peers: (any DirectoryPeers)?
+    private let puller: DirectoryPuller?
+    private let notifier: DirectoryNotifier?
+    private let timing: Timing
+    private let now: @Sendable () -> Int64
+    private let logger: Logger
+    private let timer: Task<Void, any Error>
+
+    /// Starts replicating. `stop` must be called before the cluster and the broker stop.
+    package convenience init(
+        broker: Broker,
+        cluster: ClusterService?,
+        ring: GossipNode?,
+        support: DirectorySupport,
+        logger: Logger
+    ) {
+        var write: (@Sendable ([DirectoryRecord]) async throws -> Void)?
+        if support.hasStorage { write = { try await broker.storeDirectoryRecords($0) } }
+        var peers: LinkedDirectoryPeers?
+        if support.isSecured, let cluster, let ring { peers = LinkedDirectoryPeers(cluster: cluster, ring: ring) }
+        self.init(
+            node: broker.identity.name,
+            support: support,
+            store: DirectoryStore(
+                broker.directory,
+                logger: logger,
+                enforce: { await broker.directoryDidChange($0) },
+                write: write
+            ),
+            peers: peers,
+            now: { broker.directoryClock },
+            logger: logger
+        )
+        guard let puller: DirectoryPuller = self.puller else { return }
+        cluster?.observeNewLinks { (name: String) in Task { await puller.request(name) } }
+    }
+
+    /// - Parameter now: returns the Unix time in milliseconds.
+    init(
+        node: String,
+        support: DirectorySupport,
+        store: DirectoryStore,
+        peers: (any DirectoryPeers)?,
+        timing: Timing = Timing(),
+        now: @escaping @Sendable () -> Int64,
+        logger: Logger
+    ) {
+        let puller: DirectoryPuller? = peers.map { DirectoryPuller(store: store, transport: $0, logger: logger) }
+        self.node = node
+        self.support = support
+        self.store = store
+        self.peers = peers
+        self.puller = puller
+        self.notifier = peers.map { DirectoryNotifier(node: node, transport: $0) }
+        self.timing = timing
+        self.now = now
+        self.logger = logger
+        self.timer = Task {
+            while puller != nil || support.refusal(isBan: true) == nil {
+                try await Task.sleep(for: timing.interval)
+                await store.startWriting()
+                await puller?.requestAll()
+            }
+        }
+    }
+
+    /// Pulls once from each reachable member. Returns early if the task is cancelled.
+    package func awaitFirstExchange() async {
+        guard await self.puller?.pullFromAll(within: self.timing.firstExchange) == false, !Task.isCancelled else {
+            return
+        }
+        self.logger.warning("directory is not in sync yet; accepting clients with the stored users, roles and bans")
+    }
+
+    package func stop() async {
+        self.timer.cancel()
+        // The result is the cancellation.
+        _ = await self.timer.result
+        await self.puller?.stop()
+        await self.store.stop()
+        await self.notifier?.stop()
+    }
+
+    // MARK: Operators
+
+    package func answer(_ question: DirectoryListQuestion) -> DirectoryListQuestion.Answer {
+        question.answer(from: self.store.snapshot, of: self.node, self.support, now: self.now())
+    }
+
+    package func answer(_ question: DirectoryChangeQuestion) async -> DirectoryChangeQuestion.Answer {
+        let change: DirectoryChange = question.change
+        let changed: Set<DirectoryKey>
+        do throws(DirectoryRefusal) {
+            if let refusal: DirectoryRefusal = self.support.refusal(isBan: change.isBan) { throw refusal }
+            changed = Set(try await self.store.apply(change, now: self.now(), isDryRun: question.isDryRun))
+        } catch {
+            return DirectoryChangeQuestion.Answer(node: self.node, refusal: error)
+        }
+        var answer: DirectoryChangeQuestion.Answer = DirectoryChangeQuestion.Answer(
+            node: self.node,
+            changed: changed.count,
+            skipped: change.keys.filter { !changed.contains($0) }
+        )
+        guard !question.isDryRun else { return answer }
+        var metadata: Logger.Metadata = ["change": "\(change.description)", "author": "\(question.author.logged)"]
+        self.logger.notice("directory changed", metadata: metadata)
+        // Peers must be notified even if the caller's task is cancelled.
+        answer.pending = await Task { await self.pendingMembers(isBan: change.isBan) }.value
+        if !answer.pending.isEmpty {
+            metadata["pending"] = "\(answer.pending.map(\.logged).joined(separator: ","))"
+            self.logger.notice("directory change is not confirmed by all members", metadata: metadata)
+        }
+        return answer
+    }
+
+    private func pendingMembers(isBan: Bool) async -> [String] {
+        let limit: Duration = self.timing.confirmation
+        async let local: DirectoryQuestion.Receipt.State = self.store.settle(within: limit)
+        let pending: [String] = await self.notifier?.pending(at: self.store.position, isBan: isBan, within: limit) ?? []
+        return await local == .stored ? pending : Set(pending + [self.node]).sorted()
+    }
+
+    /// The findings for `node check`.
+    package func differences() async -> [CheckQuestion.Difference] {
+        var survey: DirectorySurvey = await self.survey()
+        // A change may be on its way.
+        for _ in 0..<2 where !survey.hasEqualDigests {
+            // Cancellation only shortens the pause.
+            try? await Task.sleep(for: self.timing.surveyRetry)
+            survey = await self.survey()
+        }
+        survey.conflicts = self.store.snapshot.conflicts(now: self.now())
+        return survey.differences
+    }
+
+    private func survey() async -> DirectorySurvey {
+        var survey: DirectorySurvey = DirectorySurvey(node: self.node, summaries: [self.node: await self.summary()])
+        guard let peers: any DirectoryPeers = self.peers else { return survey }
+        let names: Set<String> = await peers.members().reachable
+        await withTaskGroup(of: (String, DirectoryResponse).self) { group in
+            for name in names { group.addTask { (name, await peers.ask(.summary, of: name)) } }
+            for await (name, response) in group {
+                if case .answer(.summary(let summary)) = response { survey.summaries[name] = summary }
+                if case .unsupported = response { survey.unsupported.append(name) }
+            }
+        }
+        return survey
+    }
+
+    // MARK: Peers
+
+    /// Responds to an authenticated peer.
+    package func answer(_ question: DirectoryQuestion) async throws -> DirectoryQuestion.Answer {
+        switch question {
+        case .changes(let position, let digest): await self.store.changes(after: position, digest: digest)
+        case .page(let buckets, let cursor): .page(page: try self.store.snapshot.page(buckets: buckets, after: cursor))
+        case .confirm(let name, let position): .receipt(receipt: await self.receipt(for: position, of: name))
+        case .summary: .summary(summary: await self.summary())
+        }
+    }
+
+    private func receipt(for position: DirectoryQuestion.Position, of name: String) async -> DirectoryQuestion.Receipt {
+        let members: DirectoryMembers = await self.peers?.members() ?? DirectoryMembers()
+        var state: DirectoryQuestion.Receipt.State = .inProgress
+        if await self.puller?.pull(from: name, upTo: position, within: self.timing.receiptStep) == true {
+            state = await self.store.settle(within: self.timing.receiptStep)
+        }
+        return DirectoryQuestion.Receipt(state: state, enforcesUsers: self.support.enforcesUsers, members: members)
+    }
+
+    private func summary() async -> DirectoryQuestion.Summary {
+        let directory: Directory = self.store.snapshot
+        return DirectoryQuestion.Summary(
+            digest: directory.digest,
+            isEmpty: directory.isEmpty,
+            isStorageFailing: await self.store.isFailing,
+            support: self.support
+        )
+    }
+}

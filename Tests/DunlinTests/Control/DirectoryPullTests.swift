@@ -1,0 +1,137 @@
+import LocalBroker
+import TestSupport
+import Testing
+
+@testable import DunlinControl
+
+private struct PullReplica {
+    var directory = Directory()
+    var journal: DirectoryJournal
+    var random: SplitMix64
+
+    init(_ seed: UInt64) {
+        self.journal = DirectoryJournal(process: seed, capacity: 16)
+        self.random = SplitMix64(seed: seed)
+    }
+
+    mutating func set(_ name: String, filter: String = "a") throws {
+        let change = DirectoryChange.setRole(name: name, role: DirectoryRole(read: [filter], write: [], deny: []))
+        self.journal.append(try self.directory.apply(change, now: 0, using: &self.random))
+    }
+
+    func answer(_ question: DirectoryQuestion) throws -> DirectoryQuestion.Answer {
+        switch question {
+        case .changes(let after, let digest):
+            self.journal.changes(after: after, digest: digest, in: self.directory, bytesMax: 400)
+        case .page(let buckets, let after):
+            .page(page: try self.directory.page(buckets: buckets, after: after, bytesMax: 400))
+        default: throw ControlFailure("unexpected request")
+        }
+    }
+
+    /// `onAnswer` may change the source between requests.
+    @discardableResult
+    mutating func pull(
+        from source: inout PullReplica,
+        after position: DirectoryQuestion.Position? = nil,
+        onAnswer: (inout PullReplica, _ count: Int) throws -> Void = { _, _ in }
+    ) throws -> (position: DirectoryQuestion.Position?, requests: Int) {
+        var pull = DirectoryPull(after: position, into: self.directory)
+        var requests = 0
+        while let question = pull.question {
+            try pull.onAnswer(source.answer(question), directory: self.directory)
+            requests += 1
+            try onAnswer(&source, requests)
+        }
+        self.journal.append(self.directory.merge(pull.records))
+        return (pull.position, requests)
+    }
+}
+
+@Suite struct DirectoryPullTests {
+    @Test func anIdleExchangeAndASingleChangeEachTakeOneRequest() throws {
+        var (source, target) = (PullReplica(1), PullReplica(2))
+        for number in 0..<50 { try source.set("r\(number)") }
+        try target.pull(from: &source)
+        let idle = try target.pull(from: &source)
+        try source.set("r1", filter: "b")
+        let update = try target.pull(from: &source, after: idle.position)
+        #expect(idle.requests == 1 && update.requests == 1)
+        #expect(target.directory.digest == source.directory.digest)
+    }
+
+    @Test func changesDuringAPagedPullAreIncluded() throws {
+        var (source, target) = (PullReplica(1), PullReplica(2))
+        for number in 0..<50 { try source.set("r\(number)") }
+        let result = try target.pull(from: &source) { source, count in
+            if count == 2 { for number in 0..<7 { try source.set("late\(number)") } }
+        }
+        #expect(result.position == source.journal.position)
+        #expect(target.directory.digest == source.directory.digest)
+    }
+
+    @Test func aPositionFromAnotherProcessIsIgnored() throws {
+        var (source, restored, target) = (PullReplica(1), PullReplica(2), PullReplica(3))
+        try source.set("a")
+        try restored.set("b")
+        let position = try target.pull(from: &source).position
+        try target.pull(from: &restored, after: position)
+        #expect(target.directory.roleCount == 2)
+    }
+
+    @Test(arguments: 1...5 as ClosedRange<UInt64>)
+    func pullsConvergeDespiteJournalOverflowAndOversizedRecords(seed: UInt64) throws {
+        var random = SplitMix64(seed: seed)
+        var (left, right) = (PullReplica(seed + 100), PullReplica(seed + 200))
+        var ofLeft: DirectoryQuestion.Position?
+        var ofRight: DirectoryQuestion.Position?
+        for _ in 0..<8 {
+            for _ in 0..<random.next() % 40 {
+                let name = "r\(random.next() % 30)"
+                let filter = String(repeating: "x", count: random.next() % 20 == 0 ? 900 : 1)
+                if random.next() % 2 == 0 { try left.set(name, filter: filter) } else { try right.set(name) }
+            }
+            ofRight = try left.pull(from: &right, after: ofRight).position
+            ofLeft = try right.pull(from: &left, after: ofLeft).position
+            #expect(left.directory.digests == right.directory.digests)
+        }
+    }
+
+    @Test func invalidResponsesAreRejected() {
+        let position = DirectoryQuestion.Position(process: 1, sequence: 1)
+        let answers: [DirectoryQuestion.Answer] = [
+            .digests(digests: [1], position: position), .changes(records: ["AAAA"], position: position, hasMore: false),
+        ]
+        for answer in answers {
+            var pull = DirectoryPull(after: nil, into: Directory())
+            #expect(throws: (any Error).self) { try pull.onAnswer(answer, directory: Directory()) }
+        }
+    }
+
+    @Test func aFullResponseFitsOnALinkDespiteSlashes() throws {
+        var source = PullReplica(1)
+        let start = source.journal.position
+        // In base64, every fourth digit of these bytes is a slash.
+        for number in 0..<15 { try source.set("r\(number)", filter: String(repeating: "?", count: 50_000)) }
+        let answers: [DirectoryQuestion.Answer] = [
+            source.journal.changes(after: start, digest: 0, in: source.directory),
+            .page(page: try source.directory.page(buckets: Array(0...255), after: nil)),
+        ]
+        for answer in answers {
+            #expect(try ControlMessage.encode(answer).count < ControlMessage.peerAnswerBytesMax - 100)
+        }
+    }
+
+    @Test func pendingCombinesTheMemberListsOfAllNodes() {
+        let local = DirectoryMembers(
+            reachable: ["peer", "returned"],
+            unreachable: ["dead"],
+            remembered: ["absent", "retired"],
+            left: ["gone"]
+        )
+        let remote = DirectoryMembers(reachable: ["gone"], unreachable: ["earlier"], left: ["retired", "returned"])
+        let receipts = ["peer": DirectoryQuestion.Receipt(state: .stored, enforcesUsers: false, members: remote)]
+        #expect(local.pending(receipts, isBan: true) == ["absent", "dead", "earlier", "returned"])
+        #expect(local.pending(receipts, isBan: false).contains("peer"))
+    }
+}

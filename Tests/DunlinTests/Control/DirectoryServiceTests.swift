@@ -1,0 +1,196 @@
+import Foundation
+import LocalBroker
+import Logging
+import Synchronization
+import Testing
+
+@testable import DunlinControl
+
+/// Services that call each other directly.
+private final class ServiceNetwork: Sendable {
+    struct State {
+        var services: [String: DirectoryService] = [:]
+        var stored: [String: Set<DirectoryKey>] = [:]
+        var enforced: [String: Set<DirectoryKey>] = [:]
+        var fullDisks: Set<String> = []
+        var frozen: Set<String> = []
+        var dead: Set<String> = []
+        var old: Set<String> = []
+    }
+
+    struct Peers: DirectoryPeers {
+        let node: String
+        let network: ServiceNetwork
+
+        func members() async -> DirectoryMembers {
+            let state = self.network.current
+            let others = state.old.union(state.services.keys).subtracting([self.node])
+            return DirectoryMembers(reachable: others.subtracting(state.dead), unreachable: state.dead)
+        }
+
+        func ask(_ question: DirectoryQuestion, of peer: String) async -> DirectoryResponse {
+            await self.network.wait { !$0.frozen.contains(peer) }
+            let state = self.network.current
+            guard !state.dead.contains(peer) else { return .failed }
+            guard let service = state.services[peer] else { return .unsupported }
+            do {
+                let received = try JSONDecoder().decode(DirectoryQuestion.self, from: JSONEncoder().encode(question))
+                let line = try JSONEncoder().encode(await service.answer(received))
+                return .answer(try JSONDecoder().decode(DirectoryQuestion.Answer.self, from: line))
+            } catch {
+                Issue.record(error)
+                return .failed
+            }
+        }
+    }
+
+    private let state = Mutex(State())
+    private let changed = AsyncCondition()
+
+    var current: State { self.state.withLock { $0 } }
+
+    static func run(_ body: (ServiceNetwork) async -> Void) async {
+        let network = ServiceNetwork()
+        await body(network)
+        for service in network.current.services.values { await service.stop() }
+        network.update { $0 = State() }
+    }
+
+    func update(_ body: @Sendable (inout State) -> Void) {
+        self.state.withLock { body(&$0) }
+        self.changed.broadcast()
+    }
+
+    func wait(until condition: (State) -> Bool) async {
+        let holds = await self.changed.wait(atMost: .seconds(300)) { condition(self.current) }
+        #expect(holds)
+    }
+
+    @discardableResult
+    func add(_ name: String, users: Bool = true, storage: Bool = true, ticks: Bool = false) -> DirectoryService {
+        let logger = Logger(label: name) { _ in SwiftLogNoOpLogHandler() }
+        let write: @Sendable ([DirectoryRecord]) async throws -> Void = { records in
+            if self.current.fullDisks.contains(name) { throw StorageError.full(reason: "test") }
+            self.update { $0.stored[name, default: []].formUnion(records.map(\.key)) }
+        }
+        let store = DirectoryStore(
+            SharedDirectory(),
+            logger: logger,
+            enforce: { keys in self.update { $0.enforced[name, default: []].formUnion(keys) } },
+            write: storage ? write : nil
+        )
+        let service = DirectoryService(
+            node: name,
+            support: DirectorySupport(hasStorage: storage, isSecured: true, enforcesUsers: users),
+            store: store,
+            peers: Peers(node: name, network: self),
+            timing: DirectoryService.Timing(
+                interval: ticks ? .milliseconds(20) : .seconds(3600),
+                confirmation: .seconds(300),
+                firstExchange: .seconds(300),
+                surveyRetry: .zero
+            ),
+            now: { 1000 },
+            logger: logger
+        )
+        self.update { $0.services[name] = service }
+        return service
+    }
+}
+
+extension DirectoryService {
+    @discardableResult
+    fileprivate func addUser(_ name: String, isDryRun: Bool = false) async -> DirectoryChangeQuestion.Answer {
+        let change = DirectoryChange.addUser(name: name, user: DirectoryUser())
+        return await self.answer(DirectoryChangeQuestion(change: change, author: "test", isDryRun: isDryRun))
+    }
+
+    fileprivate var userCount: Int { self.answer(DirectoryListQuestion(kind: .users)).total }
+}
+
+@Suite struct DirectoryServiceTests {
+    @Test func confirmedChangesAreStoredAndEnforcedEverywhere() async {
+        await ServiceNetwork.run { network in
+            let names = ["a", "b", "c"]
+            let services = names.map { network.add($0) }
+            await withTaskGroup(of: Void.self) { group in
+                for number in 0..<60 {
+                    group.addTask {
+                        let answer = await services[number % 3].addUser("u\(number)")
+                        let state = network.current
+                        #expect(answer.changed == 1 && answer.pending.isEmpty)
+                        for name in names {
+                            #expect(state.stored[name]?.contains(.user("u\(number)")) == true)
+                            #expect(state.enforced[name]?.contains(.user("u\(number)")) == true)
+                        }
+                    }
+                }
+            }
+            #expect(await services[0].differences().isEmpty)
+        }
+    }
+
+    @Test func membersThatCannotConfirmArePendingAndReported() async {
+        await ServiceNetwork.run { network in
+            let service = network.add("a")
+            network.add("full")
+            network.add("memory", storage: false)
+            network.add("open", users: false)
+            network.update { ($0.dead, $0.old, $0.fullDisks) = (["dead"], ["old"], ["full"]) }
+            #expect(await service.addUser("u").pending == ["dead", "full", "memory", "old", "open"])
+            #expect(await service.differences().map(\.node).sorted() == ["full", "memory", "old", "open"])
+        }
+    }
+
+    @Test func anUnusedDirectoryCausesNoFindings() async {
+        await ServiceNetwork.run { network in
+            network.update { $0.old = ["old"] }
+            #expect(await network.add("a", users: false, storage: false).differences().isEmpty)
+        }
+    }
+
+    @Test func aFrozenPeerDoesNotDelayTheOthers() async {
+        await ServiceNetwork.run { network in
+            let services = ["a", "b", "c"].map { network.add($0) }
+            network.update { $0.frozen = ["b"] }
+            async let answer = services[0].addUser("u")
+            await network.wait { $0.enforced["c"] == [.user("u")] }
+            network.update { ($0.dead, $0.frozen) = (["b"], []) }
+            let pending = await answer.pending
+            #expect(pending == ["b"])
+        }
+    }
+
+    @Test func aFailedWriteIsEnforcedAndRetried() async {
+        await ServiceNetwork.run { network in
+            network.update { $0.fullDisks = ["a"] }
+            #expect(await network.add("a", ticks: true).addUser("u").pending == ["a"])
+            #expect(network.current.enforced["a"] == [.user("u")])
+            network.update { $0.fullDisks = [] }
+            await network.wait { $0.stored["a"] == [.user("u")] }
+        }
+    }
+
+    @Test func laterNodesCatchUpAtTheirStartOrPeriodically() async {
+        await ServiceNetwork.run { network in
+            await network.add("a").addUser("u")
+            let joiner = network.add("b")
+            #expect(await joiner.differences().map(\.node) == ["a"])
+            await joiner.awaitFirstExchange()
+            #expect(joiner.userCount == 1)
+            network.add("c", ticks: true)
+            await network.wait { $0.stored["c"] == [.user("u")] }
+        }
+    }
+
+    @Test func dryRunsAndRefusalsChangeNothing() async {
+        await ServiceNetwork.run { network in
+            let service = network.add("a")
+            #expect(await service.addUser("u", isDryRun: true).changed == 1)
+            #expect(await network.add("b", users: false).addUser("u").refusal?.kind == .unavailable)
+            await service.stop()
+            #expect(await service.addUser("u").refusal?.kind == .unavailable)
+            #expect(service.userCount == 0)
+        }
+    }
+}
