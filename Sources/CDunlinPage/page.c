@@ -14,6 +14,9 @@ static const unsigned char icon_svg[] = {
 static const unsigned char style_css[] = {
 #embed "page/style.css"
 };
+static const unsigned char access_js[] = {
+#embed "page/access.js"
+};
 static const unsigned char api_js[] = {
 #embed "page/api.js"
 };
@@ -31,6 +34,9 @@ static const unsigned char cluster_js[] = {
 };
 static const unsigned char dom_js[] = {
 #embed "page/dom.js"
+};
+static const unsigned char editor_js[] = {
+#embed "page/editor.js"
 };
 static const unsigned char find_js[] = {
 #embed "page/find.js"
@@ -79,12 +85,14 @@ static const struct dunlin_page_file files[] = {
     FILE_OF("", "text/html" TEXT, index_html),
     FILE_OF("icon.svg", "image/svg+xml", icon_svg),
     FILE_OF("style.css", "text/css" TEXT, style_css),
+    FILE_OF("access.js", "text/javascript" TEXT, access_js),
     FILE_OF("api.js", "text/javascript" TEXT, api_js),
     FILE_OF("app.js", "text/javascript" TEXT, app_js),
     FILE_OF("client.js", "text/javascript" TEXT, client_js),
     FILE_OF("clients.js", "text/javascript" TEXT, clients_js),
     FILE_OF("cluster.js", "text/javascript" TEXT, cluster_js),
     FILE_OF("dom.js", "text/javascript" TEXT, dom_js),
+    FILE_OF("editor.js", "text/javascript" TEXT, editor_js),
     FILE_OF("find.js", "text/javascript" TEXT, find_js),
     FILE_OF("format.js", "text/javascript" TEXT, format_js),
     FILE_OF("log.js", "text/javascript" TEXT, log_js),

@@ -29,7 +29,6 @@ public final class Console: Service {
         /// Nil without a certificate.
         var tls: ConsoleTLS?
         var node: ClusterNode?
-        var access: ConsoleAccess
         /// Answers of this many requests below `/api` are under way.
         var openAnswers = 0
         /// For log lines about requests that were refused.
@@ -42,6 +41,7 @@ public final class Console: Service {
 
     private let configuration: ConsoleConfiguration
     private let state: Mutex<State>
+    private let logins: ConsoleLogins
     private let streams: StreamLimit = StreamLimit()
     private let watch = LoopWatch()
     private let startedAt = Date()
@@ -50,9 +50,11 @@ public final class Console: Service {
     public init(_ node: ClusterNode? = nil, configuration: ConsoleConfiguration = ConsoleConfiguration()) {
         self.configuration = configuration
         var access = ConsoleAccess(anonymous: configuration.anonymousPolicy(for: node?.broker))
-        for user in configuration.viewers { access.users[user] = .view }
-        for user in configuration.users { access.users[user] = .operate }
-        self.state = Mutex(State(node: node, access: access))
+        for user in configuration.viewers { access.users.rights[UserName(user)] = .view }
+        for user in configuration.users { access.users.rights[UserName(user)] = .operate }
+        self.logins = ConsoleLogins(access)
+        self.state = Mutex(State(node: node))
+        if let node { self.logins.attach(node) }
     }
 
     /// The address and port; nil while it is not open.
@@ -61,10 +63,11 @@ public final class Console: Service {
     /// Shows this node from now on.
     public func attach(_ node: ClusterNode) {
         let anonymous: ConsoleConfiguration.Anonymous = self.configuration.anonymousPolicy(for: node.broker)
-        self.state.withLock { state in
-            state.node = node
-            state.access.anonymous = anonymous
-        }
+        // The node's access rules must be in force before a request can reach it.
+        self.logins.access.withLock { $0.anonymous = anonymous }
+        self.logins.attach(node)
+        self.state.withLock { $0.node = node }
+        self.warnAboutMissingUsers()
         if let address = HostPortText.of(self.address) { node.add(address: address, of: "console") }
         if let port = self.address.flatMap(Self.portForOthers) {
             // Nobody depends on it, so a failure does not matter.
@@ -175,24 +178,32 @@ public final class Console: Service {
     /// Closes the port. Pending responses get up to three seconds to complete.
     public func stop() async {
         await self.state.withLock { $0.server.take() }?.stop()
+        self.logins.stop()
     }
 
     private func readTokens() throws {
         guard let file = self.configuration.tokenFile else { return }
         let tokens = try ConsoleTokens(try TextFile.read(file, bytesMax: ConsoleTokens.fileBytesMax))
-        self.state.withLock { $0.access.tokens = tokens }
+        self.logins.access.withLock { $0.tokens = tokens }
     }
 
     private func readPasswords() throws {
-        guard let file = self.configuration.passwordFile, self.state.withLock({ !$0.access.users.isEmpty }) else {
+        guard let file = self.configuration.passwordFile, self.logins.access.withLock({ !$0.users.rights.isEmpty })
+        else {
             return
         }
         let passwords = try PasswordFile(FileContents.readText(file))
-        let users = self.state.withLock { state in
-            state.access.passwords = passwords
-            return state.access.users.keys.sorted()
+        self.logins.access.withLock { $0.users.passwords = passwords }
+        self.warnAboutMissingUsers()
+    }
+
+    /// Only the node knows whether users come from the directory, where they can be added at any time.
+    private func warnAboutMissingUsers() {
+        let users: ConsoleUsers = self.logins.access.withLock { $0.users }
+        guard users.directory != nil, !users.usesDirectory, let passwords: PasswordFile = users.passwords else {
+            return
         }
-        for user in users where passwords.hash(of: user) == nil {
+        for user in users.rights.keys.map(\.text).sorted() where passwords.hash(of: user) == nil {
             self.configuration.logger.warning(
                 "console user is not in the password file and cannot log in; add the user with \"node passwd\"",
                 metadata: ["user": "\(user.logged)"]
@@ -203,18 +214,15 @@ public final class Console: Service {
     // MARK: Logins
 
     /// A token for who may do everything at this host anyway, and for how many seconds it is good.
-    package func makeToken() -> (token: String, seconds: Int) {
-        let token = ConsoleSessions.makeToken()
-        let visitor = Visitor(right: .operate, name: "node token")
-        self.state.withLock { $0.access.sessions.open(token, visitor, now: .now()) }
-        return (token, ConsoleSessions.secondsMax)
+    package func makeToken() async -> (token: String, seconds: Int) {
+        (await self.logins.open(ConsoleSessions.Owner(name: "node token")), ConsoleSessions.secondsMax)
     }
 
     /// An address of the page that logs in whoever opens it first, and for how many seconds it is good.
     package func makeLink() -> (address: String, seconds: Int)? {
         guard let port = self.address?.port, let host = self.address?.ipAddress else { return nil }
         let key = ConsoleSessions.makeToken()
-        self.state.withLock { $0.access.sessions.addLink(key, now: .now()) }
+        self.logins.access.withLock { $0.sessions.addLink(key, now: .now()) }
         let isAnywhere = ["0.0.0.0", "::"].contains(host)
         let isLocal = self.address.map { Self.portForOthers($0) == nil } ?? false
         let scheme = isAnywhere || isLocal || self.state.withLock(\.tls) == nil ? "http" : "https"
@@ -224,34 +232,30 @@ public final class Console: Service {
 
     private func logIn(_ request: ConsoleRequest) async throws(ConsoleProblem) -> ConsoleResponse {
         let login = try ConsoleLogin.read(request.body)
-        let token = ConsoleSessions.makeToken()
         if let key = login.key {
-            let visitor = Visitor(right: .operate, name: "node console")
-            let isRight = self.state.withLock { state in
-                let isRight = state.access.sessions.useLink(key, now: .now())
-                if isRight { state.access.sessions.open(token, visitor, now: .now()) }
-                return isRight
-            }
-            guard isRight else {
+            let owner: ConsoleSessions.Owner = ConsoleSessions.Owner(name: "node console")
+            let visitor = Visitor(right: .operate, name: owner.name)
+            guard self.logins.access.withLock({ $0.sessions.useLink(key, now: .now()) }) else {
                 throw ConsoleProblem(
                     .loginNeeded,
                     "The login link has expired or was already used. Run 'node console' to get a new one."
                 )
             }
             self.log("console login succeeded", visitor, request)
-            return Self.tell(visitor, token: token)
+            return Self.tell(visitor, token: await self.logins.open(owner))
         }
-        guard let (visitor, hash) = await login.check(self.state.withLock(\.access)) else {
+        guard let (visitor, owner) = await login.check(self.logins.access.withLock({ $0 })) else {
             throw ConsoleProblem(.loginNeeded, "Incorrect user name or password.")
         }
-        self.state.withLock { $0.access.sessions.open(token, visitor, hash: hash, now: .now()) }
         self.log("console login succeeded", visitor, request)
-        return Self.tell(visitor, token: token)
+        return Self.tell(visitor, token: await self.logins.open(owner))
     }
 
-    private func logOut(_ request: ConsoleRequest) -> ConsoleResponse {
-        if let token = request.bearerToken { self.state.withLock { $0.access.sessions.close(token) } }
-        return ConsoleResponse(json: ["token": String?.none])
+    private func logOut(_ request: ConsoleRequest) async -> ConsoleResponse {
+        var pending: [String] = []
+        if let token = request.bearerToken { pending = await self.logins.close(token) }
+        let fields: [String: [String]?] = ["token": nil, "pending": pending]
+        return ConsoleResponse(json: fields)
     }
 
     private static func tell(_ visitor: Visitor, token: String? = nil) -> ConsoleResponse {
@@ -297,7 +301,7 @@ public final class Console: Service {
         let node: ClusterNode? = self.state.withLock(\.node)
         do throws(ConsoleProblem) {
             try ConsoleAccess.requireOwnOrigin(request)
-            try self.state.withLock(\.access).require(.operate, request)
+            try await self.logins.rules(for: request).require(.operate, request)
         } catch {
             self.log(error, request)
             throw error
@@ -311,7 +315,7 @@ public final class Console: Service {
     private func grant(_ right: ConsoleRight, _ request: ConsoleRequest) -> AccessGrant {
         AccessGrant(isValid: { [weak self] in
             guard let self else { return false }
-            let access: ConsoleAccess = self.state.withLock { $0.access }
+            let access: ConsoleAccess = self.logins.access.withLock { $0 }
             // The client learns the reason when it reconnects.
             return (try? access.require(right, request)) != nil
         })
@@ -338,7 +342,7 @@ public final class Console: Service {
             return Probe.response(await self.obstacles(probe, isStrict: request.has("strict"), node))
         }
         if let response = self.redirection(request) { return response }
-        let access = self.state.withLock(\.access)
+        let access: ConsoleAccess = await self.logins.rules(for: request)
         if request.path == "/metrics" {
             guard method == .get else { throw Self.wrongMethod([.get]) }
             try access.require(.metrics, request)
@@ -365,7 +369,7 @@ public final class Console: Service {
         if route == .session, method == .post { return try await self.logIn(request) }
         let visitor = try access.require(right, request)
         let parameters = try RouteParameters(request, of: route, method)
-        if route == .session { return method == .get ? Self.tell(visitor) : self.logOut(request) }
+        if route == .session { return method == .get ? Self.tell(visitor) : await self.logOut(request) }
         guard let node else { throw ConsoleProblem(.starting, "Try again in a moment.") }
         return try await self.inTurn { () throws(ConsoleProblem) in
             let api = ConsoleAPI(node)
@@ -373,7 +377,7 @@ public final class Console: Service {
                 let answer: ConsoleResponse = try await api.answer(route, parameters, request)
                 return try self.admitStream(answer, self.grant(right, request))
             }
-            let response = try await api.carryOut(route, parameters, by: visitor)
+            let response = try await api.carryOut(route, parameters, request, by: visitor)
             self.log("\(request.method) \(route.rawValue) \(parameters.logged)", visitor, request)
             return response
         }

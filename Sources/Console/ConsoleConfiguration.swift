@@ -24,7 +24,7 @@ public struct ConsoleConfiguration: Sendable {
     public var tokenFile: String?
     /// The file with the passwords of who may log in by name, as for MQTT clients. It is read again when it changes.
     public var passwordFile: String?
-    /// Users of that file who may see everything and act, and those who may only look.
+    /// Users of that file or of the directory who have the `operate` permission, and those who have `view`.
     public var users: [String] = []
     public var viewers: [String] = []
     public var logger = Logger(label: "dunlin.console")

@@ -19,17 +19,21 @@ package struct DisconnectQuestion: ControlQuestion {
     package struct Answer: Codable, Equatable, Sendable {
         /// The client was connected here, or its session was.
         package var found: Bool
+        /// True if `keepOut` is in force but would be undone by a restart, because a write failed.
+        package var storageFailed: Bool?
     }
 
     /// - Throws: `ControlFailure` if the time is not valid.
     package func answer(by broker: Broker) async throws -> Answer {
+        var storageFailed: Bool?
         if let keepOut {
             guard Self.keepOutSeconds.contains(keepOut) else {
                 throw ControlFailure("the ban duration must be between 0 and \(Self.keepOutSeconds.upperBound) seconds")
             }
             // First, as it may be back at once.
-            broker.keepOut(self.id, forSeconds: keepOut)
+            if await !broker.keepOut(self.id, forSeconds: keepOut) { storageFailed = true }
         }
-        return Answer(found: await self.endsSession ? broker.deleteSession(self.id) : broker.disconnect(self.id))
+        let found: Bool = await self.endsSession ? broker.deleteSession(self.id) : broker.disconnect(self.id)
+        return Answer(found: found, storageFailed: storageFailed)
     }
 }

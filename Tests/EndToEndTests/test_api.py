@@ -44,6 +44,9 @@ def test_answers_are_as_the_document_says(three):
         client.publish("known/1", "x", qos=1, retain=True)
         until(lambda: found(three[0], "retained")["items"], "the message is everywhere")
         for path, operations in PATHS.items():
+            # test_api_directory.py covers these, because they need a data directory.
+            if path.removesuffix("s") in ["/user", "/role", "/ban"]:
+                continue
             answers = operations["get"]["responses"]["200"]["content"]
             if "application/json" not in answers:
                 continue
@@ -52,7 +55,7 @@ def test_answers_are_as_the_document_says(three):
             validate_response("GET", path, 200, answer)
             assert answer.get("items") != [] or path in ["/trace", "/bridges"], path
     documented = names((ROOT / "docs/reference/http-api.md").read_text(), "path below `/api/v1/`")
-    assert {f"/{path}" for path in documented} == set(PATHS)
+    assert {f"/{path}" for path in documented} == {path for path in PATHS if "get" in PATHS[path]}
     status, problem = get(three[0], "clients", limit=0)
     assert status == 400
     validate_response("GET", "/clients", status, problem)

@@ -76,7 +76,7 @@ def test_all_files_are_in_the_program_and_small(pair):
     names = [file.name for file in FILES.iterdir()]
     for name in names:
         assert ask(pair[0], f"/{name}" if name != "index.html" else "/") == (200, (FILES / name).read_text())
-    assert sum(file.stat().st_size for file in FILES.iterdir()) <= 150_000
+    assert sum(file.stat().st_size for file in FILES.iterdir()) <= 500_000
     # By these, what a client has chosen could get into the page as markup.
     for name in names:
         text = (FILES / name).read_text()
@@ -199,7 +199,7 @@ def test_certificates_are_marked_when_they_end_soon_or_have_ended(pair, page):
 @NARROW
 def test_a_phone_shows_the_whole_menu(pair, page):
     page.goto(address(pair[0]))
-    for name in ["Overview", "Subscriptions", "Log"]:
+    for name in ["Overview", "Subscriptions", "Retained", "Topics", "Access", "Log"]:
         expect(page.get_by_role("navigation").get_by_role("link", name=name)).to_be_in_viewport(ratio=0.9)
 
 

@@ -47,7 +47,7 @@ async function send(path, { method = "GET", parameters = {}, headers = {}, body,
 
 export const ask = async (path, parameters, signal) => (await send(path, { parameters, signal })).json();
 export const download = async (path, parameters) => (await send(path, { parameters })).blob();
-export const act = async (method, path, parameters) => (await send(path, { method, parameters })).json();
+export const act = async (method, path, parameters, body) => (await send(path, { method, parameters, body })).json();
 
 export async function logIn(credentials) {
   localStorage.removeItem(tokenKey);

@@ -13,10 +13,11 @@ const views = {
   topics: () => import("./topics.js"),
   retained: () => import("./retained.js"),
   publish: () => import("./publish.js"),
+  access: () => import("./access.js"),
   log: () => import("./log.js"),
   node: () => import("./node.js"),
 };
-const letters = { o: "overview", f: "find", c: "clients", s: "subscriptions", t: "topics", p: "publish", r: "retained", l: "log" };
+const letters = { o: "overview", f: "find", c: "clients", s: "subscriptions", t: "topics", p: "publish", r: "retained", a: "access", l: "log" };
 const above = { client: "clients", node: "overview" };
 
 const main = document.getElementById("main");

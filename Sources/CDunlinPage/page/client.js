@@ -3,6 +3,7 @@
 import { act, ask, listen } from "./api.js";
 import { missingNotes } from "./clients.js";
 import { choice, entries, facts, field, fill, h, link, save, table } from "./dom.js";
+import { addBan, outcome } from "./editor.js";
 import { age, bytes, bytesASecond, count, duration, payload } from "./format.js";
 import { showEvents } from "./overview.js";
 import { words } from "./words.js";
@@ -14,10 +15,13 @@ export async function show(main, { id }, view) {
   const [state, past] = [h("div"), h("div")];
   const tools = h("div", {}, trace(id, view), permission(id));
   const actions = disconnect(id, view);
-  fill(main, h("h1", {}, id), state, actions, h("div", { class: "grid" }, h("section", {}, h("h2", {}, texts.past), past), tools));
+  let client;
+  const ban = h("p", {}, h("button", { onclick: () => banClient(id, client, view) }, texts.ban));
+  fill(main, h("h1", {}, id), state, actions, ban, h("div", { class: "grid" }, h("section", {}, h("h2", {}, texts.past), past), tools));
   view.repeat(3, async () => {
     const found = await findClient(id, view.signal);
     fill(state, found?.client ? describe(found) : h("p", { class: "note" }, texts.unknown), missingNotes(found?.nodes));
+    client = found?.client ?? client;
     if (found?.client) actions.hidden = false;
     const { items } = await ask("events", { client: id, limit: 30 }, view.signal);
     fill(past, items.length ? showEvents(items.slice(-30).reverse(), id) : h("p", { class: "empty" }, texts.noPast));
@@ -71,6 +75,13 @@ function sendLink({ filter }) {
   return !topic.startsWith("$SYS/") && h("a", { href: link("publish", { topic }), "data-key": `send ${filter}` }, texts.send);
 }
 
+async function banClient(id, client, view) {
+  // Without the port. A client of a Unix socket has no IP address.
+  const address = client?.address?.match(/^\[?([0-9a-f.:]+?)\]?:\d+$/i)?.[1];
+  const answer = await addBan({ client: id, user: client?.user, address }, view);
+  if (answer) view.say(outcome(answer));
+}
+
 function disconnect(id, view) {
   const form = h(
     "form",
@@ -80,7 +91,8 @@ function disconnect(id, view) {
       async onsubmit(event) {
         event.preventDefault();
         const answer = await act("DELETE", "client", { id, ...entries(form) }).catch((error) => error);
-        view.say(answer instanceof Error ? answer.message : texts.disconnected);
+        if (answer instanceof Error) view.say(answer.message);
+        else view.say(answer.pending?.length ? texts.partlyBanned(answer.pending) : texts.disconnected);
       },
     },
     h("button", {}, texts.disconnect),

@@ -60,12 +60,19 @@ struct ClusterQuestions: Sendable {
     func askAll<Question: ControlQuestion>(
         _ question: Question
     ) async throws(ConsoleProblem) -> (answers: [(node: String, body: Question.Answer)], missing: [NodeNote]) {
-        let line = ByteBuffer(bytes: self.line(question))
-        async let others = self.node.cluster?.ask(line) ?? []
+        async let others = self.askOthers(question)
         let own = try await self.ask(question)
-        var answers = [(node: self.node.name, body: own)]
+        let (answers, missing) = await others
+        return ((answers + [(node: self.node.name, body: own)]).sorted { $0.node < $1.node }, missing)
+    }
+
+    /// Asks all nodes except this one.
+    func askOthers<Question: ControlQuestion>(
+        _ question: Question
+    ) async -> (answers: [(node: String, body: Question.Answer)], missing: [NodeNote]) {
+        var answers: [(node: String, body: Question.Answer)] = []
         var missing: [NodeNote] = []
-        for peer in await others {
+        for peer in await self.node.cluster?.ask(ByteBuffer(bytes: self.line(question))) ?? [] {
             switch peer.outcome {
             case .answer(let line):
                 if let answer = try? self.body(of: line, question) {
@@ -78,7 +85,7 @@ struct ClusterQuestions: Sendable {
             case .old: missing.append(NodeNote(name: peer.name, answer: .old))
             }
         }
-        return (answers.sorted { $0.node < $1.node }, missing)
+        return (answers, missing)
     }
 
     private func line<Question: ControlQuestion>(_ question: Question) -> [UInt8] {

@@ -1,6 +1,7 @@
 import Dunlin
 import DunlinControl
 import LocalBroker
+import NIOHTTP1
 
 /// What changes something. Who has done it is for the caller to log.
 extension ConsoleAPI {
@@ -8,6 +9,8 @@ extension ConsoleAPI {
         /// The nodes where it was connected, or its session was.
         var found: [String]
         var nodes: [NodeNote]
+        /// The members that have not applied `keep-out`, including dead ones. Nil without that parameter.
+        var pending: [String]?
     }
 
     enum SessionAction: String, CaseIterable {
@@ -17,11 +20,19 @@ extension ConsoleAPI {
     func carryOut(
         _ route: Route,
         _ parameters: RouteParameters,
+        _ request: ConsoleRequest,
         by visitor: Visitor
     ) async throws(ConsoleProblem) -> ConsoleResponse {
         switch route {
         case .client: return ConsoleResponse(json: try await self.disconnect(parameters))
         case .message: return ConsoleResponse(json: try await self.deleteMessage(parameters))
+        case .user, .role, .ban:
+            let change: DirectoryRequest = DirectoryRequest(
+                parameters: parameters,
+                isDeletion: request.method == .DELETE,
+                body: request.body
+            )
+            return try await self.changeDirectory(route, change, by: visitor)
         case .members:
             guard visitor.name != nil else {
                 throw ConsoleProblem(.loginNeeded, "Log in to remove a member, or run 'node forget' on any node.")
@@ -45,15 +56,25 @@ extension ConsoleAPI {
         // One after the other: its own node may refuse, and the client must not find another one open meanwhile.
         var result = Disconnected(found: [], nodes: [])
         var refusal: ConsoleProblem?
+        var confirmed: Set<String> = []
         for name in await self.questions.names() {
             do {
-                if try await self.questions.ask(question, of: name).found { result.found.append(name) }
+                let answer: DisconnectQuestion.Answer = try await self.questions.ask(question, of: name)
+                if answer.found { result.found.append(name) }
+                if answer.storageFailed != true { confirmed.insert(name) }
             } catch {
                 refusal = refusal ?? error
                 result.nodes.append(error.missing ?? NodeNote(name: name, answer: .failed))
             }
         }
-        if result.found.isEmpty, let refusal { throw refusal }
+        if question.keepOut != nil {
+            let node: ClusterNode = self.questions.node
+            result.pending = await node.otherMemberNames().union([node.name]).subtracting(confirmed).sorted()
+        }
+        if result.found.isEmpty, var refusal {
+            refusal.pending = result.pending
+            throw refusal
+        }
         return result
     }
 

@@ -44,6 +44,10 @@ struct ConsoleAPI: Sendable {
         case .retained: return ConsoleResponse(json: try await self.retained(parameters))
         case .message: return try await self.message(parameters)
         case .events, .log, .trace: return try await self.live(route, parameters, request)
+        case .users: return try await self.listDirectory(.users, parameters)
+        case .roles: return try await self.listDirectory(.roles, parameters)
+        case .bans: return try await self.listDirectory(.bans, parameters)
+        case .user, .role, .ban: throw ConsoleProblem(.wrongMethod, "Use POST, DELETE.")
         case .session: throw ConsoleProblem(.notFound, "Login session not found.")
         case .openAPI: return ConsoleResponse(type: "application/json", OpenAPI.document)
         }

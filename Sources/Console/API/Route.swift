@@ -7,6 +7,7 @@ enum Route: String, CaseIterable, Sendable {
     case clients, client, access, subscriptions
     case topics, retained, message
     case events, log, trace
+    case users, user, roles, role, bans, ban
     case session
     case openAPI = "openapi.json"
 
@@ -36,6 +37,7 @@ enum Route: String, CaseIterable, Sendable {
         switch (self, method) {
         case (.retained, .get), (.message, .get), (.trace, .get): .operate
         case (.client, .delete), (.message, .delete), (.members, .delete), (.drain, .post): .operate
+        case (.user, _), (.role, _), (.ban, _): method == .get ? nil : .operate
         // Anybody may log in, and out.
         case (.session, _): .metrics
         case (_, .get): .view
@@ -60,6 +62,9 @@ enum Route: String, CaseIterable, Sendable {
         case .events: ["client", "node", "limit", "after"]
         case .log: ["search", "node", "limit", "after"]
         case .trace: ["id", "after"]
+        case .users, .roles, .bans: ["limit", "after"]
+        case .user, .role: ["name"]
+        case .ban: ["kind", "value"]
         }
     }
 }

@@ -8,9 +8,7 @@ struct ConsoleAccess: Sendable {
     var anonymous: ConsoleConfiguration.Anonymous
     var tokens = ConsoleTokens()
     var sessions = ConsoleSessions()
-    /// The users of the password file who may log in.
-    var users: [String: ConsoleRight] = [:]
-    var passwords: PasswordFile?
+    var users: ConsoleUsers = ConsoleUsers()
 
     /// - Throws: `ConsoleProblem` if the request does not prove the right.
     @discardableResult
@@ -37,11 +35,28 @@ struct ConsoleAccess: Sendable {
 
     private func visitor(_ token: Substring, _ now: NIODeadline) -> Visitor? {
         if let right = self.tokens.right(of: token) { return Visitor(right: right, name: "a token") }
-        guard let session = self.sessions[token, now: now] else { return nil }
-        guard let hash = session.hash else { return session.visitor }
-        // A new password ends the logins with the old one, and who is no user any more has none.
-        guard let name = session.visitor.name, self.passwords?.hash(of: name) == hash else { return nil }
-        return session.visitor
+        guard let owner: ConsoleSessions.Owner = self.sessions[token, now: now] else { return nil }
+        guard let credential: SecretHash = owner.credential else { return Visitor(right: .operate, name: owner.name) }
+        // This node's own settings decide, whichever node checked the password. A new password ends the login.
+        guard let account = self.users.account(of: owner.name), account.credential == credential else { return nil }
+        return Visitor(right: account.right, name: owner.name)
+    }
+
+    /// Whether the token is unknown here and could have been issued by another node.
+    func mayBeRemoteLogin(_ token: Substring) -> Bool {
+        token.utf8.count == ConsoleSessions.tokenLength && self.tokens.right(of: token) == nil
+            && !self.sessions.remembers(token)
+    }
+
+    func isRevoked(_ owner: ConsoleSessions.Owner?) -> Bool {
+        guard let owner, owner.credential != nil else { return false }
+        return self.users.isRevoked(owner.name)
+    }
+
+    /// Ends the logins of revoked users, so that enabling a user or lifting a ban does not restore them.
+    mutating func endRevokedLogins() {
+        let rules: ConsoleAccess = self
+        self.sessions.closeAll { rules.isRevoked($0) }
     }
 
     private func anonymousVisitor(_ request: ConsoleRequest) throws(ConsoleProblem) -> Visitor {

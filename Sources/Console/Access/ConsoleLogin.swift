@@ -32,12 +32,15 @@ struct ConsoleLogin: Decodable {
     /// Checks the password. Takes the same time for users who do not exist, or may not log in.
     ///
     /// - Returns: who it is; nil if the password is wrong.
-    func check(_ access: ConsoleAccess) async -> (visitor: Visitor, hash: PasswordHash)? {
+    func check(_ access: ConsoleAccess) async -> (visitor: Visitor, owner: ConsoleSessions.Owner)? {
         let (user, password) = (self.user ?? "", self.password ?? "")
-        let hash = access.passwords?.hash(of: user)
-        let right = access.users[user]
-        let isRight = await (right == nil ? .nobody : hash ?? .nobody).verify(Array(password.utf8))
-        guard isRight, let hash, let right else { return nil }
-        return (Visitor(right: right, name: user), hash)
+        let account: ConsoleUsers.Account? = access.users.account(of: user)
+        for hash in account?.hashes ?? [.nobody] {
+            guard await hash.verify(Array(password.utf8)) else { return nil }
+        }
+        guard let account else { return nil }
+        return (
+            Visitor(right: account.right, name: user), ConsoleSessions.Owner(name: user, credential: account.credential)
+        )
     }
 }

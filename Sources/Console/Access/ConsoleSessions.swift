@@ -1,13 +1,19 @@
-import LocalBroker
 import NIOCore
 import Support
 
-/// Who has logged in. Only hashes of the tokens are kept. A value without a clock.
+/// The console's logins. Only hashes of the tokens are kept. A value without a clock.
+///
+/// An ended login is remembered until it would have expired, so that merging another node's logins cannot revive it.
 struct ConsoleSessions: Sendable {
-    struct Session: Sendable {
-        var visitor: Visitor
-        /// What the user's password was checked with; nil for who has none.
-        var hash: PasswordHash?
+    struct Owner: Codable, Equatable, Sendable {
+        var name: String
+        /// Identifies the password that was checked. Nil for a login from the control socket, which may do everything.
+        var credential: SecretHash?
+    }
+
+    private struct Session: Sendable {
+        /// Nil once the login has been ended.
+        var owner: Owner?
         var end: NIODeadline
     }
 
@@ -15,6 +21,9 @@ struct ConsoleSessions: Sendable {
     static var secondsMax: Int { Int(self.timeMax.nanoseconds / 1_000_000_000) }
     /// If there are more, the oldest one makes room.
     static let countMax = 256
+    /// Includes ended logins. Only the latest are kept, so a forgotten login is dropped again if a peer still sends it.
+    static let rememberedMax: Int = 1024
+    static let tokenLength: Int = 43
 
     private var sessions: [SecretHash: Session] = [:]
 
@@ -30,12 +39,22 @@ struct ConsoleSessions: Sendable {
         return Base64.encodeForURLs((0..<32).map { _ in UInt8.random(in: .min ... .max, using: &generator) })
     }
 
-    mutating func open(_ token: String, _ visitor: Visitor, hash: PasswordHash? = nil, now: NIODeadline) {
+    var isEmpty: Bool { self.sessions.isEmpty }
+
+    mutating func open(_ token: String, _ owner: Owner, now: NIODeadline) {
+        self.sessions[SecretHash(token)] = Session(owner: owner, end: now + Self.timeMax)
+        self.trim(now: now)
+    }
+
+    /// Forgets expired logins and enforces the limits.
+    mutating func trim(now: NIODeadline) {
         self.sessions = self.sessions.filter { now < $0.value.end }
-        if self.sessions.count >= Self.countMax, let oldest = self.sessions.min(by: { $0.value.end < $1.value.end }) {
-            self.sessions[oldest.key] = nil
+        guard self.sessions.count > Self.countMax else { return }
+        let latest: [(key: SecretHash, value: Session)] = self.sessions.sorted { $0.value.end > $1.value.end }
+        for (token, _) in latest.filter({ $0.value.owner != nil }).dropFirst(Self.countMax) {
+            self.sessions[token]?.owner = nil
         }
-        self.sessions[SecretHash(token)] = Session(visitor: visitor, hash: hash, end: now + Self.timeMax)
+        for (token, _) in latest.dropFirst(Self.rememberedMax) { self.sessions[token] = nil }
     }
 
     mutating func addLink(_ key: String, now: NIODeadline) {
@@ -51,11 +70,63 @@ struct ConsoleSessions: Sendable {
         return true
     }
 
-    subscript(_ token: some StringProtocol, now now: NIODeadline) -> Session? {
-        self.sessions[SecretHash(token)].flatMap { now < $0.end ? $0 : nil }
+    subscript(_ token: some StringProtocol, now now: NIODeadline) -> Owner? {
+        self.sessions[SecretHash(token)].flatMap { now < $0.end ? $0.owner : nil }
     }
 
-    mutating func close(_ token: some StringProtocol) {
-        self.sessions[SecretHash(token)] = nil
+    /// Whether the token belongs to a current or ended login.
+    func remembers(_ token: some StringProtocol) -> Bool { self.sessions[SecretHash(token)] != nil }
+
+    /// Returns whether the token belonged to a current login.
+    @discardableResult
+    mutating func close(_ token: some StringProtocol) -> Bool {
+        self.sessions[SecretHash(token)]?.owner.take() != nil
+    }
+
+    mutating func closeAll(where isEnded: (Owner) -> Bool) {
+        for (token, session) in self.sessions where session.owner.map(isEnded) == true {
+            self.sessions[token]?.owner = nil
+        }
+    }
+
+    // MARK: Replication
+
+    /// Equal on two nodes if they know the same logins and agree on which have ended.
+    func digest(now: NIODeadline) -> SecretHash {
+        let lines: [String] = self.logins(now: now).map { "\($0.token.text) \($0.owner == nil)" }
+        return SecretHash(lines.sorted().joined(separator: "\n"))
+    }
+
+    /// The logins that a peer with `known` lacks, or does not know to have ended.
+    func logins(beyond known: [LoginsQuestion.Login] = [], now: NIODeadline) -> [LoginsQuestion.Login] {
+        var sessions: [SecretHash: Session] = self.sessions.filter { now < $0.value.end }
+        for login in known where login.owner == nil || sessions[login.token]?.owner != nil {
+            sessions[login.token] = nil
+        }
+        return sessions.map { (token: SecretHash, session: Session) -> LoginsQuestion.Login in
+            let milliseconds: Int64 = (session.end - now).nanoseconds / 1_000_000
+            return LoginsQuestion.Login(token: token, owner: session.owner, milliseconds: milliseconds)
+        }
+    }
+
+    /// Adds a peer's logins. A known login can only be ended, never extended or given another owner.
+    mutating func merge(_ logins: [LoginsQuestion.Login], now: NIODeadline) {
+        for login in logins {
+            if self.sessions[login.token] == nil {
+                let milliseconds: Int64 = min(max(0, login.milliseconds), Int64(Self.secondsMax) * 1000)
+                self.sessions[login.token] = Session(owner: login.owner, end: now + .milliseconds(milliseconds))
+            } else if login.owner == nil {
+                self.sessions[login.token]?.owner = nil
+            }
+        }
+        self.trim(now: now)
+    }
+
+    mutating func answer(_ question: LoginsQuestion, now: NIODeadline) -> LoginsQuestion.Answer {
+        self.merge(question.logins, now: now)
+        guard let digest: SecretHash = question.digest, digest != self.digest(now: now) else {
+            return LoginsQuestion.Answer()
+        }
+        return LoginsQuestion.Answer(logins: self.logins(now: now))
     }
 }

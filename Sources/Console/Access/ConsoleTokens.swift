@@ -45,8 +45,10 @@ struct ConsoleTokens: Sendable, Equatable {
 }
 
 /// The hash of a random secret, as a dictionary key.
-struct SecretHash: Hashable, Sendable {
+struct SecretHash: Hashable, Codable, Sendable {
     private let bytes: Data
+
+    var text: String { self.bytes.base64EncodedString() }
 
     init(_ secret: some StringProtocol) {
         self.bytes = Data(SHA256.hash(data: Data(secret.utf8)))

@@ -13,6 +13,13 @@ struct ConsoleResponse: Sendable {
     /// Writes one part after the other. `write` returns when the client has taken the part, and false if it is gone.
     typealias Stream = @Sendable (_ write: @Sendable (String) async -> Bool) async -> Void
 
+    private struct ProblemFields: Encodable {
+        var type: String
+        var title: String
+        var detail: String
+        var pending: [String]?
+    }
+
     var status = HTTPResponseStatus.ok
     var type = Self.plainText
     var body: String
@@ -54,9 +61,12 @@ struct ConsoleResponse: Sendable {
         self.status = problem.kind.status
         self.type = "application/problem+json"
         self.headers = problem.kind.headers + (problem.allow.map { [("Allow", $0)] } ?? [])
-        let fields = [
-            "type": "problems/\(problem.kind.rawValue)", "title": problem.kind.title, "detail": problem.detail,
-        ]
+        let fields: ProblemFields = ProblemFields(
+            type: "problems/\(problem.kind.rawValue)",
+            title: problem.kind.title,
+            detail: problem.detail,
+            pending: problem.pending
+        )
         self.body = Self(json: fields).body
     }
 
@@ -141,6 +151,8 @@ struct ConsoleProblem: Error {
     var missing: NodeNote?
     /// Set if the method is wrong: those that are right.
     var allow: String?
+    /// Set if a change was applied in part: the members that it has not reached.
+    var pending: [String]?
 
     init(_ kind: Kind, _ detail: String) {
         self.kind = kind

@@ -42,16 +42,6 @@ extension Broker {
         await self.carryOut(id, Farewell(.administrativeAction), isDeletion: true)
     }
 
-    /// Has a client refused for a while, whoever comes in its name. One that is connected stays: see `disconnect`.
-    ///
-    /// - Parameter seconds: 0 lets it in again.
-    package func keepOut(_ id: String, forSeconds seconds: Int) {
-        let now = NIODeadline.now()
-        self.shared.keptOut.withLock {
-            $0.keepOut(ClientID(text: id), until: now + .seconds(Int64(seconds)), now: now)
-        }
-    }
-
     /// Sets whether clients are let in, as they are from the start. While they are not, each CONNECT is answered with
     /// 0x88, server unavailable (in MQTT 3 with return code 3), so that clients know at once and can try another
     /// server. Who is connected stays.

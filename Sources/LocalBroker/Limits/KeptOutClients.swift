@@ -9,19 +9,31 @@ struct KeptOutClients: Sendable {
 
     var count: Int { self.ends.count }
 
+    init() {}
+
+    /// Restores stored entries. Expired ones are kept until the next change, which releases them and so deletes their rows.
+    ///
+    /// - Parameter milliseconds: the storage's clock at `now`.
+    init(_ rows: [StoredKeepOut], milliseconds: UInt64, now: NIODeadline) {
+        for row in rows {
+            let remaining: UInt32 = UInt32(clamping: row.endMilliseconds - min(milliseconds, row.endMilliseconds))
+            self.ends[row.client] = now + .milliseconds(Int64(remaining))
+        }
+    }
+
     /// - Parameter end: a time that has passed lets the client in again.
-    mutating func keepOut(_ client: ClientID, until end: NIODeadline, now: NIODeadline) {
-        self.ends = self.ends.filter { now < $0.value }
-        guard now < end else {
-            self.ends[client] = nil
-            return
-        }
-        if self.ends[client] == nil, self.ends.count >= Self.countMax,
-            let first = self.ends.min(by: { $0.value < $1.value })
-        {
-            self.ends[first.key] = nil
-        }
+    /// - Returns: the clients whose entries have been lifted, have expired or had to make room.
+    @discardableResult
+    mutating func keepOut(_ client: ClientID, until end: NIODeadline, now: NIODeadline) -> [ClientID] {
         self.ends[client] = end
+        var released: [ClientID] = self.ends.compactMap { now < $0.value ? nil : $0.key }
+        if self.ends.count - released.count > Self.countMax,
+            let first = self.ends.filter({ $0.key != client && now < $0.value }).min(by: { $0.value < $1.value })
+        {
+            released.append(first.key)
+        }
+        for client in released { self.ends[client] = nil }
+        return released
     }
 
     func contains(_ client: ClientID, now: NIODeadline) -> Bool {

@@ -100,14 +100,17 @@ struct ConsoleAccessTests {
         let now = NIODeadline.now()
         let hash = try await PasswordHash.hash("secret", iterations: 4096)
         var access = ConsoleAccess(anonymous: .nobody)
-        access.users = ["ann": .view]
-        access.passwords = try PasswordFile("").setting(user: "ann", hash: hash).setting(user: "device", hash: hash)
+        access.users.rights = [UserName("ann"): .view]
+        access.users.passwords = try PasswordFile("").setting(user: "ann", hash: hash).setting(
+            user: "device",
+            hash: hash
+        )
         for (user, password) in [("ann", "wrong"), ("device", "secret"), ("nobody", "secret")] {
             #expect(await ConsoleLogin(user: user, password: password).check(access) == nil, "\(user)")
         }
         let found = try #require(await ConsoleLogin(user: "ann", password: "secret").check(access))
         #expect(found.visitor == Visitor(right: .view, name: "ann"))
-        access.sessions.open("t1", found.visitor, hash: found.hash, now: now)
+        access.sessions.open("t1", found.owner, now: now)
         let headers = HTTPHeaders([("Authorization", "Bearer t1")])
         let head = HTTPRequestHead(version: .http1_1, method: .GET, uri: "/", headers: headers)
         let request = try #require(ConsoleRequest(head, from: nil))
@@ -116,7 +119,7 @@ struct ConsoleAccessTests {
         #expect(throws: ConsoleProblem.self) { try access.require(.view, request, now: now + .hours(12)) }
         var changed = access
         let other = try await PasswordHash.hash("secret", iterations: 4096)
-        changed.passwords = try access.passwords?.setting(user: "ann", hash: other)
+        changed.users.passwords = try access.users.passwords?.setting(user: "ann", hash: other)
         #expect(throws: ConsoleProblem.self) { try changed.require(.view, request, now: now) }
         access.sessions.close("t1")
         #expect(throws: ConsoleProblem.self) { try access.require(.view, request, now: now) }
@@ -127,7 +130,7 @@ struct ConsoleAccessTests {
         let now = NIODeadline.now()
         var sessions = ConsoleSessions()
         for number in 0...ConsoleSessions.countMax {
-            sessions.open("\(number)", Visitor(right: .view), now: now + .milliseconds(Int64(number)))
+            sessions.open("\(number)", ConsoleSessions.Owner(name: "ann"), now: now + .milliseconds(Int64(number)))
         }
         let last = now + .seconds(1)
         #expect(sessions["0", now: last] == nil && sessions["1", now: last] != nil)

@@ -100,15 +100,30 @@ struct InspectionTests {
     @Test("a client that is kept out is told so, until its time is over")
     func keptOut() async throws {
         try await TestBroker.run { broker in
-            broker.broker.keepOut("c", forSeconds: 100)
+            await broker.broker.keepOut("c", forSeconds: 100)
             let client = try await broker.client(.v5)
             try await client.send(.connect(.test("c")))
             guard case .connAck(let answer)? = try await client.next() else { throw TestClient.Failure.closed }
             #expect(answer.reason == .banned)
             _ = try await broker.connect("d")
-            broker.broker.keepOut("c", forSeconds: 0)
+            await broker.broker.keepOut("c", forSeconds: 0)
             _ = try await broker.connect("c")
         }
+    }
+
+    @Test("stored temporary bans keep their remaining time, and expired ones are released by the next change")
+    func keptOutRestored() {
+        let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
+        let (current, expired) = (ClientID(text: "\u{e9}"), ClientID(text: "e\u{301}"))
+        let rows = [
+            StoredKeepOut(client: current, endMilliseconds: 7000), StoredKeepOut(client: expired, endMilliseconds: 10),
+        ]
+        #expect(rows.compactMap { StoredKeepOut($0.setting) } == rows)
+        var clients = KeptOutClients(rows, milliseconds: 5000, now: now)
+        #expect(clients.contains(current, now: now + .seconds(1)) && !clients.contains(current, now: now + .seconds(2)))
+        #expect(!clients.contains(expired, now: now))
+        let released = clients.keepOut(current, until: now, now: now)
+        #expect(Set(released) == [current, expired])
     }
 
     @Test("of those kept out only so many are remembered")

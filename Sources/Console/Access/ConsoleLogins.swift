@@ -1,0 +1,147 @@
+import Dunlin
+import DunlinControl
+import LocalBroker
+import NIOCore
+import Synchronization
+
+/// Holds a console's access rules, and replicates its logins to the other nodes of an authenticated cluster.
+///
+/// Nodes exchange logins after each login and logout, when they see an unknown token, and every five seconds as long as
+/// they hold any. A node without logins sends nothing.
+final class ConsoleLogins: Sendable {
+    private struct State {
+        /// Nil unless the node has authenticated links.
+        var node: ClusterNode?
+        var maintenance: Task<Void, Never>?
+        /// The exchange that has not begun yet, which further callers can join.
+        var waiting: Task<Set<String>, Never>?
+        var latest: Task<Set<String>, Never>?
+    }
+
+    private static let exchangeSeconds: Int = 5
+    /// Limits the cluster traffic that requests with made-up tokens can cause.
+    private static let exchangeDelay: Duration = .milliseconds(50)
+
+    let access: Mutex<ConsoleAccess>
+    private let state: Mutex<State> = Mutex(State())
+
+    init(_ access: ConsoleAccess) {
+        self.access = Mutex(access)
+    }
+
+    func attach(_ node: ClusterNode) {
+        self.access.withLock { access in
+            access.users.directory = node.broker.directory
+            access.users.usesDirectory = node.usesDirectory
+        }
+        self.state.withLock { state in
+            state.node = node.hasAuthenticatedLinks ? node : nil
+            state.maintenance?.cancel()
+            state.maintenance = Task { [weak self] in
+                for second in 1... {
+                    guard (try? await Task.sleep(for: .seconds(1))) != nil, let self else { return }
+                    self.maintain(isExchangeDue: second.isMultiple(of: Self.exchangeSeconds))
+                }
+            }
+        }
+        node.setConsoleAnswers { [weak self] (answers: inout ControlAnswers) in
+            answers.add(LoginsQuestion.self) { [weak self] (question: LoginsQuestion) in
+                guard let self else { throw ControlFailure("the web console has stopped") }
+                return self.access.withLock { $0.sessions.answer(question, now: .now()) }
+            }
+        }
+    }
+
+    func stop() {
+        self.state.withLock { $0.maintenance.take() }?.cancel()
+    }
+
+    /// Returns the rules to check a request against. Consults the other nodes first if its token is unknown here.
+    func rules(for request: ConsoleRequest) async -> ConsoleAccess {
+        guard let token: Substring = request.bearerToken else { return self.access.withLock { $0 } }
+        if self.access.withLock({ $0.mayBeRemoteLogin(token) }) { _ = await self.exchange()?.value }
+        return self.access.withLock { access in
+            if access.isRevoked(access.sessions[token, now: .now()]) { access.sessions.close(token) }
+            return access
+        }
+    }
+
+    /// Starts a login, and returns its token once the reachable nodes know it.
+    func open(_ owner: ConsoleSessions.Owner) async -> String {
+        let token: String = ConsoleSessions.makeToken()
+        self.access.withLock { $0.sessions.open(token, owner, now: .now()) }
+        _ = await self.exchange()?.value
+        return token
+    }
+
+    /// Ends a login, and returns the members that have not confirmed this yet.
+    func close(_ token: Substring) async -> [String] {
+        guard self.access.withLock({ $0.sessions.close(token) }),
+            let node: ClusterNode = self.state.withLock({ $0.node })
+        else { return [] }
+        let confirmed: Set<String> = await self.exchange()?.value ?? []
+        return await node.otherMemberNames().subtracting(confirmed).sorted()
+    }
+
+    private func maintain(isExchangeDue: Bool) {
+        let hasLogins: Bool = self.access.withLock { access in
+            access.endRevokedLogins()
+            access.sessions.trim(now: .now())
+            return !access.sessions.isEmpty
+        }
+        if hasLogins, isExchangeDue { _ = self.exchange() }
+    }
+
+    /// Schedules an exchange that begins after this call. Only one runs at a time.
+    private func exchange() -> Task<Set<String>, Never>? {
+        self.state.withLock { (state: inout State) -> Task<Set<String>, Never>? in
+            guard let node: ClusterNode = state.node else { return nil }
+            if let waiting = state.waiting { return waiting }
+            let task: Task<Set<String>, Never> = Task { [previous = state.latest] in
+                _ = await previous?.value
+                // Nothing cancels this task.
+                try? await Task.sleep(for: Self.exchangeDelay)
+                self.state.withLock { $0.waiting = nil }
+                return await self.exchange(with: ClusterQuestions(node))
+            }
+            state.waiting = task
+            state.latest = task
+            return task
+        }
+    }
+
+    /// Returns the peers that are up to date, or that take no part because they are too old or have no console.
+    private func exchange(with questions: ClusterQuestions) async -> Set<String> {
+        let digest: SecretHash = self.access.withLock { $0.sessions.digest(now: .now()) }
+        let (answers, missing) = await questions.askOthers(LoginsQuestion(digest: digest))
+        let sessions: ConsoleSessions = self.access.withLock { access in
+            access.sessions.merge(answers.flatMap { $0.body.logins ?? [] }, now: .now())
+            return access.sessions
+        }
+        let uninvolved: [String] = missing.filter { $0.answer == .old || $0.answer == .failed }.map(\.name)
+        return await withTaskGroup(of: String?.self) { group in
+            for (name, answer) in answers {
+                let news: [LoginsQuestion.Login] = answer.logins.map { sessions.logins(beyond: $0, now: .now()) } ?? []
+                group.addTask { await Self.send(news, to: name, questions) ? name : nil }
+            }
+            var confirmed: Set<String> = Set(uninvolved)
+            for await case let name? in group { confirmed.insert(name) }
+            return confirmed
+        }
+    }
+
+    private static func send(
+        _ logins: [LoginsQuestion.Login],
+        to name: String,
+        _ questions: ClusterQuestions
+    ) async -> Bool {
+        for start in stride(from: 0, to: logins.count, by: LoginsQuestion.loginsMax) {
+            let question: LoginsQuestion = LoginsQuestion(
+                logins: Array(logins[start...].prefix(LoginsQuestion.loginsMax))
+            )
+            // The next exchange tries again.
+            guard (try? await questions.ask(question, of: name)) != nil else { return false }
+        }
+        return true
+    }
+}

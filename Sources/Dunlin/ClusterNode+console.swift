@@ -1,0 +1,33 @@
+import Cluster
+package import DunlinControl
+import Gossip
+import LocalBroker
+import Synchronization
+
+/// What the console needs to act on the whole cluster.
+extension ClusterNode {
+    /// Whether the node has cluster links, and their peers must prove that they belong to the cluster.
+    package var hasAuthenticatedLinks: Bool { self.cluster != nil && self.configuration.authenticatesLinks }
+
+    /// Whether the users of the directory can log in.
+    package var usesDirectory: Bool { self.configuration.broker.access.usesDirectory }
+
+    /// Registers the console's handlers for requests from authenticated peers.
+    package func setConsoleAnswers(_ add: @escaping @Sendable (inout ControlAnswers) -> Void) {
+        self.state.withLock { $0.consoleAnswers = add }
+        self.answerOtherNodes()
+    }
+
+    /// The names of the other members, including dead ones, but not those that have left or been forgotten.
+    package func otherMemberNames() async -> Set<String> {
+        guard let ring: GossipNode = self.ring else { return [] }
+        let members: [Member] = await ring.members().filter { $0.isReachable && $0.tags["role"] == "dunlin" }
+        var names: Set<String> = Set(members.map(\.name))
+        if let cluster: ClusterService = self.cluster {
+            let replacements: MemberReplacements = self.memberFeed.replacements.withLock { $0 }
+            // This throws only if a constant request cannot be encoded.
+            names.formUnion((try? await DeadMembers.find(ring: ring, cluster: cluster, replacements)) ?? [])
+        }
+        return names.subtracting([self.name])
+    }
+}

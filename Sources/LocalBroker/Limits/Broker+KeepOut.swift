@@ -1,0 +1,56 @@
+import Logging
+import NIOCore
+import Support
+import Synchronization
+
+extension Broker {
+    /// Refuses a client identifier for a while, also after a restart if the broker has a storage. A connected client
+    /// stays connected: see `disconnect`.
+    ///
+    /// - Parameter seconds: 0 lifts the ban.
+    /// - Returns: false if the storage failed. The change is then in force until the broker stops.
+    @discardableResult
+    package func keepOut(_ id: String, forSeconds seconds: Int) async -> Bool {
+        do {
+            try await withCheckedThrowingContinuation { self.keepOut(ClientID(text: id), seconds: seconds, $0) }
+            return true
+        } catch {
+            self.shared.configuration.logger.warning(
+                "cannot store a change to a temporary ban: \(plainDescription(of: error)); a restart will undo it",
+                metadata: ["client": "\(id.logged)"]
+            )
+            return false
+        }
+    }
+
+    private func keepOut(_ client: ClientID, seconds: Int, _ stored: CheckedContinuation<Void, any Error>) {
+        let now: NIODeadline = .now()
+        let end: NIODeadline = now + .seconds(Int64(seconds))
+        // The write is queued under the lock, so that concurrent changes are stored in the order they were applied.
+        self.shared.keptOut.withLock { (clients: inout KeptOutClients) in
+            let released: [ClientID] = clients.keepOut(client, until: end, now: now)
+            guard let storage: BrokerStorage = self.storage?.host else { return stored.resume() }
+            var changes: [StorageChange] = released.map { .delete(.setting(StoredKeepOut.name(of: $0))) }
+            if now < end {
+                let row: StoredKeepOut = StoredKeepOut(
+                    client: client,
+                    endMilliseconds: storage.clock.milliseconds(at: end)
+                )
+                changes.append(.put(.setting(row.setting)))
+            }
+            storage.writer.separateWrites.add(SeparateWrites.Request(changes: changes, continuation: stored))
+        }
+        self.storage?.host.writer.wake()
+    }
+}
+
+extension BrokerStorage {
+    func loadKeptOut(into shared: BrokerShared, now: NIODeadline) {
+        let clients: KeptOutClients = KeptOutClients(
+            self.keptOut,
+            milliseconds: self.clock.milliseconds(at: now),
+            now: now
+        )
+        shared.keptOut.withLock { $0 = clients }
+    }
+}

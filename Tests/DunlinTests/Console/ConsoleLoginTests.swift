@@ -1,0 +1,98 @@
+import Foundation
+import LocalBroker
+import NIOCore
+import NIOHTTP1
+import Testing
+
+@testable import DunlinConsole
+
+@Suite("Console logins in a cluster")
+struct ConsoleLoginTests {
+    private let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
+    private let ann = ConsoleSessions.Owner(name: "ann")
+
+    @Test("a login keeps its remaining lifetime on a node with another clock, and its token is not sent")
+    func lifetime() throws {
+        var (issuer, peer) = (ConsoleSessions(), ConsoleSessions())
+        issuer.open("secret-token", self.ann, now: self.now)
+        let sent = try JSONEncoder().encode(issuer.logins(now: self.now + .hours(11)))
+        #expect(!String(decoding: sent, as: UTF8.self).contains("secret-token"))
+        let clock = self.now + .hours(500)
+        peer.merge(try JSONDecoder().decode([LoginsQuestion.Login].self, from: sent), now: clock)
+        peer.merge(issuer.logins(now: self.now), now: clock)
+        #expect(peer["secret-token", now: clock + .minutes(59)] == self.ann)
+        #expect(peer["secret-token", now: clock + .minutes(60)] == nil)
+    }
+
+    @Test("one exchange reconciles two nodes, and a logout wins", arguments: 0..<9)
+    func exchange(states: Int) {
+        // On each node the login is unknown, current or ended.
+        let kinds = [states / 3, states % 3]
+        var nodes = kinds.map { kind in
+            var sessions = ConsoleSessions()
+            if kind > 0 { sessions.open("t", self.ann, now: self.now) }
+            if kind > 1 { sessions.close("t") }
+            return sessions
+        }
+        let question = LoginsQuestion(digest: nodes[0].digest(now: self.now))
+        let theirs = nodes[1].answer(question, now: self.now).logins
+        #expect((theirs == nil) == (kinds[0] == kinds[1]))
+        if let theirs {
+            nodes[0].merge(theirs, now: self.now)
+            let news = nodes[0].logins(beyond: theirs, now: self.now)
+            #expect(news.isEmpty == (kinds[0] < kinds[1]))
+            _ = nodes[1].answer(LoginsQuestion(logins: news), now: self.now)
+        }
+        #expect(nodes[0].digest(now: self.now) == nodes[1].digest(now: self.now))
+        for node in nodes { #expect((node["t", now: self.now] != nil) == (kinds.max() == 1)) }
+    }
+
+    @Test("a logout that was forgotten for lack of room is not undone")
+    func forgottenLogout() {
+        var sessions = ConsoleSessions()
+        sessions.open("t", self.ann, now: self.now)
+        let stale = sessions
+        sessions.close("t")
+        let later = self.now + .seconds(1)
+        let flood = (0..<ConsoleSessions.rememberedMax).map {
+            LoginsQuestion.Login(token: SecretHash("\($0)"), milliseconds: .max)
+        }
+        sessions.merge(flood, now: later)
+        #expect(!sessions.remembers("t"))
+        sessions.merge(stale.logins(now: later), now: later)
+        #expect(sessions["t", now: later] == nil)
+    }
+
+    @Test(
+        "a revocation in the directory ends a login, although the password file has the user too",
+        arguments: [
+            DirectoryChange.setDisabled(name: "ann", isDisabled: true), .deleteUser(name: "ann"),
+            .addBan(kind: .user, value: "ann", seconds: nil, reason: nil),
+        ]
+    )
+    func revocation(change: DirectoryChange) async throws {
+        let hash = PasswordHash.make(password: "secret", iterations: 4096)
+        let shared = SharedDirectory()
+        func apply(_ change: DirectoryChange) throws {
+            var generator = SystemRandomNumberGenerator()
+            _ = try shared.update { try $0.apply(change, now: 1, using: &generator) }
+        }
+        try apply(.addUser(name: "ann", user: DirectoryUser(passwordHash: hash.description)))
+        var access = ConsoleAccess(anonymous: .nobody)
+        access.users = ConsoleUsers(rights: [UserName("ann"): .operate], directory: shared, usesDirectory: true)
+        let login = ConsoleLogin(user: "ann", password: "secret")
+        let found = try #require(await login.check(access))
+        access.sessions.open("t", found.owner, now: self.now)
+        let head = HTTPRequestHead(version: .http1_1, method: .GET, uri: "/", headers: ["Authorization": "Bearer t"])
+        let request = try #require(ConsoleRequest(head, from: nil))
+        access.users.rights[UserName("ann")] = .view
+        #expect(try access.require(.view, request, now: self.now).right == .view)
+
+        access.users.passwords = try PasswordFile("").setting(user: "ann", hash: hash)
+        try apply(change)
+        #expect(throws: ConsoleProblem.self) { try access.require(.view, request, now: self.now) }
+        #expect(access.users.account(of: "ann") == nil)
+        access.endRevokedLogins()
+        #expect(access.sessions["t", now: self.now] == nil)
+    }
+}
