@@ -46,6 +46,7 @@ let argumentParser: Target.Dependency = .product(name: "ArgumentParser", package
 let unixSignals: Target.Dependency = .product(name: "UnixSignals", package: "swift-service-lifecycle")
 let logging: Target.Dependency = .product(name: "Logging", package: "swift-log")
 let serviceLifecycle: Target.Dependency = .product(name: "ServiceLifecycle", package: "swift-service-lifecycle")
+let httpClient: Target.Dependency = .product(name: "AsyncHTTPClient", package: "async-http-client")
 
 let package = Package(
     name: "dunlin",
@@ -69,6 +70,7 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
         .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
+        .package(url: "https://github.com/swift-server/async-http-client", from: "1.37.0"),
         // For `swift package generate-documentation`.
         .package(url: "https://github.com/swiftlang/swift-docc-plugin", from: "1.5.0"),
     ],
@@ -191,12 +193,22 @@ let package = Package(
             path: "Sources/ClientCommands",
             swiftSettings: settings
         ),
+        // Authentication services and JWT keys over HTTP. Only `node` links it, so applications need not build the client.
+        .target(
+            name: "DunlinHTTPAccess",
+            dependencies: [
+                "DunlinAuth", "DunlinFiles", "LocalBroker", "Support", nioCore, nioPosix, nioHTTP1, nioSSL, httpClient,
+                logging,
+            ],
+            path: "Sources/HTTPAccess",
+            swiftSettings: settings
+        ),
         .executableTarget(
             name: "node",
             dependencies: [
                 "Dunlin", "DunlinClientCommands", "DunlinConsole", "DunlinControl", "Cluster", "Gossip", "Support",
                 nioCore, nioPosix, argumentParser, logging, serviceLifecycle, unixSignals, "CDunlinYAML",
-                "DunlinBridge",
+                "DunlinBridge", "DunlinHTTPAccess",
             ],
             swiftSettings: settings
         ),
@@ -258,6 +270,13 @@ let package = Package(
             swiftSettings: testSettings
         ),
         .testTarget(
+            name: "HTTPAccessTests",
+            dependencies: [
+                "TestSupport", "DunlinHTTPAccess", "LocalBroker", "Protocol", nioCore, nioPosix, nioHTTP1, logging,
+            ],
+            swiftSettings: testSettings
+        ),
+        .testTarget(
             name: "DunlinTests",
             dependencies: [
                 "TestSupport", "Dunlin", "DunlinConsole", "DunlinControl", "Protocol", "LocalBroker", "Cluster",
@@ -270,7 +289,7 @@ let package = Package(
             dependencies: [
                 "TestSupport", "node", "Dunlin", "DunlinConsole", "DunlinControl", "Protocol", "LocalBroker", "Cluster",
                 "DunlinClient", "DunlinClientCommands", "Gossip", "Support", nioCore, nioPosix, nioEmbedded,
-                argumentParser,
+                argumentParser, "DunlinHTTPAccess",
             ],
             swiftSettings: testSettings
         ),

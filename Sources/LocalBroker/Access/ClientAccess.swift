@@ -30,6 +30,10 @@ final class ClientAccess {
     private(set) var expiry: NIODeadline
     private(set) var rules: TopicRules?
     let authorizer: (any Authorizer)?
+    /// Set if the authentication service that admitted the client also authorizes its topics.
+    let service: ServiceAccess?
+    /// Whether the authorizer or the service must approve what the rules allow.
+    let asksAboutTopics: Bool
     /// The method of enhanced authentication that CONNECT named.
     let method: String?
     /// The client authenticates again while it is connected.
@@ -78,7 +82,10 @@ final class ClientAccess {
         self.rules = rules
         self.authorizer = authorizer
         self.method = method
-        self.hasRules = rules != nil || authorizer != nil
+        let asksAboutTopics: Bool = authorizer != nil || proof.topics != nil
+        self.service = proof.topics.map { ServiceAccess($0) }
+        self.asksAboutTopics = asksAboutTopics
+        self.hasRules = rules != nil || asksAboutTopics
         self.mayHaveHooks = proof.info != nil
     }
 
@@ -96,7 +103,7 @@ final class ClientAccess {
         self.grant = grant
         self.expiry = expiry
         self.rules = rules
-        self.hasRules = rules != nil || self.authorizer != nil
+        self.hasRules = rules != nil || self.asksAboutTopics
         self.lastTopic = []
         self.answers = []
     }
@@ -119,15 +126,18 @@ final class ClientAccess {
     /// Whether the rules and the authorizer let the client publish a message. Needs no allocation for a topic that it
     /// published to before.
     func ruling(topic: UnsafeRawBufferPointer, qos: QoS, retain: Bool, now: NIODeadline) -> Verdict {
-        let kind = self.authorizer == nil ? 0 : TopicQuestion.kind(qos, retain)
+        let kind = self.asksAboutTopics ? TopicQuestion.kind(qos, retain) : 0
         if self.lastKind == kind, now < self.lastUntil, Self.equals(self.lastTopic, topic) { return .allowed }
         if let rules, !rules.allowsPublish(to: topic) { return .denied }
-        guard self.authorizer != nil else {
+        guard self.asksAboutTopics else {
             self.rememberLast(topic, kind, until: .distantFuture)
             return .allowed
         }
-        if let answer = self.heldAnswers[TopicQuestion(kind: kind, topic: Array(topic))] {
-            return answer ? .allowed : .denied
+        let question: TopicQuestion = TopicQuestion(kind: kind, topic: Array(topic))
+        if let answer = self.heldAnswers[question] { return answer ? .allowed : .denied }
+        if let answer: ServiceAccess.Answer = self.service?.answer(to: question, now: now) {
+            if answer.isAllowed { self.rememberLast(topic, kind, until: answer.until) }
+            return answer.isAllowed ? .allowed : .denied
         }
         for answer in self.answers where answer.kind == kind && now < answer.until && Self.equals(answer.topic, topic) {
             if answer.isAllowed { self.rememberLast(topic, kind, until: answer.until) }
@@ -157,19 +167,19 @@ final class ClientAccess {
     /// How much of a filter the client may subscribe to. Nothing if the authorizer was not asked about it.
     func coverage(of filter: [UInt8]) -> TopicRules.Coverage {
         let coverage = self.rules?.coverage(of: filter) ?? .whole
-        guard self.authorizer != nil else { return coverage }
+        guard self.asksAboutTopics else { return coverage }
         let question = TopicQuestion(kind: TopicQuestion.subscribe, topic: Array(TopicRules.matchingPart(of: filter)))
         return self.heldAnswers[question] == true ? coverage : .nothing
     }
 
     /// The questions for the authorizer: filters that the rules allow and that it was not just asked about.
-    func questions(about filters: some Sequence<[UInt8]>) -> [TopicQuestion] {
-        guard self.authorizer != nil else { return [] }
+    func questions(about filters: some Sequence<(filter: [UInt8], qos: UInt8)>) -> [TopicQuestion] {
+        guard self.asksAboutTopics else { return [] }
         var questions: [TopicQuestion] = []
-        for filter in filters {
+        for (filter, qos) in filters {
             let part = TopicRules.matchingPart(of: filter)
             if self.rules?.coverage(of: filter) == .nothing { continue }
-            let question = TopicQuestion(kind: TopicQuestion.subscribe, topic: Array(part))
+            let question = TopicQuestion(kind: TopicQuestion.subscribe, topic: Array(part), subscriptionQoS: qos)
             if self.heldAnswers[question] == nil { questions.append(question) }
         }
         return questions
@@ -180,6 +190,7 @@ final class ClientAccess {
     /// Keeps the authorizer's answers for the packet that waits.
     func hold(_ answers: [TopicQuestion: Bool], until: NIODeadline) {
         self.heldAnswers.merge(answers) { $1 }
+        if let service: ServiceAccess = self.service { return service.remember(answers, until: until) }
         for (question, isAllowed) in answers
         where question.kind != TopicQuestion.subscribe && question.topic.count <= Self.rememberedBytesMax {
             let answer = Answer(kind: question.kind, topic: question.topic, isAllowed: isAllowed, until: until)
@@ -210,6 +221,17 @@ struct TopicQuestion: Hashable, Sendable {
 
     var kind: UInt8
     var topic: [UInt8]
+    /// Sent to a `TopicService`. It is not part of the key, because a packet gets one answer for each filter.
+    var subscriptionQoS: UInt8 = 0
+
+    static func == (left: TopicQuestion, right: TopicQuestion) -> Bool {
+        left.kind == right.kind && left.topic == right.topic
+    }
+
+    func hash(into hasher: inout Hasher) {
+        hasher.combine(self.kind)
+        hasher.combine(self.topic)
+    }
 
     static func kind(_ qos: QoS, _ retain: Bool) -> UInt8 { qos.rawValue | (retain ? 4 : 0) }
 

@@ -60,6 +60,7 @@ final class DecisionPool: Sendable {
     ///
     /// - Parameters:
     ///   - origin: the client's address.
+    ///   - isLimited: false for work that limits its own concurrency. It always gets a place.
     ///   - late: the outcome if `work` takes too long.
     ///   - busy: the outcome if there is no place.
     ///   - then: never called before this call has returned.
@@ -67,6 +68,7 @@ final class DecisionPool: Sendable {
     func decide<Value: Sendable>(
         for origin: Admission.Origin?,
         on loop: any EventLoop,
+        isLimited: Bool = true,
         busy: Value,
         late: @escaping @Sendable () -> Value,
         work: @escaping @Sendable () async -> Value,
@@ -88,7 +90,7 @@ final class DecisionPool: Sendable {
                 post(value)
             }
         }
-        let task = self.takePlace(origin, begin: begin, onGivenUp: { post(busy) })
+        let task = self.takePlace(origin, isLimited: isLimited, begin: begin, onGivenUp: { post(busy) })
         guard let task else {
             loop.execute { then(busy) }
             return nil
@@ -105,12 +107,13 @@ final class DecisionPool: Sendable {
     /// Begins the work if there is a place for it.
     private func takePlace(
         _ origin: Admission.Origin?,
+        isLimited: Bool,
         begin: (UInt64) -> Task<Void, Never>,
         onGivenUp: @escaping @Sendable () -> Void
     ) -> Task<Void, Never>? {
         let (task, givenUp) = self.state.withLock { state -> (Task<Void, Never>?, Place?) in
             var givenUp: Place?
-            if state.places.count >= self.pendingMax {
+            if isLimited, state.places.count >= self.pendingMax {
                 // Work may go on after it is cancelled, so the number of given up places is bounded too.
                 guard state.givenUp.count < self.pendingMax, let number = state.placeToGiveUp(for: origin) else {
                     return (nil, nil)

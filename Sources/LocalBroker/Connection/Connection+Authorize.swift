@@ -73,10 +73,12 @@ extension Connection {
 
     /// Whether a SUBSCRIBE must wait until the authorizer has answered.
     func mustHold(_ subscribe: SubscribeView, _ span: RawSpan, _ bytes: UnsafeRawBufferPointer) -> Bool {
-        guard let access = self.clientAccess, access.authorizer != nil else { return false }
-        var filters: [[UInt8]] = []
+        guard let access = self.clientAccess, access.asksAboutTopics else { return false }
+        var filters: [(filter: [UInt8], qos: UInt8)] = []
         var remaining = subscribe.subscriptions
-        while let request = remaining.next(in: span) { filters.append(self.mounted([UInt8](bytes[request.filter]))) }
+        while let request = remaining.next(in: span) {
+            filters.append((self.mounted([UInt8](bytes[request.filter])), request.maximumQoS.rawValue))
+        }
         let questions = access.questions(about: filters)
         guard !questions.isEmpty else { return false }
         self.askAndHold(questions, access)
@@ -102,10 +104,21 @@ extension Connection {
         access.isAsking = true
         self.isStalled = true
         self.setReading(false)
-        self.askAuthorizer(questions, access) { connection, _, _ in
+        self.askAuthorizer(questions, access) { connection, _, isComplete in
             access.isAsking = false
+            if !isComplete, access.service != nil { return connection.onServiceUnavailable() }
             connection.onAnswers(access)
         }
+    }
+
+    /// Leaves the waiting packet unacknowledged. After a negative acknowledgement the client would not send it again.
+    private func onServiceUnavailable() {
+        guard self.isOpen else { return }
+        guard !self.isEnding else { return self.onClosed() }
+        self.log(.warning, "disconnecting client: the authentication service is unavailable")
+        self.disconnect(.serverBusy)
+        // Closing a socket with unread input would reset it.
+        self.setReading(true)
     }
 
     private func onAnswers(_ access: ClientAccess) {
@@ -135,24 +148,24 @@ extension Connection {
         _ access: ClientAccess,
         then: @escaping (Connection, [TopicQuestion: Bool], _ isComplete: Bool) -> Void
     ) {
-        guard let authorizer = access.authorizer else { preconditionFailure("nobody is there to be asked") }
         let control = self.shard.shared.access
         let answers = AnswerBox()
         let bound = NIOLoopBound((connection: self, access: access, then: then), eventLoop: self.shard.eventLoop)
-        let (clientID, userName) = (access.clientID, access.userName)
-        let time = TimeAmount.seconds(Int64(max(0, control.configuration.decisionCacheSeconds)))
+        let inquiry: TopicInquiry = TopicInquiry(
+            authorizer: access.authorizer,
+            service: access.service?.topics,
+            clientID: access.clientID,
+            userName: access.userName
+        )
+        let time: TimeAmount = inquiry.cacheTime(authorizerSeconds: control.configuration.decisionCacheSeconds)
         _ = control.questions.decide(
             for: self.remoteAddress.flatMap { Admission.Origin($0) },
             on: self.shard.eventLoop,
+            // Requests to the service queue instead, so that clients that publish simultaneously stay connected.
+            isLimited: access.authorizer != nil,
             busy: false,
             late: { false },
-            work: {
-                for question in questions where !Task.isCancelled {
-                    let request = question.request(clientID: clientID, userName: userName)
-                    answers[question] = await authorizer.authorize(request) == .allow
-                }
-                return !Task.isCancelled
-            },
+            work: { await inquiry.ask(questions, into: answers) },
             then: { isComplete in
                 let (connection, access, then) = bound.value
                 connection.shard.beginTick()
@@ -187,6 +200,7 @@ extension Connection {
             acl: self.aclFile
         )
         guard rules != access.rules else { return }
+        self.login?.hasNewRules = true
         access.update(proof: access.proof, grant: access.grant, expiry: access.expiry, rules: rules)
         self.reauthorizeTopics()
     }
@@ -214,7 +228,9 @@ extension Connection {
         guard let access = self.clientAccess, access.hasRules, !session.state.subscriptions.isEmpty else {
             return body(true)
         }
-        let questions = access.questions(about: session.state.subscriptions.keys.lazy.map(\.bytes))
+        let questions = access.questions(
+            about: session.state.subscriptions.lazy.map { (filter: $0.key.bytes, qos: $0.value.options.qos) }
+        )
         let finish = { (isDecided: Bool) in
             if isDecided {
                 self.shard.removeSubscriptions(of: session, metadata: self.metadata) {

@@ -17,6 +17,8 @@ extension Connection {
         }
         guard ruling == .unknown else { return self.askHook(about: will, question, access, then) }
         self.askAuthorizer([question], access) { connection, answers, isComplete in
+            // A held answer does not expire, and would apply to the client's first message whenever that comes.
+            access.releaseHeld()
             if !isComplete, connection.isOpen {
                 // Many clients do not retry after "not authorized".
                 return connection.refuse(.serverBusy, "client refused: authorization of its will timed out")

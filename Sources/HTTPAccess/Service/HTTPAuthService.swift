@@ -1,0 +1,103 @@
+package import LocalBroker
+package import Logging
+
+/// Authenticates clients, and optionally authorizes their topics, by asking an HTTP service.
+package final class HTTPAuthService: AuthenticationService, TopicService {
+    package let cacheSeconds: Int
+
+    private let format: HTTPAuthFormat
+    private let headerFile: HeaderFile?
+    private let logins: ServiceEndpoint
+    private let superusers: ServiceEndpoint?
+    private let topics: ServiceEndpoint?
+
+    /// Reads the header file and the trusted certificates. Connections are opened on demand and closed when idle.
+    package convenience init(_ configuration: HTTPAuthConfiguration, logger: Logger) throws(HTTPAccessError) {
+        try self.init(configuration, logger: logger) { (url: HTTPURL) throws(HTTPAccessError) -> any HTTPRequesting in
+            try HTTPRequester(url: url, trustFile: configuration.trustFile, policy: .privateAddresses)
+        }
+    }
+
+    init(
+        _ configuration: HTTPAuthConfiguration,
+        logger: Logger,
+        makeRequester: (HTTPURL) throws(HTTPAccessError) -> any HTTPRequesting
+    ) throws(HTTPAccessError) {
+        try configuration.validate()
+        let headerFile: HeaderFile? = try Self.readHeaders(configuration.headerFile)
+        func endpoint(_ text: String) throws(HTTPAccessError) -> ServiceEndpoint {
+            let url: HTTPURL = try HTTPURL(text)
+            return ServiceEndpoint(
+                url: url,
+                requester: try makeRequester(url),
+                configuration: configuration,
+                headerFile: headerFile,
+                logger: logger
+            )
+        }
+        self.cacheSeconds = configuration.cacheSeconds
+        self.format = configuration.format
+        self.headerFile = headerFile
+        self.logins = try endpoint(configuration.url)
+        self.superusers = try configuration.superuserURL.map(endpoint)
+        self.topics = try configuration.aclURL.map(endpoint)
+    }
+
+    private static func readHeaders(_ path: String?) throws(HTTPAccessError) -> HeaderFile? {
+        guard let path else { return nil }
+        do throws(AccessFileError) {
+            return try HeaderFile(path: path)
+        } catch {
+            throw HTTPAccessError("cannot use --auth-header-file \(path): \(error)")
+        }
+    }
+
+    package func watchFiles(_ reloader: FileReloader) {
+        guard let file: HeaderFile = self.headerFile else { return }
+        reloader.add("authentication header file", files: [file.path]) { try file.reload() }
+    }
+
+    package func logIn(_ request: AuthenticationRequest) async -> ServiceLogin {
+        guard let body: String = self.format.loginBody(request) else {
+            return .denied("its password is not UTF-8 and cannot be sent to the authentication service")
+        }
+        switch await self.logins.ask(body) {
+        case .allowed(let members): return await self.admit(request, members)
+        case .denied(let status): return .denied("rejected by the authentication service (status \(status))")
+        case .unavailable(let reason): return .unavailable(reason)
+        }
+    }
+
+    private func admit(_ request: AuthenticationRequest, _ members: [String: JWTClaimValue]) async -> ServiceLogin {
+        var client: AcceptedClient = AcceptedClient(userName: request.userName == "" ? nil : request.userName)
+        if let expiry: JWTClaimValue = members["expire_at"], expiry != .null {
+            guard let seconds: UInt64 = expiry.seconds else { return .unavailable("'expire_at' is not a timestamp") }
+            client.expiresAt = seconds
+        }
+        if let acl: JWTClaimValue = members["acl"] {
+            do throws(HTTPAccessError) {
+                client.grant = try EMQXGrant.grant(acl, names: [request.userName ?? "", request.clientID])
+            } catch {
+                return .denied("the authentication service's 'acl' \(error)")
+            }
+        }
+        if self.topics == nil || members["is_superuser"] == .bool(true) { return .accepted(client, topics: nil) }
+        switch await self.superusers?.ask(HTTPAuthFormat.superuserBody(userName: request.userName)) {
+        case .allowed?: return .accepted(client, topics: nil)
+        case .denied?, nil: return .accepted(client, topics: self)
+        // A superuser that was admitted as an ordinary user would have its messages denied.
+        case .unavailable(let reason)?: return .unavailable(reason)
+        }
+    }
+
+    package func authorize(_ request: TopicRequest) async -> TopicDecision {
+        for body in self.format.topicBodies(request) {
+            switch await self.topics?.ask(body) {
+            case .allowed?: continue
+            case .denied?, nil: return .denied
+            case .unavailable?: return .unavailable
+            }
+        }
+        return .allowed
+    }
+}

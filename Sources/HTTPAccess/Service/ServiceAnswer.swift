@@ -1,0 +1,58 @@
+import DunlinAuth
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// The meaning of an authentication service's response.
+enum ServiceAnswer: Hashable, Sendable {
+    /// With the members of an EMQX response.
+    case allowed([String: JWTClaimValue])
+    case denied(status: Int)
+    /// The reason never quotes the response, which could echo a password.
+    case unavailable(String)
+
+    private static let malformed: ServiceAnswer = .unavailable("malformed response; check --auth-format")
+
+    init(_ response: HTTPResponse, format: HTTPAuthFormat) {
+        switch response.status {
+        case 204 where format == .emqx: self = .allowed([:])
+        case 200...299 where response.status == 200 || format.isGoAuth: self = Self.read(response, format)
+        case 400...499 where response.status != 408 && response.status != 429: self = .denied(status: response.status)
+        default: self = .unavailable("unexpected status \(response.status)")
+        }
+    }
+
+    private static func read(_ response: HTTPResponse, _ format: HTTPAuthFormat) -> ServiceAnswer {
+        let denied: ServiceAnswer = .denied(status: response.status)
+        switch format {
+        case .goAuth:
+            return .allowed([:])
+        case .goAuthText:
+            // Any other text is the reason for a denial.
+            return response.body.elementsEqual("ok".utf8) ? .allowed([:]) : denied
+        case .goAuthJSON:
+            guard let members: [String: JWTClaimValue] = Self.object(response.body) else { return Self.malformed }
+            let values: Set<JWTClaimValue> = Set(members.filter { $0.key.lowercased() == "ok" }.values)
+            if values == [.bool(true)] { return .allowed([:]) }
+            return values == [.bool(false)] ? denied : Self.malformed
+        case .emqx:
+            let members: [String: JWTClaimValue] = Self.object(response.body) ?? [:]
+            guard case .string(let result)? = members["result"] else { return Self.malformed }
+            if result == "allow" { return .allowed(members) }
+            return result == "deny" || result == "ignore" ? denied : Self.malformed
+        case .rabbitMQ:
+            let text: String = String(decoding: response.body, as: UTF8.self)
+            let word: String = text.drop { $0.isWhitespace }.prefix { !$0.isWhitespace }.lowercased()
+            if word == "allow" { return .allowed([:]) }
+            return word == "deny" ? denied : Self.malformed
+        }
+    }
+
+    private static func object(_ body: [UInt8]) -> [String: JWTClaimValue]? {
+        // The decoder's errors quote the input.
+        try? JSONDecoder().decode([String: JWTClaimValue].self, from: Data(body))
+    }
+}
