@@ -42,6 +42,9 @@ extension ConfigCommand {
         } else {
             Output.write(translation.yaml, to: STDOUT_FILENO)
         }
+        if let command: String = translation.importCommand {
+            said.append("After starting the node, import the users: \(command.escaped)")
+        }
         for (kind, count) in [("listeners", translation.closedCount), ("bridges", translation.disabledBridgeCount)]
         where count > 0 {
             said.append("Warning: disabled \(kind): \(count). See the comments in the generated configuration.")

@@ -10,6 +10,8 @@ struct MosquittoConfiguration {
         func all(_ option: String) -> [MosquittoLine] { self.lines.filter { $0.option == option } }
 
         func isOn(_ option: String) -> Bool { self[option]?.isOn == true }
+
+        var usesAccessPlugin: Bool { self.lines.contains(where: \.usesAccessPlugin) }
     }
 
     private(set) var broker = Section()
@@ -19,6 +21,8 @@ struct MosquittoConfiguration {
     private(set) var bridges: [Section] = []
     /// No line opens a listener, so mosquitto serves its own host only.
     let isLocalOnly: Bool
+    /// Nil if no listener uses one that can be converted.
+    private(set) var accessPlugin: MosquittoAccessPlugin?
     /// Lines that have no counterpart, with the reason.
     private(set) var notes: [(line: MosquittoLine, text: String)] = []
 
@@ -27,10 +31,12 @@ struct MosquittoConfiguration {
         var listeners = [Section()]
         var current: [String: Int] = [:]
         var currentBridge: [String: Int] = [:]
+        var lines: [MosquittoLine] = lines
+        let plugin: MosquittoAccessPlugin? = MosquittoAccessPlugin.extract(from: &lines, notes: &self.notes)
         for var line in MosquittoFilePlugins.rewrite(lines) {
             let option = MosquittoOption(MosquittoOption.renamed[line.option] ?? line.option)
             let (ownScope, note) = Self.judge(line, option)
-            if let note { self.notes.append((line, note)) }
+            if let note, !line.usesAccessPlugin { self.notes.append((line, note)) }
             // Even a `connection` without a name ends the previous bridge, which must not get its topics.
             if line.option == "connection" { currentBridge[line.path] = nil }
             guard let scope: MosquittoOption.Scope = line.pluginScope ?? ownScope else { continue }
@@ -62,6 +68,11 @@ struct MosquittoConfiguration {
             self.notes += listeners.removeFirst().lines.map { ($0, "ignored: it does not follow a listener line") }
         }
         self.listeners = listeners.map { [broker] in Section(lines: broker.lines + $0.lines) }
+        if self.listeners.contains(where: \.usesAccessPlugin) {
+            self.accessPlugin = plugin
+        } else if let plugin {
+            self.notes.append((plugin.line, "ignored: no listener uses this plugin"))
+        }
     }
 
     /// For each file that a listener uses through this option, the first line that names it.

@@ -8,7 +8,7 @@ enum MosquittoFilePlugins {
         var indices: [Int]
     }
 
-    private static let scopes: [String: MosquittoOption.Scope] = [
+    static let scopes: [String: MosquittoOption.Scope] = [
         "plugin": .security, "auth_plugin": .security, "global_plugin": .broker, "plugin_use": .listener,
     ]
 

@@ -8,8 +8,10 @@ struct MosquittoLine: Equatable {
     var option: String
     /// The rest of the line. Paths and other texts may have spaces.
     var value: String
-    /// Where the file applies, if the line stands for a password-file or ACL-file plugin.
+    /// Where the plugin applies, if the line stands for one that is converted.
     var pluginScope: MosquittoOption.Scope?
+    /// The line applies the `MosquittoAccessPlugin` that is converted.
+    var usesAccessPlugin: Bool = false
 
     /// Numbers and switches end at a space, so a comment may follow them.
     var words: [String] {

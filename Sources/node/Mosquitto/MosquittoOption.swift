@@ -92,7 +92,7 @@ enum MosquittoOption {
     ]
 
     private static let plugins =
-        "this plugin is not supported; use password-file and acl-file, or JSON Web Tokens"
+        "this plugin is not supported; use password-file and acl-file, users, auth-url or JSON Web Tokens"
 
     private static let others: [(String, MosquittoOption)] = [
         ("plugin", .guarding(.security, Self.plugins)),

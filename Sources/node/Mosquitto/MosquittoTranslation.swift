@@ -17,6 +17,8 @@ struct MosquittoTranslation {
     private(set) var bridges: [TranslatedBridge] = []
     /// What somebody has to read, in the order of the lines.
     private(set) var notes: [String] = []
+    /// The command that imports a plugin's users.
+    let importCommand: String?
 
     /// - Throws: `MosquittoFiles.Failure` if the configuration cannot be read or is none.
     init(_ path: String, _ files: MosquittoFiles, hostName: String) throws {
@@ -41,6 +43,7 @@ struct MosquittoTranslation {
             )
         }
         self.path = path
+        self.importCommand = configuration.accessPlugin?.importCommand
         self.broker = configuration.broker
         self.node = TranslatedSettings(SettingCatalogue(try NodeOptions.parse([])))
         let passwords = configuration.listeners.compactMap { $0["password_file"] }.first
@@ -51,6 +54,7 @@ struct MosquittoTranslation {
                 $0,
                 isLocalOnly: configuration.isLocalOnly,
                 files: [passwords, rules].compactMap(\.self),
+                plugin: configuration.accessPlugin,
                 catalogue
             )
         }
@@ -58,6 +62,7 @@ struct MosquittoTranslation {
         self.translatePasswords(passwords, configuration, files)
         self.translateRules(rules, configuration, files)
         self.translateStorage()
+        configuration.accessPlugin?.translate(into: &self.node)
         self.translateLimits()
         self.translateLog()
         self.translateBridges(configuration.bridges, files, hostName: hostName)
@@ -135,7 +140,9 @@ struct MosquittoTranslation {
         _ files: MosquittoFiles
     ) {
         let source = self.broker["check_retain_source"]
-        guard nodeWide != nil else { return self.node.note(source, "not needed without an ACL file") }
+        guard nodeWide != nil || self.importCommand != nil else {
+            return self.node.note(source, "not needed without an ACL file")
+        }
         self.node.set("acl-file", from: nodeWide, \.value)
         // Its manual says that it is on by default, but it is not.
         self.node.setToggle("check-retain-source", from: source)

@@ -12,17 +12,18 @@ struct TranslatedListener {
         _ section: MosquittoConfiguration.Section,
         isLocalOnly: Bool,
         files: [MosquittoLine],
+        plugin: MosquittoAccessPlugin?,
         _ catalogue: SettingCatalogue
     ) {
         self.settings = TranslatedSettings(catalogue)
         self.section = section
         self.translateTransport()
         self.translateAddress(isLocalOnly: isLocalOnly)
-        self.translateAccess(isLocalOnly: isLocalOnly, files: files)
+        self.translateAccess(isLocalOnly: isLocalOnly, files: files, plugin: plugin)
         self.translateTLS()
         self.translateClients()
         var seen: Set<String> = []
-        for line in section.lines where seen.insert(line.option).inserted {
+        for line in section.lines where !line.usesAccessPlugin && seen.insert(line.option).inserted {
             if case .guarding? = MosquittoOption(line.option) {
                 self.obstacles.append("\(line.option) is not supported")
             }
@@ -39,7 +40,9 @@ struct TranslatedListener {
         }
     }
 
-    var authenticates: Bool { self.section["password_file"] != nil || self.naming != nil }
+    var authenticates: Bool {
+        self.section["password_file"] != nil || self.naming != nil || self.section.usesAccessPlugin
+    }
     var aclPath: String? { self.section["acl_file"]?.value }
 
     private mutating func translateTransport() {
@@ -96,7 +99,7 @@ struct TranslatedListener {
         }
     }
 
-    private mutating func translateAccess(isLocalOnly: Bool, files: [MosquittoLine]) {
+    private mutating func translateAccess(isLocalOnly: Bool, files: [MosquittoLine], plugin: MosquittoAccessPlugin?) {
         let line = self.section["listener_allow_anonymous"] ?? self.section["allow_anonymous"]
         let isOpen = line?.isOn ?? (isLocalOnly && !self.authenticates)
         self.settings.set(
@@ -110,6 +113,36 @@ struct TranslatedListener {
             )
         }
         for file in files { self.translateFile(nodeWide: file) }
+        if let plugin { self.checkAccess(with: plugin, isOpen: isOpen) }
+    }
+
+    /// A plugin checks the topics of all clients on its own listeners. Its counterpart applies to all listeners, but
+    /// does not restrict clients that are authenticated in another way.
+    private mutating func checkAccess(with plugin: MosquittoAccessPlugin, isOpen: Bool) {
+        guard self.section.usesAccessPlugin else {
+            guard isOpen, self.aclPath == nil else {
+                return self.obstacles.append("it does not use the plugin, but would accept the plugin's users")
+            }
+            let rights: String = plugin.usersFile == nil ? "" : ", and anonymous clients get only the role 'anonymous'"
+            return self.settings.note(
+                self.section["listener"] ?? plugin.line,
+                "credentials are now checked on listeners without the plugin too\(rights)"
+            )
+        }
+        if self.section["password_file"] != nil {
+            self.obstacles.append("the plugin's topic rules would not apply to the users in password_file")
+        }
+        if self.naming != nil {
+            self.obstacles.append("the plugin's topic rules would not apply to every user named by a certificate")
+        }
+        if plugin.kind == .dynamicSecurity, self.aclPath != nil {
+            self.obstacles.append("acl_file and the imported roles together may allow more than mosquitto does")
+        }
+        if plugin.kind == .goAuth, isOpen {
+            self.obstacles.append(
+                "the HTTP service would not be asked about anonymous clients; set anonymous to nobody"
+            )
+        }
     }
 
     /// Overrides the node's password file or ACL file if this listener has another one, or none.

@@ -1,0 +1,246 @@
+import Dunlin
+import Support
+
+/// Converts dynamic security to users and roles that can read and write no topic that mosquitto refuses them.
+struct DynamicSecurityConversion {
+    private struct Role {
+        var name: String
+        var rules: DynamicSecurityRules
+        var read: [ImportedFilter] = []
+    }
+
+    private static let defaultRole: String = "default"
+    private static let anonymousRole: String = DirectoryRole.anonymousName
+    private static let system: ImportedFilter = ImportedFilter("$SYS/#")
+    /// Bounds the time and memory spent on intersecting subscribe rules with receive rules.
+    private static let comparisonsMax: Int = 10_000_000
+
+    private(set) var plan: ImportPlan = ImportPlan()
+    private let defaults: DynamicSecurityFile.Defaults
+    private var roles: [Role] = []
+    /// Positions in `roles` by the name in the file.
+    private var positions: [UserName: Int] = [:]
+    private var takenNames: Set<UserName> = [UserName(Self.defaultRole), UserName(Self.anonymousRole)]
+    /// The names to grant for each combination of positions.
+    private var grants: [[Int]: [String]] = [:]
+    /// The role, if one is needed, for each pair of a subscribing and a receiving role.
+    private var pairs: [[Int]: String?] = [:]
+    private var comparisons: Int = 0
+
+    init(_ file: DynamicSecurityFile) throws(ImportFailure) {
+        self.defaults = file.defaults ?? DynamicSecurityFile.Defaults()
+        self.addRole(Self.defaultRole, read: self.defaultRead, write: self.defaultWrite, deny: [])
+        if !self.defaultRead.isEmpty || !self.defaultWrite.isEmpty {
+            self.plan.notes.append("role 'default': topics that start with $ are not included, except for reading $SYS")
+        }
+        try self.addRoles(file)
+        try self.addUsers(file)
+        try self.addAnonymousRole(file)
+    }
+
+    private var defaultWrite: [ImportedFilter] { self.defaults.send == true ? [ImportedFilter("#")] : [] }
+
+    private var defaultRead: [ImportedFilter] {
+        self.defaults.subscribe == true && self.defaults.receive == true ? [ImportedFilter("#"), Self.system] : []
+    }
+
+    // MARK: Roles
+
+    private mutating func addRoles(_ file: DynamicSecurityFile) throws(ImportFailure) {
+        let sources: [DynamicSecurityFile.Role] = file.roles ?? []
+        let substitutesNames: Bool = file.substitutesNames
+        self.takenNames.formUnion(sources.map { UserName($0.rolename) })
+        let readable: [ImportedFilter] = sources.flatMap { source -> [ImportedFilter] in
+            let rules = DynamicSecurityRules(source, substitutesNames: substitutesNames, reservedRoots: [])
+            return rules.subscribe + rules.receive
+        }
+        let roots: [ImportedFilter.Level] = Self.unique((self.defaultRead + readable).compactMap(\.reservedRoot))
+        for source in sources {
+            try self.countComparisons(roots.count * (source.acls?.count ?? 0))
+            var role: Role = Role(
+                name: source.rolename,
+                rules: DynamicSecurityRules(source, substitutesNames: substitutesNames, reservedRoots: roots)
+            )
+            if [Self.defaultRole, Self.anonymousRole].contains(role.name) {
+                role.name = self.unusedName("mosquitto-\(role.name)")
+                self.note(source.rolename, "imported as '\(role.name)', because its name has a special meaning")
+            }
+            for text in role.rules.notes { self.note(role.name, text) }
+            role.read = try self.readable(role.rules.subscribe, role.rules.receive, in: role.name)
+            if self.defaultRead.isEmpty, role.rules.subscribe.contains(where: \.startsWithWildcard),
+                !role.read.contains(Self.system)
+            {
+                self.note(role.name, "a filter that starts with a wildcard does not cover $SYS or other $ topics")
+            }
+            self.addRole(role.name, read: role.read, write: role.rules.send, deny: role.rules.deny)
+            self.positions[UserName(source.rolename)] = self.roles.count
+            self.roles.append(role)
+        }
+    }
+
+    /// Anonymous clients have only one role, so it combines the defaults and all roles of the anonymous group.
+    private mutating func addAnonymousRole(_ file: DynamicSecurityFile) throws(ImportFailure) {
+        let wanted: UserName? = file.anonymousGroup.map { UserName($0) }
+        let group: DynamicSecurityFile.Group? = file.groups?.first { UserName($0.groupname) == wanted }
+        let rules: [DynamicSecurityRules] = self.resolve(group?.roles).map { self.roles[$0].rules }
+        var read: [ImportedFilter] = self.defaultRead
+        read += try self.readable(rules.flatMap(\.subscribe), rules.flatMap(\.receive), in: Self.anonymousRole)
+        let write: [ImportedFilter] = self.defaultWrite + rules.flatMap(\.send)
+        guard group != nil || !read.isEmpty || !write.isEmpty else { return }
+        if !rules.allSatisfy(\.allowsWildcards) {
+            read.removeAll(where: \.hasWildcard)
+            self.note(Self.anonymousRole, "read filters with wildcards are omitted, because allowwildcardsubs is false")
+        }
+        self.note(Self.anonymousRole, "applies to clients without credentials on every listener that accepts them")
+        self.addRole(Self.anonymousRole, read: read, write: write, deny: rules.flatMap(\.deny))
+    }
+
+    /// What may be both subscribed to and received, apart from what the defaults alone allow.
+    private mutating func readable(
+        _ subscribe: [ImportedFilter],
+        _ receive: [ImportedFilter],
+        in role: String
+    ) throws(ImportFailure) -> [ImportedFilter] {
+        if self.defaults.subscribe == true || self.defaults.receive == true {
+            return (self.defaults.receive == true ? subscribe : []) + (self.defaults.subscribe == true ? receive : [])
+        }
+        try self.countComparisons(subscribe.count * receive.count)
+        var result: [ImportedFilter] = []
+        for filter in subscribe {
+            let common: [ImportedFilter] = receive.compactMap { filter.intersection($0) }
+            guard !common.contains(filter) else {
+                result.append(filter)
+                continue
+            }
+            result += common
+            if receive.count(where: filter.mayOverlap) > common.count {
+                self.note(
+                    role,
+                    "the part of '\(filter.text.logged)' that only a particular name can receive is omitted"
+                )
+            }
+        }
+        return result
+    }
+
+    private mutating func addRole(
+        _ name: String,
+        read: [ImportedFilter],
+        write: [ImportedFilter],
+        deny: [ImportedFilter]
+    ) {
+        let role: DirectoryRole = DirectoryRole(
+            read: Self.unique(read).map(\.text),
+            write: Self.unique(write).map(\.text),
+            deny: Self.unique(deny).map(\.text)
+        )
+        self.plan.roles.append(.init(name: name, role: role))
+    }
+
+    // MARK: Users
+
+    private mutating func addUsers(_ file: DynamicSecurityFile) throws(ImportFailure) {
+        var inherited: [UserName: [Int]] = [:]
+        for group in file.groups ?? [] {
+            let positions: [Int] = self.resolve(group.roles)
+            try self.countComparisons(positions.count * (group.clients?.count ?? 0))
+            for member in group.clients ?? [] { inherited[UserName(member.username), default: []] += positions }
+        }
+        for client in file.clients ?? [] {
+            let positions: [Int] = Set(self.resolve(client.roles) + (inherited[UserName(client.username)] ?? []))
+                .sorted()
+            let restricted: Int? = positions.first { !self.roles[$0].rules.allowsWildcards }
+            if let restricted {
+                self.plan.note(
+                    user: client.username,
+                    """
+                    disabled, because role '\(self.roles[restricted].name.logged)' forbids wildcard subscriptions, \
+                    which Dunlin cannot enforce; review the user's roles and run node user enable
+                    """
+                )
+            }
+            let user: DirectoryUser = DirectoryUser(
+                passwordHash: self.usableHash(of: client),
+                roles: try self.grantedNames(positions),
+                clientID: client.clientid,
+                isDisabled: client.disabled == true || restricted != nil
+            )
+            self.plan.users.append(.init(name: client.username, user: user))
+        }
+    }
+
+    private mutating func usableHash(of client: DynamicSecurityFile.Client) -> String? {
+        guard let hash: String = client.hash else { return nil }
+        if (try? PasswordHash(hash)) != nil { return hash }
+        self.plan.noteUnusableHash(of: client.username)
+        return nil
+    }
+
+    private mutating func grantedNames(_ positions: [Int]) throws(ImportFailure) -> [String] {
+        if let names: [String] = self.grants[positions] { return names }
+        var names: [String] = [Self.defaultRole] + positions.map { self.roles[$0].name }
+        if self.defaults.subscribe != true, self.defaults.receive != true {
+            try self.countComparisons(positions.count * positions.count)
+            for first in positions {
+                for second in positions where first != second {
+                    if let name: String = try self.pairRole(subscribing: first, receiving: second) {
+                        names.append(name)
+                    }
+                }
+            }
+        }
+        self.grants[positions] = names
+        return names
+    }
+
+    /// The role for topics that one role may subscribe to and only the other may receive.
+    private mutating func pairRole(subscribing: Int, receiving: Int) throws(ImportFailure) -> String? {
+        if let known = self.pairs[[subscribing, receiving]] { return known }
+        let first: Role = self.roles[subscribing]
+        let second: Role = self.roles[receiving]
+        let own: [ImportedFilter] = first.read + second.read
+        var read: [ImportedFilter] = try self.readable(first.rules.subscribe, second.rules.receive, in: first.name)
+        try self.countComparisons(read.count * own.count)
+        read.removeAll { filter in own.contains { $0.intersection(filter) == filter } }
+        let name: String? = read.isEmpty ? nil : self.unusedName("\(first.name)+\(second.name)")
+        if let name {
+            self.addRole(name, read: read, write: [], deny: [])
+            self.note(name, "added for topics that need both roles; revoke it when you revoke either of them")
+        }
+        self.pairs[[subscribing, receiving]] = .some(name)
+        return name
+    }
+
+    // MARK: Names and limits
+
+    /// mosquitto ignores references to roles that do not exist.
+    private func resolve(_ references: [DynamicSecurityFile.RoleReference]?) -> [Int] {
+        Self.unique((references ?? []).compactMap { self.positions[UserName($0.rolename)] })
+    }
+
+    private mutating func unusedName(_ wanted: String) -> String {
+        var name: String = wanted
+        var number: Int = 1
+        while !self.takenNames.insert(UserName(name)).inserted {
+            number += 1
+            name = "\(wanted)-\(number)"
+        }
+        return name
+    }
+
+    private mutating func note(_ role: String, _ text: String) {
+        self.plan.notes.append("role '\(role.logged)': \(text)")
+    }
+
+    private mutating func countComparisons(_ count: Int) throws(ImportFailure) {
+        self.comparisons += count
+        guard self.comparisons <= Self.comparisonsMax else {
+            throw ImportFailure("the file has too many combinations of rules and roles; split it into smaller files")
+        }
+    }
+
+    private static func unique<Element: Hashable>(_ elements: [Element]) -> [Element] {
+        var seen: Set<Element> = []
+        return elements.filter { seen.insert($0).inserted }
+    }
+}
