@@ -23,6 +23,13 @@ public struct ClusterNodeConfiguration: Sendable {
 
     /// A file with keys that protect gossip and links, base64, one a line: the first encrypts, all decrypt. The same on all nodes.
     public var clusterKeyFile: String?
+    /// A secret from which the cluster key is derived, instead of `clusterKeyFile`: one line of at least 16 bytes, the same
+    /// on all nodes. Use random text, because recorded gossip permits offline guessing.
+    public var clusterSecret: String? {
+        get { self.secret?.text }
+        set { self.secret = newValue.map { ClusterSecret($0) } }
+    }
+    var secret: ClusterSecret?
     /// Certificates for links, in place of keys.
     public var linkCertificates: LinkCertificates?
     /// Keeps gossip apart from other clusters': up to 255 bytes, the same on all nodes.

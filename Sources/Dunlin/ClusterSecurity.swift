@@ -10,10 +10,11 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// The files that protect the traffic between nodes: keys for gossip and links, or certificates for links in place of
-/// keys.
+/// What protects the traffic between nodes: keys for gossip and links, from a file or a secret, or certificates for
+/// links in place of keys.
 struct ClusterSecurity: Sendable {
     let keyFile: ClusterKeyFile?
+    let secret: ClusterSecret?
     let certificates: LinkCredentials.CertificateFiles?
 
     /// The content at the start.
@@ -24,6 +25,7 @@ struct ClusterSecurity: Sendable {
 
     init(_ configuration: ClusterNodeConfiguration) {
         self.keyFile = configuration.clusterKeyFile.map { ClusterKeyFile(path: $0) }
+        self.secret = configuration.secret
         self.certificates = configuration.linkCertificates.map {
             .init(certificate: $0.certificateFile, privateKey: $0.privateKeyFile, authority: $0.authorityFile)
         }
@@ -33,7 +35,8 @@ struct ClusterSecurity: Sendable {
     ///
     /// - Throws: an error that prevents the start.
     func readAtStart(logger: Logger) throws(ClusterNodeError) -> Content {
-        let keyRing = try self.keyFile?.readAtStart()
+        var keyRing: KeyRing? = try self.keyFile?.readAtStart()
+        if let secret: ClusterSecret = self.secret { keyRing = KeyRing(secret.deriveKey()) }
         let links: LinkCredentials
         do {
             links = try self.links(keyRing)
@@ -63,6 +66,8 @@ struct ClusterSecurity: Sendable {
 
     /// Changes the keys in the file on a ring member's request; nil without keys.
     func changeKeys(_ cluster: ClusterService?) -> (@Sendable (KeyOperation) throws -> KeyRing)? {
+        // A restart would undo the change and could cut this node off.
+        if self.secret != nil { return { _ in throw KeyRefusal(ClusterSecret.keyChangeRefusal) } }
         guard let keyFile = self.keyFile else { return nil }
         return { operation in
             let keyRing = try keyFile.change(operation)

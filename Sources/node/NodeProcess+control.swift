@@ -61,15 +61,19 @@ extension NodeProcess {
         var answers = node.answers
         let data = DataQuestion.Answer(node: name, data: self.options.storage.data?.path)
         answers.add(DataQuestion.self) { _ in data }
+        let hasSecret: Bool = self.options.cluster.clusterSecret != nil
         answers.add(KeyQuestion.self) { [ring = node.ring] question in
             guard let ring else { throw ControlFailure.isAlone }
+            if hasSecret, question.action != .list {
+                throw ControlFailure("nothing was changed: \(ClusterSecret.keyChangeRefusal)")
+            }
             return try await KeyQuestionHandler(node: name, ring: ring).answer(question)
         }
         answers.add(TokenQuestion.self) { _ in
             guard let console, let address = HostPortText.of(console.address) else {
                 throw ControlFailure("the HTTP API is disabled on this node; enable it with --console-port")
             }
-            let (token, seconds) = console.makeToken()
+            let (token, seconds) = await console.makeToken()
             return TokenQuestion.Answer(node: name, address: address, token: token, seconds: seconds)
         }
         answers.add(ConsoleQuestion.self) { _ in

@@ -14,7 +14,7 @@ package enum Readiness {
             case .rejected:
                 """
                 the node cannot join because its cluster key or link certificate does not match the other nodes'; \
-                check --cluster-key-file and --link-tls-ca
+                check --cluster-key-file, --cluster-secret and --link-tls-ca
                 """
             }
         }

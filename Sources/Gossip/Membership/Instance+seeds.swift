@@ -73,7 +73,10 @@ extension Instance {
                 let isStranger = allowed.isEmpty && !addresses.isEmpty
                 if isStranger {
                     self.statistics.strangersDropped += 1
-                    self.seedFailed(index, "public addresses require a cluster key; set --cluster-key-file")
+                    self.seedFailed(
+                        index,
+                        "public addresses require a cluster key; set --cluster-key-file or --cluster-secret"
+                    )
                 } else {
                     self.settle(index)
                 }

@@ -60,7 +60,7 @@ extension GossipShell {
             )
         case .addressRefused(let name, let address):
             self.logger.warning(
-                "member ignored: public addresses require a cluster key; set --cluster-key-file",
+                "member ignored: public addresses require a cluster key; set --cluster-key-file or --cluster-secret",
                 metadata: ["name": "\(name)", "address": "\(address)"]
             )
         case .memberLimit(let limit):

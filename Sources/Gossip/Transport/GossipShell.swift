@@ -226,7 +226,7 @@ final class GossipShell {
         if !self.hasLoggedStranger {
             self.hasLoggedStranger = true
             self.logger.warning(
-                "gossip: dropped traffic from a public address; set --cluster-key-file to allow public addresses",
+                "gossip: dropped traffic from a public address; set --cluster-key-file or --cluster-secret to allow public addresses",
                 metadata: ["source": "\(source)"]
             )
         }

@@ -119,7 +119,7 @@ struct OwnAddress: Equatable, Sendable {
             logger.warning(
                 """
                 this node's gossip address is public; other nodes ignore it without a cluster key; set \
-                --cluster-key-file, or set --advertise to a private address
+                --cluster-key-file or --cluster-secret, or set --advertise to a private address
                 """,
                 metadata: metadata
             )

@@ -16,18 +16,54 @@ struct KeyCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "key",
         abstract: "Generate, list and rotate cluster encryption keys.",
-        subcommands: [Generate.self, List.self, Add.self, Use.self, Remove.self]
+        subcommands: [Generate.self, Derive.self, List.self, Add.self, Use.self, Remove.self]
     )
 
     /// `node key generate`: prints a new key.
     struct Generate: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "generate",
-            abstract: "Print a new base64-encoded 32-byte key for --cluster-key-file."
+            abstract: "Print a new base64-encoded 32-byte key for --cluster-key-file or --cluster-secret."
         )
 
         func run() {
             Output.write(KeyRing.Key.random().base64 + "\n", to: STDOUT_FILENO)
+        }
+    }
+
+    /// `node key derive`: prints the key of a cluster secret, so that nodes can move to a key file one at a time.
+    struct Derive: ParsableCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(
+            commandName: "derive",
+            abstract: "Read a cluster secret from standard input and print its key for --cluster-key-file."
+        )
+
+        private static let secretBytesMax: Int = 1024 * 1024
+
+        /// The parser's own error for unexpected arguments would repeat the secret.
+        @Argument(help: .private)
+        var misplaced: [String] = []
+
+        func validate() throws {
+            guard self.misplaced.isEmpty || self.misplaced == ["-"] else {
+                throw ValidationError("pass the secret on standard input, not as an argument")
+            }
+        }
+
+        func run() throws {
+            let text: String
+            do {
+                text =
+                    try isatty(STDIN_FILENO) == 1
+                    ? PasswordPrompt.ask("Cluster secret: ")
+                    : TextFile.readLine(descriptor: STDIN_FILENO, bytesMax: Self.secretBytesMax)
+            } catch {
+                try NodeCommandOptions.fail("standard input: \(error)")
+            }
+            if let problem: String = ClusterSecret.problem(text) {
+                try NodeCommandOptions.fail("the secret \(problem)")
+            }
+            Output.write(ClusterSecret(text).deriveKey().base64 + "\n", to: STDOUT_FILENO)
         }
     }
 

@@ -22,7 +22,8 @@ enum PasswordPrompt {
         return first
     }
 
-    private static func ask(_ question: String) throws -> String {
+    /// Asks once on the terminal, without showing the input.
+    static func ask(_ question: String) throws -> String {
         var settings = termios()
         guard tcgetattr(STDIN_FILENO, &settings) == 0 else { throw TextFile.Failure.last }
         var silent = settings

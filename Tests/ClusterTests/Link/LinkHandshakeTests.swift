@@ -126,7 +126,7 @@ struct LinkHandshakeTests {
         try await Pair.run(Self.credentials([0, 1]), Self.credentials([2])) { pair in
             let names = [0, 1].map { "key \(Self.keys[$0].fingerprint)" }.joined(separator: ", ")
             try await pair.expectLogs(
-                "the peer does not have \(names); give both nodes the same --cluster-key-file",
+                "the peer does not have \(names); give both nodes the same --cluster-key-file or --cluster-secret",
                 "the initiator tried a cluster key that this node does not have"
             )
 

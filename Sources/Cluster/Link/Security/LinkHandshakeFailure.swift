@@ -4,7 +4,7 @@ import Support
 
 /// Says in the log why a handshake failed, and what to do about it.
 enum LinkHandshakeFailure {
-    private static let sameKey = "give both nodes the same --cluster-key-file"
+    private static let sameKey = "give both nodes the same --cluster-key-file or --cluster-secret"
 
     /// Whether the called node does not have the key that was tried.
     static func isUnknownKey(_ error: any Error) -> Bool {
@@ -24,14 +24,14 @@ enum LinkHandshakeFailure {
         case (.handshake, _):
             """
             the initiator uses a cluster key or link certificates, but this node has neither; start all nodes with \
-            the same --cluster-key-file or --link-tls-ca
+            the same --cluster-key-file, --cluster-secret or --link-tls-ca
             """
         case (.hello, .certificates):
             "this node requires a link certificate, but the initiator has none; start all nodes with --link-tls-cert"
         case (.hello, _):
             """
             this node requires a cluster key, but the initiator has none; start all nodes with the same \
-            --cluster-key-file
+            --cluster-key-file or --cluster-secret
             """
         case (.other, _):
             "the connection did not start with a handshake; the remote end is not a Dunlin node"
@@ -61,8 +61,8 @@ enum LinkHandshakeFailure {
         guard kind != .none else { return nil }
         if Self.isEnd(error) {
             return """
-                the peer closed the connection during the handshake; check that it has the same --cluster-key-file \
-                or --link-tls-ca
+                the peer closed the connection during the handshake; check that it has the same --cluster-key-file, \
+                --cluster-secret or --link-tls-ca
                 """
         }
         guard let reason = Self.reason(error) else { return nil }
@@ -76,7 +76,7 @@ enum LinkHandshakeFailure {
     static let unanswered =
         """
         the peer closed the connection without responding; if it uses a cluster key or link certificates, start this \
-        node with the same --cluster-key-file or --link-tls-ca
+        node with the same --cluster-key-file, --cluster-secret or --link-tls-ca
         """
 
     // MARK: Both

@@ -122,7 +122,7 @@ package final class LinkHub {
                 .strangerAddress,
                 """
                 links from public addresses require a cluster key or certificates; set the same --cluster-key-file \
-                on all nodes
+                or --cluster-secret on all nodes
                 """
             )
             self.onFailure(error, peer: nil, address: address)

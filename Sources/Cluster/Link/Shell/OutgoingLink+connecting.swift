@@ -24,7 +24,7 @@ extension OutgoingLink {
                 certificates
                 """
             self.hub.logger.error(
-                "peer has a public address; not connecting; set --cluster-key-file or link certificates",
+                "peer has a public address; not connecting; set --cluster-key-file, --cluster-secret or link certificates",
                 metadata: ["peer": "\(self.name)", "address": "\(self.address.plainDescription)"]
             )
             return
