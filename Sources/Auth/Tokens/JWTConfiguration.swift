@@ -12,6 +12,10 @@ public struct JWTConfiguration: Sendable {
     public var audience: String?
     /// What the claim `iss` must be; nil if it does not matter.
     public var issuer: String?
+    /// Provides more public keys, and makes files optional. Requires `audience`.
+    package var keySource: (any JWTKeySource)?
+    /// The interval between fetches from `keySource`.
+    package var keyRefreshSeconds: Int = 300
 
     /// No files, and the defaults.
     public init() {}

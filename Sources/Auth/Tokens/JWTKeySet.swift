@@ -10,7 +10,7 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// The keys that tokens are checked with, read from the files of a `JWTConfiguration`.
+/// The keys that tokens are checked with, read from the files of a `JWTConfiguration` or fetched from its key source.
 ///
 /// A key is for one algorithm, and a token is checked only with keys for the algorithm that it names: a public key never
 /// serves as a secret.
@@ -64,6 +64,22 @@ package struct JWTKeySet: Sendable {
         guard !self.keys.isEmpty else {
             let reasons = self.omissions.prefix(3).map { "; \($0)" }.joined()
             throw AccessFileError("JWT authentication is enabled, but no file contains a usable key\(reasons)")
+        }
+        if self.keys.count > Self.keysMax { throw AccessFileError("too many JWT keys; the maximum is \(Self.keysMax)") }
+    }
+
+    /// Reads the public keys in a document from a `JWTKeySource`. Symmetric keys are ignored: anybody could fetch them.
+    ///
+    /// - Throws: `AccessFileError` unless the document has a usable key.
+    package init(fetched document: [UInt8]) throws(AccessFileError) {
+        self.checksAudience = true
+        guard document.count <= Self.fileBytesMax else {
+            throw AccessFileError("the key set is larger than \(Self.fileBytesMax) bytes")
+        }
+        try self.add(jwks: FileText.decode(document), "--jwt-key-url", allowsJSON5: false)
+        guard !self.keys.isEmpty else {
+            let reasons: String = self.omissions.prefix(3).map { "; \($0)" }.joined()
+            throw AccessFileError("the key set contains no usable key\(reasons)")
         }
         if self.keys.count > Self.keysMax { throw AccessFileError("too many JWT keys; the maximum is \(Self.keysMax)") }
     }
@@ -238,11 +254,11 @@ package struct JWTKeySet: Sendable {
     }
 
     /// Leaves out keys that are for something else, or of an unknown type. (RFC 7517, section 5)
-    private mutating func add(jwks text: String, _ path: String) throws(AccessFileError) {
+    private mutating func add(jwks text: String, _ path: String, allowsJSON5: Bool = true) throws(AccessFileError) {
         let set: WebKeySet
         let decoder = JSONDecoder()
         // Files written by hand have comments, and commas after the last item.
-        decoder.allowsJSON5 = true
+        decoder.allowsJSON5 = allowsJSON5
         do {
             set = try decoder.decode(WebKeySet.self, from: Data(text.utf8))
         } catch DecodingError.keyNotFound {
@@ -338,6 +354,20 @@ package struct JWTKeySet: Sendable {
     }
 
     // MARK: Checking
+
+    /// - Parameter keyID: as returned by `verify`.
+    package func hasKey(_ keyID: String) -> Bool { self.keys.contains { $0.id == keyID } }
+
+    /// False if a token names a key identifier that this set does not have.
+    package func covers(kid: String?) -> Bool { kid == nil || self.keys.contains { $0.kid == kid } }
+
+    /// Whether both sets accept the same tokens.
+    package func hasSameKeys(as other: JWTKeySet) -> Bool { self.identifiers == other.identifiers }
+
+    private var identifiers: Set<[String?]> { Set(self.keys.map { (key: Key) -> [String?] in [key.id, key.kid] }) }
+
+    /// The key identifier in a token's header, unverified.
+    package static func kid(of token: [UInt8]) -> String? { Self.header(of: token)?.kid }
 
     /// Checks a token's signature.
     ///

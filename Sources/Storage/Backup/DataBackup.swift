@@ -21,8 +21,8 @@ package struct DataBackup: Sendable, Equatable {
     /// All names that belong to the database begin with this: the file, its log, and damaged files that were set aside.
     private static let database = SQLiteStorage.fileName
     /// Files that are left out, as every node or file system makes its own. Copies of other nodes' sessions would be
-    /// out of date. The change log is applied to the copy of the database.
-    private static let left: Set<String> = ["copies", "lock", "lost+found", ChangeFile.name]
+    /// out of date. The change log is applied to the copy of the database. Old JWT keys may have been revoked.
+    private static let left: Set<String> = ["copies", "jwks.cache", "lock", "lost+found", ChangeFile.name]
 
     /// Makes the copy.
     ///
