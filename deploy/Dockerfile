@@ -19,7 +19,7 @@ RUN --mount=type=cache,target=/src/.build \
 
 FROM debian:bookworm-slim
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends libsqlite3-0 libstdc++6 libyaml-0-2 libzstd1 \
+    && apt-get install -y --no-install-recommends ca-certificates libsqlite3-0 libstdc++6 libyaml-0-2 libzstd1 \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --system --uid 10001 --no-create-home --shell /usr/sbin/nologin dunlin \
     && install --directory --owner 10001 /var/lib/dunlin

@@ -1,9 +1,18 @@
 # A three-node cluster whose data survives "down" and "up". See docs/operations/installation.md#docker-compose.
 #
 #   docker build -f deploy/Dockerfile -t dunlin .
+#   (umask 077; echo "DUNLIN_CLUSTER_SECRET=$(docker run --rm dunlin key generate)" >deploy/.env)    # only once
 #   docker compose -f deploy/docker-compose.yml up -d
 #   docker compose -f deploy/docker-compose.yml exec node1 node console    # prints a login link for the web console
 #   docker compose -f deploy/docker-compose.yml up -d --scale node=2       # adds two nodes
+#
+# To require a login from MQTT clients, add DUNLIN_USERS=true to deploy/.env, run "up -d" again and create a user:
+#
+#   docker compose -f deploy/docker-compose.yml exec node1 node role set all --read '#' --write '#'
+#   docker compose -f deploy/docker-compose.yml exec node1 node user add alice --role all
+#
+# Nodes with different secrets, or with and without one, cannot communicate. When you add or change the secret of a
+# running cluster, run "down" before "up". If you use a cluster key file, delete the DUNLIN_CLUSTER_SECRET line below.
 #
 # If your running cluster has no service named node1, copy its data BEFORE you run "up" or "down" with this file:
 # docs/operations/installation.md#moving-data-into-the-named-volumes.
@@ -25,7 +34,10 @@ x-common: &common
     default:
       aliases: [node]
   command: ["--join", "node"]
-  #- environment: {DUNLIN_CONFIG: /etc/dunlin/dunlin.yaml}
+  environment:
+    DUNLIN_CLUSTER_SECRET: "${DUNLIN_CLUSTER_SECRET:?set it in deploy/.env to the output of docker run --rm dunlin key generate}"
+    DUNLIN_USERS: "${DUNLIN_USERS:-}"
+    #- DUNLIN_CONFIG: /etc/dunlin/dunlin.yaml
   healthcheck:
     test: ["CMD", "node", "status", "--ready"]
     interval: 5s

@@ -25,3 +25,19 @@ def test_probes_and_services_lead_to_ports_that_the_container_has():
     for service in [item for (kind, _), item in OBJECTS.items() if kind == "Service"]:
         for port in service["spec"]["ports"]:
             assert ports[port["name"]] == port["port"]
+
+
+def test_pods_require_the_secret_that_the_manifest_tells_how_to_create():
+    (container,) = OBJECTS["StatefulSet", "dunlin"]["spec"]["template"]["spec"]["containers"]
+    (variable,) = [item for item in container["env"] if item["name"] == "DUNLIN_CLUSTER_SECRET"]
+    reference = variable["valueFrom"]["secretKeyRef"]
+    assert not reference.get("optional")
+    assert f"create secret generic {reference['name']} --from-literal={reference['key']}=" in MANIFEST.read_text()
+
+
+@pytest.mark.parametrize("optional_lines", ["#- ", ""], ids=["as shipped", "with optional lines"])
+def test_every_compose_service_requires_the_secret(optional_lines):
+    text = (MANIFEST.parents[1] / "docker-compose.yml").read_text().replace("#- ", optional_lines)
+    for service in yaml.safe_load(text)["services"].values():
+        assert service["environment"]["DUNLIN_CLUSTER_SECRET"].startswith("${DUNLIN_CLUSTER_SECRET:?")
+        assert service["environment"]["DUNLIN_USERS"] == "${DUNLIN_USERS:-}"

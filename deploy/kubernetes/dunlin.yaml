@@ -1,6 +1,11 @@
 # A three-node cluster:
 #
+#   kubectl create secret generic dunlin-cluster --from-literal=secret="$(openssl rand -base64 32)"
 #   kubectl apply -f deploy/kubernetes/dunlin.yaml
+#
+# Nodes with different secrets, or with and without one, cannot communicate, so a rolling update cannot add or change
+# the secret. First run "kubectl scale statefulset dunlin --replicas 0" and wait for the pods to stop. If you use a
+# cluster key file, delete DUNLIN_CLUSTER_SECRET below.
 #
 # Clients inside the Kubernetes cluster connect to dunlin:1883. See docs/operations/kubernetes.md to add authentication.
 apiVersion: v1
@@ -78,6 +83,12 @@ spec:
           image: dunlin
           env:
             - {name: DUNLIN_JOIN, value: dunlin-nodes}
+            # Encrypts and authenticates traffic between nodes. Pods do not start until this Secret exists.
+            - name: DUNLIN_CLUSTER_SECRET
+              valueFrom:
+                secretKeyRef: {name: dunlin-cluster, key: secret}
+            # Uncomment to require a login from MQTT clients: kubectl exec -it dunlin-0 -- node user add alice
+            # - {name: DUNLIN_USERS, value: "true"}
             # Replicate sessions to one other node for failover.
             - {name: DUNLIN_REPLICAS, value: "1"}
           ports:
