@@ -93,6 +93,9 @@
 # keys, nodes communicate only over private addresses.
 #cluster-key-file: /var/lib/dunlin/cluster.keys
 
+# Instead of cluster-key-file: a secret of at least 16 bytes (node key generate), usually set as DUNLIN_CLUSTER_SECRET.
+# cluster-secret: SECRET
+
 # Secure cluster links with certificates instead of the cluster key. The CA must sign only node certificates.
 #link-tls-cert: /etc/dunlin/link.pem
 #link-tls-key: /etc/dunlin/link.key
@@ -118,6 +121,10 @@
 
 # Authentication and authorization ------------------------------------------------------------------------------------
 
+# Users and roles shared by all nodes (node user, node role). Requires data, and either authenticated cluster links or
+# gossip-port: off.
+#users: false
+
 # Password file (node passwd) and access control list. Default: none.
 #password-file: /etc/dunlin/passwords
 #acl-file: /etc/dunlin/acl
@@ -125,7 +132,7 @@
 # Deliver a retained message only if the ACL still lets its publisher write to the topic.
 #check-retain-source: false
 
-# Allow SCRAM-SHA-256 authentication for users in the password file.
+# Allow SCRAM-SHA-256 authentication for directory users and users in the password file.
 #scram: true
 
 # JSON Web Tokens: HMAC secret, public keys, the claim with the user name, and the required audience and issuer.
@@ -134,6 +141,25 @@
 #jwt-user-claim: sub
 #jwt-audience: mqtt
 #jwt-issuer: https://example.org
+
+# JWKS URL with further public keys, and the seconds between requests to it. Requires jwt-audience.
+#jwt-key-url: https://example.org/.well-known/jwks.json
+#jwt-key-refresh: 300
+
+# HTTP service that checks logins, topics and (go-auth formats only) superusers. The format is emqx (default), go-auth,
+# go-auth-json, go-auth-text or rabbitmq.
+#auth-url: https://auth.example.org/login
+#auth-acl-url: https://auth.example.org/acl
+#auth-superuser-url: https://auth.example.org/superuser
+#auth-format: go-auth
+
+# Headers to send to the service, and seconds to cache its publish decisions.
+#auth-header-file: /etc/dunlin/auth-headers
+#auth-cache: 60
+
+# CA certificates (default: those of the system) and timeout in seconds, for the service and jwt-key-url.
+#auth-tls-ca: /etc/dunlin/auth-ca.pem
+#auth-timeout: 5
 
 # Clients allowed without credentials: private (those at private addresses), everyone or nobody. Default: nobody if
 # authentication is configured, otherwise private.
@@ -308,7 +334,7 @@
 # unrestricted MQTT access, otherwise nobody.
 #console-anonymous: loopback
 
-# API tokens, and users in password-file with full access (console-user) or read-only access (console-viewer).
+# API tokens, and users with full access (console-user) or read-only access (console-viewer).
 #console-token-file: /etc/dunlin/console.tokens
 #console-user: [ann]
 #console-viewer: [bob]

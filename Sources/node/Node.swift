@@ -36,7 +36,8 @@ struct Node: AsyncParsableCommand {
         [
             ConfigCommand.self, MembersCommand.self, StatusCommand.self, ClientsCommand.self, TopCommand.self,
             TraceCommand.self, BridgesCommand.self, CheckCommand.self, DrainCommand.self, ForgetCommand.self,
-            BackupCommand.self, PasswdCommand.self, KeyCommand.self, TokenCommand.self, ConsoleCommand.self,
+            BackupCommand.self, UserCommand.self, RoleCommand.self, BanCommand.self, PasswdCommand.self,
+            KeyCommand.self, TokenCommand.self, ConsoleCommand.self,
         ]
     }
 
@@ -64,7 +65,10 @@ struct Node: AsyncParsableCommand {
             }
             // Report wrong values in the same way as those from other sources.
             let isValue = !(error is ExitCode) && self.exitCode(for: error) == .validationFailure
-            let problems = isValue ? CommandLineSettings.wrongValues(arguments) : []
+            var problems = isValue ? CommandLineSettings.wrongValues(arguments) : []
+            if isValue, let problem = SecretSettings.replacement(for: self.message(for: error), arguments: arguments) {
+                problems.append(problem)
+            }
             guard !problems.isEmpty else { self.exit(withError: error) }
             Output.write(problems.map { "Error: \($0)\n" }.joined(), to: STDERR_FILENO)
             self.exit(withError: ExitCode.validationFailure)

@@ -21,7 +21,7 @@ extension NodeProcess {
         try self.logFile?.check()
         _ = try self.makeConsole()
         try self.settings.bridges.checkFiles(on: self.configuration.name)
-        try await ClusterNode.check(self.configuration)
+        try await ClusterNode.check(self.configurationWithHTTPAccess())
         guard self.options.control.controlSocket != nil, let place = self.controlPlace() else { return }
         do throws(ControlFailure) {
             try ControlServer.check(place) { self.predecessor(at: $0) != nil }

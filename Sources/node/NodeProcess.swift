@@ -52,7 +52,7 @@ struct NodeProcess {
         let node: ClusterNode
         do {
             try self.settings.bridges.checkFiles(on: self.configuration.name)
-            node = try await ClusterNode.open(self.configuration)
+            node = try await ClusterNode.open(self.configurationWithHTTPAccess())
         } catch {
             await console?.stop()
             throw error
@@ -167,6 +167,7 @@ enum NodeError: Error, CustomStringConvertible {
     case noControlSocket(reason: String)
     case noTokens(reason: String)
     case noBridgeFile(reason: String)
+    case noHTTPAccess(reason: String)
     case noListeners
     case noConsolePort(reason: String)
     case noLogFile(path: String, reason: String)
@@ -175,7 +176,7 @@ enum NodeError: Error, CustomStringConvertible {
     var description: String {
         switch self {
         case .noControlSocket(let reason): "cannot open the control socket: \(reason)"
-        case .noTokens(let reason), .noBridgeFile(let reason): reason
+        case .noTokens(let reason), .noBridgeFile(let reason), .noHTTPAccess(let reason): reason
         case .noListeners:
             """
             no MQTT listener is enabled, so clients cannot connect; enable one under listeners (a converted file \

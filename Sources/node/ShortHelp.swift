@@ -6,8 +6,8 @@ import ArgumentParser
 enum ShortHelp {
     private static let commonOptions: [String] = [
         "config", "bind", "mqtt-port", "mqtts-port", "ws-port", "console-port", "data", "join", "name", "advertise",
-        "replicas", "cluster-key-file", "password-file", "acl-file", "tls-cert", "tls-key", "uplink-to", "log-level",
-        "log-format", "version",
+        "replicas", "cluster-key-file", "cluster-secret", "users/--no-users", "password-file", "acl-file", "tls-cert",
+        "tls-key", "uplink-to", "log-level", "log-format", "version",
     ]
 
     /// Whether the parser threw this error to show the top-level help. Its error types are not public, so the text is

@@ -110,11 +110,11 @@ struct ListenerOptionsTests {
             ),
             (
                 ["--jwt-issuer=x"],
-                "jwt-issuer has no effect without JWT authentication: set jwt-secret-file or jwt-key-file too"
+                "jwt-issuer has no effect without JWT authentication: set jwt-secret-file, jwt-key-file or jwt-key-url too"
             ),
             (
                 ["--jwt-user-claim=sub"],
-                "jwt-user-claim has no effect without JWT authentication: set jwt-secret-file or jwt-key-file too"
+                "jwt-user-claim has no effect without JWT authentication: set jwt-secret-file, jwt-key-file or jwt-key-url too"
             ),
             (
                 ["--allow-public", "--anonymous=private"],
@@ -123,15 +123,15 @@ struct ListenerOptionsTests {
             (
                 ["--anonymous=nobody"],
                 "anonymous is set to nobody but no authentication is configured, so every client would be refused: "
-                    + "set password-file, jwt-secret-file or jwt-key-file, or change anonymous"
+                    + "set users, password-file, auth-url or a JWT key, or change anonymous"
             ),
             (
                 ["--ws-anonymous=nobody"],
                 "ws-anonymous is set to nobody but no authentication is configured, so every client would be refused: "
-                    + "set password-file, jwt-secret-file or jwt-key-file, or change ws-anonymous"
+                    + "set users, password-file, auth-url or a JWT key, or change ws-anonymous"
             ),
             (["--flap-within=60"], "flap-within has no effect alone: set flap-connects too"),
-            (["--console-user=ann"], "console-user needs password-file"),
+            (["--console-user=ann"], "console-user needs password-file or users"),
             (
                 ["--join=a", "--gossip-port=off"],
                 "join requires gossip, but gossip-port is off: remove one of the two settings"

@@ -22,13 +22,13 @@ struct BridgeReload: Sendable {
         /// Changed settings that require a restart.
         let ignoredKeys: [String]
 
-        init(_ settings: Settings, initial: [SettingsQuestion.Item]) {
+        init(_ settings: Settings, initial: [SettingsQuestion.Item], initialSecrets: [String: String] = [:]) {
             self.problems = settings.problems
             self.bridges = settings.bridges
             let items: [SettingsQuestion.Item] = settings.items
             self.items = initial.filter { !Self.isReloadable($0) } + items.filter(Self.isReloadable)
-            let old: [String: String] = Self.fixedValues(initial)
-            let new: [String: String] = Self.fixedValues(items)
+            let old: [String: String] = Self.fixedValues(initial, secrets: initialSecrets)
+            let new: [String: String] = Self.fixedValues(items, secrets: SecretSettings.values(in: settings.options))
             self.ignoredKeys = Set(old.keys).union(new.keys).filter { old[$0] != new[$0] }.sorted()
         }
 
@@ -36,15 +36,19 @@ struct BridgeReload: Sendable {
             item.setting.hasPrefix("\(BridgeSection.key).") || item.setting.hasPrefix(UplinkOptions.keyPrefix)
         }
 
-        private static func fixedValues(_ items: [SettingsQuestion.Item]) -> [String: String] {
+        private static func fixedValues(_ items: [SettingsQuestion.Item], secrets: [String: String]) -> [String: String]
+        {
             var values: [String: String] = [:]
-            for item in items where !Self.isReloadable(item) { values[item.setting] = item.value }
+            for item in items where !Self.isReloadable(item) {
+                values[item.setting] = secrets[item.setting] ?? item.value
+            }
             return values
         }
     }
 
     private let path: String
     private let initial: [SettingsQuestion.Item]
+    private let initialSecrets: [String: String]
     private let showsSettings: Bool
 
     /// Returns nil without a settings file, as flags and variables cannot change.
@@ -54,6 +58,7 @@ struct BridgeReload: Sendable {
         guard let path: String = settings.options.config?.path else { return nil }
         self.path = path
         self.initial = settings.items
+        self.initialSecrets = SecretSettings.values(in: settings.options)
         self.showsSettings = showsSettings
     }
 
@@ -80,7 +85,11 @@ struct BridgeReload: Sendable {
     private func read(on node: String) throws -> Update? {
         var status: stat = stat()
         if stat(self.path, &status) == 0, status.st_mode & S_IFMT != S_IFREG { return nil }
-        let update: Update = Update(try Settings.ofThisProcess(), initial: self.initial)
+        let update: Update = Update(
+            try Settings.ofThisProcess(),
+            initial: self.initial,
+            initialSecrets: self.initialSecrets
+        )
         if update.problems.isEmpty { try update.bridges.checkFiles(on: node) }
         return update
     }

@@ -1,9 +1,13 @@
 import ArgumentParser
 import Dunlin
 import DunlinClientCommands
+import DunlinHTTPAccess
 
 /// Who may connect, and what they may do.
 struct AccessOptions: ParsableArguments {
+    @Flag(inversion: .prefixedNo, help: "Enable the cluster's users and roles; see the user and role commands.")
+    var users: Bool = false
+
     @Option(
         help: ArgumentHelp(
             "Authenticate clients against this password file; see the passwd command.",
@@ -21,7 +25,7 @@ struct AccessOptions: ParsableArguments {
     )
     var checkRetainSource = false
 
-    @Flag(inversion: .prefixedNo, help: "Allow SCRAM-SHA-256 authentication for users in --password-file.")
+    @Flag(inversion: .prefixedNo, help: "Allow SCRAM-SHA-256 authentication for --users and --password-file.")
     var scram = AccessConfiguration().allowsSCRAM
 
     @Option(help: ArgumentHelp("HMAC secret for verifying JSON Web Tokens (JWTs).", valueName: "file"))
@@ -35,6 +39,15 @@ struct AccessOptions: ParsableArguments {
     )
     var jwtKeyFile: [FilePath] = []
 
+    @Option(help: ArgumentHelp("Fetch public keys for verifying JWTs from this JWKS URL.", valueName: "url"))
+    var jwtKeyUrl: SecretURL?
+
+    @Option(
+        help: ArgumentHelp("Interval between requests to --jwt-key-url. (default: 300)", valueName: "seconds"),
+        transform: Number.seconds(1...86_400)
+    )
+    var jwtKeyRefresh: Int = 300
+
     @Option(help: ArgumentHelp("JWT claim that contains the user name.", valueName: "name"))
     var jwtUserClaim = JWTConfiguration().userClaim
 
@@ -43,6 +56,8 @@ struct AccessOptions: ParsableArguments {
 
     @Option(help: ArgumentHelp("Required JWT issuer (iss claim).", valueName: "text"))
     var jwtIssuer: String?
+
+    @OptionGroup var service: AuthServiceOptions
 
     @Option(
         help: ArgumentHelp(
@@ -58,8 +73,10 @@ struct AccessOptions: ParsableArguments {
     )
     var allowPublic = false
 
+    /// Omits the HTTP clients, which read files when they are created; `NodeProcess` adds them.
     func apply(to configuration: inout BrokerConfiguration) {
         configuration.allowsPublicAddresses = self.allowPublic
+        configuration.access.usesDirectory = self.users
         configuration.access.passwordFile = self.passwordFile?.path
         configuration.access.aclFile = self.aclFile?.path
         configuration.access.checksRetainedSource = self.checkRetainSource
@@ -68,6 +85,7 @@ struct AccessOptions: ParsableArguments {
         var tokens = JWTConfiguration()
         tokens.secretFile = self.jwtSecretFile?.path
         tokens.keyFiles = self.jwtKeyFile.map(\.path)
+        tokens.keyRefreshSeconds = self.jwtKeyRefresh
         tokens.userClaim = self.jwtUserClaim
         tokens.audience = self.jwtAudience
         tokens.issuer = self.jwtIssuer
@@ -78,14 +96,15 @@ struct AccessOptions: ParsableArguments {
     ///
     /// - Parameter given: the settings that have a value from any source.
     func conflicts(given: Set<String>, hasACLFiles: Bool) -> [String] {
-        var conflicts: [String] = []
+        var conflicts: [String] = self.keyURLConflicts(given: given)
+        conflicts += self.service.conflicts(given: given, hasKeyURL: self.jwtKeyUrl != nil)
         if !self.hasTokens {
             conflicts += ["jwt-user-claim", "jwt-audience", "jwt-issuer"].filter(given.contains).map {
-                "\($0) has no effect without JWT authentication: set jwt-secret-file or jwt-key-file too"
+                "\($0) has no effect without JWT authentication: set jwt-secret-file, jwt-key-file or jwt-key-url too"
             }
         }
-        if self.checkRetainSource, !hasACLFiles {
-            conflicts.append("check-retain-source needs acl-file")
+        if self.checkRetainSource, !hasACLFiles, !self.users {
+            conflicts.append("check-retain-source needs acl-file or users")
         }
         if self.allowPublic, let anonymous = self.anonymous, anonymous != .everyone {
             let who = anonymous.rawValue
@@ -96,8 +115,25 @@ struct AccessOptions: ParsableArguments {
         return conflicts
     }
 
+    private func keyURLConflicts(given: Set<String>) -> [String] {
+        guard let url: SecretURL = self.jwtKeyUrl else {
+            return given.contains("jwt-key-refresh") ? ["jwt-key-refresh needs jwt-key-url"] : []
+        }
+        var conflicts: [String] = []
+        if let problem: String = HTTPKeySource.problem(url: url.text) { conflicts.append("jwt-key-url: \(problem)") }
+        if self.jwtAudience?.isEmpty ?? true {
+            conflicts.append(
+                "jwt-key-url needs jwt-audience, or tokens issued for other applications would be accepted"
+            )
+        }
+        return conflicts
+    }
+
     /// Whether a setting here authenticates clients.
-    var authenticates: Bool { self.passwordFile != nil || self.hasTokens }
+    var authenticates: Bool { self.passwordFile != nil || self.authenticatesWithoutPasswordFile }
+
+    /// Whether a setting here authenticates clients on listeners that have no password file.
+    var authenticatesWithoutPasswordFile: Bool { self.hasTokens || self.users || self.service.authUrl != nil }
 
     /// The policy for anonymous clients of listeners without one of their own.
     ///
@@ -108,7 +144,7 @@ struct AccessOptions: ParsableArguments {
         return self.allowPublic ? .everyone : .private
     }
 
-    var hasTokens: Bool { self.jwtSecretFile != nil || !self.jwtKeyFile.isEmpty }
+    var hasTokens: Bool { self.jwtSecretFile != nil || !self.jwtKeyFile.isEmpty || self.jwtKeyUrl != nil }
 }
 
 /// The value of `--anonymous`: which clients are served without credentials.

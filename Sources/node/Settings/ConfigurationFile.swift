@@ -108,7 +108,7 @@ struct ConfigurationFile {
                 let suggests: Bool = key.utf8.count <= 64 && problemCount < Self.suggestionsMax
                 let nearest = suggests ? self.catalogue.nearest(to: key) : nil
                 let hint = nearest.map { "; did you mean \($0)?" } ?? ""
-                self.report(keyNode, "unknown setting \(key)\(self.owner)\(hint)")
+                self.report(keyNode, "unknown setting \(Self.redacted(key))\(self.owner)\(hint)")
             }
         }
     }
@@ -222,9 +222,9 @@ struct ConfigurationFile {
         return nil
     }
 
-    /// Hides the secrets of a bridge in `key:value`.
+    /// Hides secrets in `key:value`.
     private static func redacted(_ text: String) -> String {
-        guard let key: Range<String.Index> = text.firstRange(of: "password:") else {
+        guard let key: Range<String.Index> = text.firstRange(of: "password:") ?? text.firstRange(of: "secret:") else {
             return text.contains("://") ? BridgeYAML.redacted(address: text) : text
         }
         return "\(text[..<key.upperBound])\(BridgeYAML.hidden)"

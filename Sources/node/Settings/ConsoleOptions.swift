@@ -45,7 +45,7 @@ struct ConsoleOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "User in --password-file with full access to the web console and API. Repeatable.",
+            "User of --users or --password-file with full access to the web console and API. Repeatable.",
             valueName: "name"
         )
     )
@@ -53,7 +53,7 @@ struct ConsoleOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "User in --password-file with read-only access to the web console and API. Repeatable.",
+            "User of --users or --password-file with read-only access to the web console and API. Repeatable.",
             valueName: "name"
         )
     )
@@ -83,8 +83,8 @@ extension NodeOptions {
 
     var consoleConflicts: [String] {
         let users = [("console-user", self.console.consoleUser), ("console-viewer", self.console.consoleViewer)]
-        guard self.access.passwordFile == nil else { return [] }
-        return users.filter { !$0.1.isEmpty }.map { "\($0.0) needs password-file" }
+        guard self.access.passwordFile == nil, !self.access.users else { return [] }
+        return users.filter { !$0.1.isEmpty }.map { "\($0.0) needs password-file or users" }
     }
 
     /// A node whose port is taken does not start. Else it goes on without one.
@@ -101,6 +101,7 @@ extension NodeOptions {
     /// Who need not log in to MQTT may see all of it, so the console tells nothing new.
     var consoleAnonymous: ConsoleConfiguration.Anonymous {
         if let anonymous = self.console.consoleAnonymous { return anonymous }
+        guard self.access.service.authUrl == nil else { return .nobody }
         let isOpen = self.access.standingAnonymous(certificatesAreRequired: self.requiresCertificates) != .nobody
         var broker: BrokerConfiguration = BrokerConfiguration()
         broker.listeners = self.brokerListeners(anyAddress: "0.0.0.0")

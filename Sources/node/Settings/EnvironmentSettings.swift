@@ -41,6 +41,8 @@ enum EnvironmentSettings {
     /// like settings, and must not prevent a start.
     private static func isServiceLink(_ name: String, _ text: String) -> Bool {
         if name == Self.variable("uplink-to") { return false }
+        // Ignoring one of these would start the node without its protection.
+        if SecretSettings.keys.contains(where: { Self.variable($0) == name }) { return false }
         if ["tcp://", "udp://", "sctp://"].contains(where: text.hasPrefix) { return true }
         if name.hasSuffix("_SERVICE_HOST") || name.hasSuffix("_SERVICE_PORT") || name.contains("_SERVICE_PORT_") {
             return true

@@ -130,7 +130,7 @@ extension NodeOptions {
     /// Listeners that would refuse every client.
     var anonymousConflicts: [String] {
         let namesClients = self.listenerSettings.contains { self.tlsOptions(of: $0)?.namesClients == true }
-        guard !self.access.hasTokens, !namesClients else { return [] }
+        guard !self.access.authenticatesWithoutPasswordFile, !namesClients else { return [] }
         if self.hasPasswordFiles {
             return self.enabledListeners.compactMap { settings -> String? in
                 let needsCertificate: Bool = self.tlsOptions(of: settings)?.tlsClientCertificates == .required
@@ -151,7 +151,7 @@ extension NodeOptions {
         }
         return keys.enumerated().filter { keys.firstIndex(of: $1) == $0 }.map {
             "\($1) is set to nobody but no authentication is configured, so every client would be refused: "
-                + "set password-file, jwt-secret-file or jwt-key-file, or change \($1)"
+                + "set users, password-file, auth-url or a JWT key, or change \($1)"
         }
     }
 }

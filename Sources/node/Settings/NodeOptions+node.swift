@@ -13,6 +13,7 @@ extension NodeOptions {
         node.gossipPort = self.addresses.gossipPort.value
         node.linkPort = self.addresses.linkPort.value
         node.clusterKeyFile = self.cluster.clusterKeyFile?.path
+        node.clusterSecret = self.cluster.clusterSecret?.text
         node.linkCertificates = self.cluster.linkCertificates
         node.gossipLabel = self.cluster.gossipLabel
         node.gossipPace = self.cluster.gossipProfile

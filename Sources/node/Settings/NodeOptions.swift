@@ -44,8 +44,24 @@ struct NodeOptions: ParsableArguments {
             self.portConflicts, self.access.conflicts(given: given, hasACLFiles: self.hasACLFiles),
             self.anonymousConflicts, self.mqtt.conflicts,
             self.limits.conflicts(given: given), self.storage.conflicts(given: given),
-            self.replicas.conflicts(given: given), self.consoleConflicts,
+            self.replicas.conflicts(given: given), self.consoleConflicts, self.directoryConflicts,
         ].flatMap(\.self)
+    }
+
+    /// The prerequisites of `--users` that are missing.
+    private var directoryConflicts: [String] {
+        guard self.access.users else { return [] }
+        var conflicts: [String] = []
+        if self.storage.data == nil { conflicts.append("users needs data, the directory in which users are stored") }
+        if self.addresses.gossipPort != .off, !self.cluster.hasKey, self.cluster.linkCertificates == nil {
+            conflicts.append(
+                """
+                users needs authenticated cluster links: set cluster-secret, cluster-key-file or link-tls-cert, or set \
+                gossip-port to off for a single node
+                """
+            )
+        }
+        return conflicts
     }
 
     /// Settings that need other nodes, on a node that can have none.
@@ -128,6 +144,14 @@ struct ClusterOptions: ParsableArguments {
     )
     var clusterKeyFile: FilePath?
 
+    @Option(
+        help: ArgumentHelp(
+            "Shared secret of at least 16 bytes, instead of --cluster-key-file. Prefer DUNLIN_CLUSTER_SECRET, as other users can see flags.",
+            valueName: "text"
+        )
+    )
+    var clusterSecret: SecretText?
+
     @Option(help: ArgumentHelp("Certificate chain for cluster links (PEM).", valueName: "file"))
     var linkTlsCert: FilePath?
 
@@ -190,7 +214,18 @@ struct ClusterOptions: ParsableArguments {
         return .init(certificateFile: certificate.path, privateKeyFile: key.path, authorityFile: authority.path)
     }
 
-    var conflicts: [String] { self.linkConflicts + self.gossipConflicts }
+    var hasKey: Bool { self.clusterKeyFile != nil || self.clusterSecret != nil }
+
+    var conflicts: [String] { self.secretConflicts + self.linkConflicts + self.gossipConflicts }
+
+    private var secretConflicts: [String] {
+        guard let secret: SecretText = self.clusterSecret else { return [] }
+        guard self.clusterKeyFile == nil else {
+            return ["cluster-secret cannot be combined with cluster-key-file: remove one of the two settings"]
+        }
+        guard let problem: String = ClusterSecret.problem(secret.text) else { return [] }
+        return ["cluster-secret \(problem)"]
+    }
 
     private var linkConflicts: [String] {
         let files = [
@@ -205,7 +240,7 @@ struct ClusterOptions: ParsableArguments {
 
     private var gossipConflicts: [String] {
         let least = GossipConfiguration.packetBytesLeast(
-            isEncrypted: self.clusterKeyFile != nil,
+            isEncrypted: self.hasKey,
             label: self.gossipLabel ?? ""
         )
         guard self.gossipMtu < least else { return [] }

@@ -1,0 +1,78 @@
+import ArgumentParser
+import Dunlin
+import DunlinControl
+import NIOCore
+import Support
+
+#if canImport(Glibc)
+import Glibc
+#elseif canImport(Darwin)
+import Darwin
+#endif
+
+/// The requests of `node user`, `node role` and `node ban`.
+extension NodeCommandOptions {
+    private struct ChangeResult: Encodable {
+        let node: String
+        let pending: [String]
+    }
+
+    private struct ListResult<Item: Encodable>: Encodable {
+        let node: String
+        let items: [Item]
+    }
+
+    static let changeHelp: String = """
+        Run these commands on any node. Exit status: 0 if every member has stored and applied the change, 1 if it was \
+        refused, 2 if it is in effect on this node but still pending on other members.
+        """
+
+    /// Who makes a change, for the node's log.
+    static var author: String { "command line (uid \(getuid()))" }
+
+    /// Makes a change and prints the result.
+    ///
+    /// - Throws: the exit status 1 if the change is refused, and 2 if it is pending.
+    func submit(_ change: DirectoryChange, summary: String) throws {
+        let node: String = try self.ask(IdentityQuestion()).name
+        let question: DirectoryChangeQuestion = DirectoryChangeQuestion(change: change, author: Self.author)
+        let answer: DirectoryChangeQuestion.Answer = try self.ask(question, within: DirectoryChangeQuestion.timeout)
+        if let refusal: DirectoryRefusal = answer.refusal { try Self.fail(refusal.message.escaped) }
+        try self.show(ChangeResult(node: node, pending: answer.pending), text: "\(summary.escaped)\n")
+        if answer.pending.contains(node) {
+            let warning: String = "\(node) has not yet stored the change and may lose it if restarted; see its log"
+            Output.write("Warning: \(warning)\n", to: STDERR_FILENO)
+        }
+        try Self.finish(pending: answer.pending)
+    }
+
+    /// Names the members that have not confirmed a change.
+    ///
+    /// - Throws: the exit status 2 if there are any.
+    static func finish(pending: [String]) throws {
+        guard !pending.isEmpty else { return }
+        let names: String = pending.joined(separator: ", ").escaped
+        Output.write(
+            "The change is pending on \(names) and is retried automatically; use the check command for details.\n",
+            to: STDERR_FILENO
+        )
+        throw ExitCode(2)
+    }
+
+    /// Prints all pages of a list.
+    func list<Item: DirectoryTableItem>(_: Item.Type) throws {
+        let node: String = try self.ask(IdentityQuestion()).name
+        var question: DirectoryListQuestion = DirectoryListQuestion(
+            kind: Item.list,
+            limit: DirectoryListQuestion.limitMax
+        )
+        var items: [Item] = []
+        repeat {
+            let page: DirectoryListQuestion.Answer = try self.ask(question, within: .seconds(60))
+            if let refusal: DirectoryRefusal = page.refusal { try Self.fail(refusal.message.escaped) }
+            items += Item.items(in: page)
+            question.after = page.next
+        } while question.after != nil
+        try self.show(ListResult(node: node, items: items), text: Item.table(items))
+    }
+}
