@@ -34,10 +34,10 @@ extension NodeCommandOptions {
     ///
     /// - Throws: the exit status 1 if the change is refused, and 2 if it is pending.
     func submit(_ change: DirectoryChange, summary: String) throws {
-        let node: String = try self.ask(IdentityQuestion()).name
         let question: DirectoryChangeQuestion = DirectoryChangeQuestion(change: change, author: Self.author)
         let answer: DirectoryChangeQuestion.Answer = try self.ask(question, within: DirectoryChangeQuestion.timeout)
         if let refusal: DirectoryRefusal = answer.refusal { try Self.fail(refusal.message.escaped) }
+        let node: String = answer.node
         try self.show(ChangeResult(node: node, pending: answer.pending), text: "\(summary.escaped)\n")
         if answer.pending.contains(node) {
             let warning: String = "\(node) has not yet stored the change and may lose it if restarted; see its log"
@@ -61,16 +61,17 @@ extension NodeCommandOptions {
 
     /// Prints all pages of a list.
     func list<Item: DirectoryTableItem>(_: Item.Type) throws {
-        let node: String = try self.ask(IdentityQuestion()).name
         var question: DirectoryListQuestion = DirectoryListQuestion(
             kind: Item.list,
             limit: DirectoryListQuestion.limitMax
         )
         var items: [Item] = []
+        var node: String = ""
         repeat {
             let page: DirectoryListQuestion.Answer = try self.ask(question, within: .seconds(60))
             if let refusal: DirectoryRefusal = page.refusal { try Self.fail(refusal.message.escaped) }
             items += Item.items(in: page)
+            node = page.node
             question.after = page.next
         } while question.after != nil
         try self.show(ListResult(node: node, items: items), text: Item.table(items))
