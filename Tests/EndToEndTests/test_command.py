@@ -77,14 +77,15 @@ def documented(pattern, *pages):
 def test_every_flag_is_documented_and_every_documented_flag_exists():
     names = documented(r"`(--[a-z][a-z0-9-]+)", "configuration.md", "admin-commands.md", "client-commands.md")
     # What takes back a yes is described once for all.
-    assert all_flags() - {f"--no-{flag[2:]}" for flag in names} == names
+    assert all_flags() - {f"--no-{flag[2:]}" for flag in names if flag != "--password"} == names
 
 
 def test_every_command_is_documented():
     clients = documented(r"\*\*`([a-z]+)", "client-commands.md")
     assert clients == {"pub", "sub", "rr"}
     assert set(commands()) == documented(r"`node ([a-z]+)") - {"help"} | clients
-    assert set(commands("key")) == documented(r"`node key ([a-z]+)")
+    for group in ("key", "user", "role", "ban"):
+        assert set(commands(group)) == documented(rf"`node {group} ([a-z]+)")
 
 
 def test_every_setting_has_its_flag_and_its_place_in_the_sample_file():
@@ -93,6 +94,8 @@ def test_every_setting_has_its_flag_and_its_place_in_the_sample_file():
         flag for flag in flags_of() if not flag.startswith("--no-")
     } - {"--help", "--help-hidden", "--version"}
     sample = (ROOT / "deploy/dunlin.yaml").read_text()
+    # It excludes cluster-key-file, so it is not among the lines that can all be uncommented together.
+    sample = sample.replace("\n# cluster-secret:", "\n#cluster-secret:")
     assert set(re.findall(r"^#?([a-z][a-z0-9-]+):", sample, re.MULTILINE)) == keys - {"config"}
 
 
@@ -123,7 +126,7 @@ def test_the_sample_file_shows_the_defaults(tmp_path):
 
 
 # Settings for which the sample file shows something else than the default.
-EXAMPLES = {"config", "mqtts-port", "wss-port", "tls-client-certificates"}
+EXAMPLES = {"config", "auth-format", "mqtts-port", "wss-port", "tls-client-certificates"}
 
 
 def test_the_file_the_environment_and_the_command_line_are_layers(cluster, tmp_path):
@@ -257,6 +260,9 @@ def test_each_setting_that_does_not_take_every_text_says_what_it_takes():
     paths |= {"uplink-password-file", "uplink-tls-ca", "uplink-tls-cert", "uplink-tls-key"}
     # These are validated together, as a bridge; see test_bridge_settings.py.
     texts |= {"uplink-to", "uplink-client-id", "uplink-out", "uplink-in", "uplink-user"}
+    # Errors must not quote these; see test_identity_settings.py.
+    texts |= {"cluster-secret", "auth-url", "auth-acl-url", "auth-superuser-url", "jwt-key-url"}
+    paths |= {"auth-header-file", "auth-tls-ca"}
     lists = {"join", "protocol-version"}
     paths |= {"console-token-file", "tls-cert", "tls-key", "tls-ca", "link-tls-cert", "link-tls-key", "link-tls-ca"}
     for key, (value, _source) in settings(run("config")).items():

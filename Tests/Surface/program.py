@@ -68,6 +68,12 @@ def settings() -> Surface:
     """The keys that a file of settings takes, the variables, and the values that hold without both."""
     sample = (ROOT / "deploy/dunlin.yaml").read_text()
     text = re.sub(r"^#([a-z][a-z0-9-]+:)", r"\1", sample, flags=re.MULTILINE)
+    # The secret excludes the sample's cluster-key-file.
+    return _settings_in(text) | _settings_in("cluster-secret: 0123456789abcdef\n")
+
+
+def _settings_in(text: str) -> Surface:
+    """The settings of one YAML file, and their variables."""
     values = dict(re.findall(r"^([a-z][a-z0-9-]+): *(.*?)(?: +#.*)?$", text, re.MULTILINE))
     variables = {
         f"DUNLIN_{key.upper().replace('-', '_')}": re.sub(r"[\[\]'\" ]", "", value) for key, value in values.items()
