@@ -43,16 +43,6 @@ package enum DirectoryChange: Equatable, Codable, Sendable, CustomStringConverti
         }
     }
 
-    /// Whether the change withdraws a credential or a role, or bans somebody.
-    package var isRevocation: Bool {
-        switch self {
-        case .setPassword, .deleteUser, .revoke, .deleteRole, .addBan, .updateBan: true
-        case .setDisabled(_, let isDisabled): isDisabled
-        case .updateUser(_, let update): update.isDisabled == true || update.passwordHash != .keep
-        case .addUser, .grant, .setRole, .updateRole, .deleteBan, .importBatch: false
-        }
-    }
-
     /// A summary for the audit log, with escaped names and without hashes.
     package var description: String {
         switch self {
