@@ -197,8 +197,8 @@ let package = Package(
         .target(
             name: "DunlinHTTPAccess",
             dependencies: [
-                "DunlinAuth", "DunlinFiles", "LocalBroker", "Support", nioCore, nioPosix, nioHTTP1, nioSSL, httpClient,
-                logging,
+                "DunlinAuth", "DunlinClient", "DunlinFiles", "LocalBroker", "Support", nioCore, nioPosix, nioHTTP1,
+                nioSSL, httpClient, logging,
             ],
             path: "Sources/HTTPAccess",
             swiftSettings: settings

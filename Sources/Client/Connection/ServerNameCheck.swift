@@ -1,16 +1,16 @@
-import NIOCore
-import NIOSSL
+package import NIOCore
+package import NIOSSL
 import Support
 
 /// Checks that a certificate, whose chain BoringSSL has verified, identifies the intended server.
 ///
 /// NIOSSL's own check rejects an IP address as common name and host names with underscores. It also accepts a
 /// certificate for the address to which a name resolves, which would make the result depend on DNS.
-struct ServerNameCheck {
+package struct ServerNameCheck {
     private let name: String
     private let settings: ClientTLS
 
-    init(_ server: ServerAddress, _ settings: ClientTLS) {
+    package init(_ server: ServerAddress, _ settings: ClientTLS) {
         self.name = settings.serverName ?? server.certificateName ?? server.host
         self.settings = settings
     }
@@ -18,7 +18,7 @@ struct ServerNameCheck {
     /// The name for Server Name Indication, which does not allow IP addresses.
     var indicatedName: String? { Self.addressBytes(self.name) == nil ? self.name : nil }
 
-    func verify(_ certificate: NIOSSLCertificate?, from peer: SocketAddress?) throws {
+    package func verify(_ certificate: NIOSSLCertificate?, from peer: SocketAddress?) throws {
         guard self.settings.verification == .full else { return }
         guard let certificate, self.accepts(certificate, from: peer) else { throw WrongServerName(name: self.name) }
     }

@@ -1,4 +1,5 @@
 import AsyncHTTPClient
+import DunlinClient
 import DunlinFiles
 import NIOCore
 import NIOHTTP1
@@ -10,12 +11,12 @@ import Support
 package final class HTTPRequester: HTTPRequesting {
     /// Further requests wait for a connection, within their timeout.
     private static let connectionsMax: Int = 128
-    /// A server may close a pooled connection at the moment when it is reused.
-    private static let retriesMax: Int = 2
 
     private let url: HTTPURL
     private let resolver: PlainHostResolver
     private let client: HTTPClient
+    /// Never reuses a connection. When one pooled connection turns out to be closed, the others may be closed too.
+    private let retryClient: HTTPClient
 
     /// - Parameter trustFile: a PEM file of certificate authorities, which is read now; nil for the system's.
     package convenience init(url: HTTPURL, trustFile: String?, policy: PlainHTTPPolicy) throws(HTTPAccessError) {
@@ -33,14 +34,38 @@ package final class HTTPRequester: HTTPRequesting {
         configuration.connectionPool.idleTimeout = .seconds(30)
         // The backoff would delay both the refusal of clients and the recovery after an outage.
         configuration.connectionPool.retryConnectionEstablishment = false
+        if url.isEncrypted {
+            // Despite its name, this hook runs in every build, between the handshake and the first request.
+            configuration.http1_1ConnectionDebugInitializer = { channel in
+                channel.eventLoop.makeCompletedFuture { try Self.verifyName(of: channel, url, trustFile: trustFile) }
+            }
+        }
         self.url = url
         self.resolver = resolver
         self.client = HTTPClient(eventLoopGroup: MultiThreadedEventLoopGroup.singleton, configuration: configuration)
+        configuration.maximumUsesPerConnection = 1
+        self.retryClient = HTTPClient(eventLoopGroup: self.client.eventLoopGroup, configuration: configuration)
     }
 
     deinit {
-        // The client must outlive its shutdown.
-        self.client.shutdown().whenComplete { [client = self.client] _ in withExtendedLifetime(client) {} }
+        for client in [self.client, self.retryClient] {
+            // A client must outlive its shutdown.
+            client.shutdown().whenComplete { _ in withExtendedLifetime(client) {} }
+        }
+    }
+
+    /// NIOSSL's own check also accepts a certificate for the address to which the name resolves, which would trust DNS.
+    private static func verifyName(of channel: any Channel, _ url: HTTPURL, trustFile: String?) throws {
+        var settings: ClientTLS = ClientTLS()
+        settings.trustFile = trustFile
+        let check: ServerNameCheck = ServerNameCheck(ServerAddress(.tls, host: url.host), settings)
+        do {
+            try check.verify(try channel.pipeline.syncOperations.nioSSL_peerCertificate(), from: nil)
+        } catch {
+            // The pool does not close a rejected connection, and must learn of the failure before the close.
+            channel.eventLoop.execute { channel.close(promise: nil) }
+            throw NIOSSLExtraError.failedToValidateHostname
+        }
     }
 
     private static func tls(trustFile: String?) throws(HTTPAccessError) -> TLSConfiguration {
@@ -107,20 +132,24 @@ package final class HTTPRequester: HTTPRequesting {
 
     private func send(_ request: HTTPRequest, to origin: String) async throws -> HTTPResponse {
         let message: HTTPClientRequest = self.message(request, origin: origin)
-        var retries: Int = 0
-        while true {
-            try Task.checkCancellation()
-            do {
-                let response: HTTPClientResponse = try await self.client.execute(message, deadline: .distantFuture)
-                let body: ByteBuffer = try await response.body.collect(upTo: request.responseBytesMax)
-                // Cancellation may have cut the body short.
-                try Task.checkCancellation()
-                return HTTPResponse(status: Int(response.status.code), body: Array(body.readableBytesView))
-            } catch {
-                guard retries < Self.retriesMax, Self.isConnectionLoss(error) else { throw error }
-                retries += 1
-            }
+        do {
+            return try await Self.execute(message, with: self.client, bytesMax: request.responseBytesMax)
+        } catch let error where Self.isConnectionLoss(error) {
+            return try await Self.execute(message, with: self.retryClient, bytesMax: request.responseBytesMax)
         }
+    }
+
+    private static func execute(
+        _ message: HTTPClientRequest,
+        with client: HTTPClient,
+        bytesMax: Int
+    ) async throws -> HTTPResponse {
+        try Task.checkCancellation()
+        let response: HTTPClientResponse = try await client.execute(message, deadline: .distantFuture)
+        let body: ByteBuffer = try await response.body.collect(upTo: bytesMax)
+        // Cancellation may have cut the body short.
+        try Task.checkCancellation()
+        return HTTPResponse(status: Int(response.status.code), body: Array(body.readableBytesView))
     }
 
     private func message(_ request: HTTPRequest, origin: String) -> HTTPClientRequest {
