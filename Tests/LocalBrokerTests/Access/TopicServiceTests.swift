@@ -1,0 +1,121 @@
+import NIOCore
+import Protocol
+import Synchronization
+import TestSupport
+import Testing
+
+@testable import LocalBroker
+
+@Suite("Topics that an external service authorizes")
+struct TopicServiceTests {
+    /// Admits every user, and allows topics that begin with "ok".
+    private final class Service: AuthenticationService, TopicService {
+        let cacheSeconds = 100_000
+        private let state = Mutex<(isDown: Bool, asked: [TopicRequest])>((false, []))
+
+        var asked: [TopicRequest] { self.state.withLock { $0.asked } }
+
+        func setDown(_ isDown: Bool) { self.state.withLock { $0.isDown = isDown } }
+
+        func logIn(_ request: AuthenticationRequest) async -> ServiceLogin {
+            .accepted(AcceptedClient(userName: request.userName), topics: self)
+        }
+
+        func authorize(_ request: TopicRequest) async -> TopicDecision {
+            self.state.withLock { state in
+                state.asked.append(request)
+                if state.isDown { return .unavailable }
+                return request.topic.hasPrefix("ok") ? .allowed : .denied
+            }
+        }
+    }
+
+    private func run(_ body: (TestBroker, Service) async throws -> Void) async throws {
+        let service = Service()
+        let configuration = BrokerConfiguration.test {
+            $0.access.service = service
+            $0.access.decisionTimeoutSeconds = 1000
+        }
+        try await TestBroker.run(configuration) { try await body($0, service) }
+    }
+
+    private func login(_ id: String, _ version: ProtocolVersion = .v5, will: Will? = nil) -> Connect {
+        var connect = Connect.test(id, version, keeps: true, will: will)
+        connect.userName = id
+        return connect
+    }
+
+    @Test(
+        "an outage disconnects a publisher without an acknowledgement",
+        arguments: [ProtocolVersion.v311, .v5],
+        [QoS.atLeastOnce, .exactlyOnce]
+    )
+    func publisher(version: ProtocolVersion, qos: QoS) async throws {
+        try await self.run { broker, service in
+            let (client, _) = try await broker.connected(self.login("p", version))
+            service.setDown(true)
+            try await client.send(.message("ok", "x", qos, id: 1))
+            try await client.expectClosed(version == .v5 ? .serverBusy : nil)
+        }
+    }
+
+    @Test("an outage disconnects a subscriber, which keeps its subscriptions and its queue")
+    func subscriber() async throws {
+        try await self.run { broker, service in
+            let (client, _) = try await broker.connected(self.login("s"))
+            #expect(try await client.subscribe("ok/#") == [.grantedQoS1])
+            service.setDown(true)
+            try await client.send(
+                .subscribe(
+                    Subscribe(packetID: 9, subscriptions: [Subscription(filter: "ok/2", maximumQoS: .atMostOnce)])
+                )
+            )
+            try await client.expectClosed(.serverBusy)
+            service.setDown(false)
+            let (publisher, _) = try await broker.connected(self.login("p"))
+            try await publisher.publish("ok/1", "queued")
+            service.setDown(true)
+            try await broker.expectRefused(self.login("s"), .serverBusy)
+            try await broker.expectRefused(self.login("w", will: Will(topic: "ok", payload: [])), .serverBusy)
+            service.setDown(false)
+            let (resumed, answer) = try await broker.connected(self.login("s"))
+            #expect(answer.sessionPresent)
+            #expect(try await resumed.nextMessage().text == "queued")
+            #expect(service.asked.last?.qos == 1)
+        }
+    }
+
+    @Test("decisions about messages are cached, also during an outage")
+    func cache() async throws {
+        try await self.run { broker, service in
+            let (client, _) = try await broker.connected(self.login("p"))
+            for _ in 0..<2 {
+                for number in 0..<50 { try await client.send(.message("ok/\(number)", "x")) }
+                try await client.send(.message("no", "x", .atLeastOnce, id: 1))
+                try await client.expectDenied(.pubAck, 1)
+                service.setDown(true)
+            }
+            #expect(service.asked.count == 51)
+        }
+    }
+
+    @Test("cached decisions are bounded and expire")
+    func cacheLimits() {
+        let access = ServiceAccess(Service())
+        let questions = (0...ServiceAccess.answersMax).map { TopicQuestion(kind: 0, topic: Array("\($0)".utf8)) }
+        for question in questions { access.remember([question: true], until: .uptimeNanoseconds(2)) }
+        let counts = [1, 2].map { now in questions.count { access.answer(to: $0, now: .uptimeNanoseconds(now)) != nil }
+        }
+        #expect(counts == [ServiceAccess.answersMax, 0])
+    }
+
+    @Test("each of many filters gets its own answer")
+    func manyFilters() async {
+        let questions = (0..<50).map {
+            TopicQuestion(kind: TopicQuestion.subscribe, topic: Array(($0 % 2 == 0 ? "ok/\($0)" : "no/\($0)").utf8))
+        }
+        let answers = AnswerBox()
+        #expect(await TopicInquiry(service: Service(), clientID: "c").ask(questions, into: answers))
+        for (index, question) in questions.enumerated() { #expect(answers[question] == index.isMultiple(of: 2)) }
+    }
+}
