@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from documentation import section
-from dunlin import BINARY, ENVIRONMENT, ROOT, require, until
+from dunlin import BINARY, ENVIRONMENT, ROOT, Node, require, until
 from network import Host
 from test_gateway_pair import OWN_RUN, Gateway, Service
 
@@ -28,8 +28,8 @@ BUILD_BLOCKS = ["scripts/run\n", "scripts/test\n"]
 # Ends a script that hangs, before pytest's own timeout would discard its output.
 SCRIPT_TIMEOUT_SECONDS = 60
 
-# Replaces `scp -rp FOLDER root@HOST:`. $HOMES has a link to each host's working directory.
-SCP = 'scp() { local host=${3#root@}; cp "$1" "$2" "$HOMES/${host%:}/"; }\n'
+# Replaces `scp -p FILE FILE HOST:`. $HOMES has a link to each host's working directory.
+SCP = 'scp() { cp "$1" "$2" "$3" "$HOMES/${4%:}/"; }\n'
 
 
 def blocks(text: str, language: str = "sh") -> list[str]:
@@ -139,36 +139,73 @@ def step(heading: str) -> str:
     return commands
 
 
-@pytest.mark.parametrize(
-    "network", [3, pytest.param(4, marks=pytest.mark.full)], ids=["pair", "three hosts"], indirect=True
-)
-def test_the_recipe_secures_a_cluster(servers, shell, cluster, tmp_path):
-    """Only scp, systemd and the typing of passwords are simulated."""
-    path = f"{shell.folder}/.build/release:{ENVIRONMENT['PATH']}"
-    prepare = "".join(blocks((ROOT / "docs" / RECIPE).read_text().partition("\n## 5. ")[0]))
-    prepare = re.sub(r"node passwd \S+ (\w+)", lambda match: f"{match[0]} <<<{match[1].upper()}_PASSWORD", prepare)
-    if len(servers) == 2:
-        prepare = re.sub(r"[ ,]10\.0\.0\.3", "", prepare)
-    shell.run(SCP + prepare, PATH=path, HOMES=str(tmp_path))
+def setup_commands() -> list[str]:
+    return step("Set up the cluster").replace("\\\n", "").splitlines()
 
+
+def test_the_recipe_has_at_most_six_simple_commands():
+    commands = setup_commands()
+    assert len(commands) <= 6
+    for command in commands:
+        assert re.fullmatch(r"(\w+=\w+ )?node [^;&|`$()<>]+", command), command
+
+
+class Foreground(Node):
+    """A node started by a command line in the server's working directory."""
+
+    def __init__(self, server: Gateway, folder: Path, line: str) -> None:
+        # All hosts have the same host name here.
+        environment = {"DUNLIN_NAME": server.name, "DUNLIN_CONTROL_SOCKET": "", "PATH": "/usr/local/bin:/usr/bin:/bin"}
+        prefix = [*server.prefix, *server.host.prefix]
+        super().__init__(folder, server.name, server.host.address, environment=environment, prefix=prefix)
+        self._script = f'cd "{folder / server.host.address}"; exec env {line}'
+
+    def command(self):
+        return [*self.prefix, "sh", "-euc", self._script]
+
+
+@pytest.mark.parametrize(
+    "network, as_service", [(4, False), (3, True)], ids=["six commands", "pair of services"], indirect=["network"]
+)
+def test_the_recipe_secures_a_cluster(servers, as_service, shell, cluster, tmp_path):
+    """Only scp, systemd, host names and the typing of secrets are simulated."""
+    path = f"{shell.folder}/.build/release:{ENVIRONMENT['PATH']}"
+    generate, start, *changes = setup_commands()
+    secret = servers[0].run(generate).strip()
+
+    def adapted(script: str) -> str:
+        if len(servers) == 2:
+            script = re.sub(r"[ ,]10\.0\.0\.3", "", script)
+        return script.replace("YOUR_SECRET", secret)
+
+    shell.run(SCP + adapted(step("Create certificates")), PATH=path, HOMES=str(tmp_path))
     for server in servers:
-        server.run(step("5. Install the files"))
-        assert server.asked_of_systemd()[-1] == "restart dunlin"
-        node = Service(server, tmp_path)
+        if as_service:
+            server.run(adapted(step("With the systemd service")))
+            assert server.asked_of_systemd()[-1] == "restart dunlin"
+            node = Service(server, tmp_path)
+        else:
+            node = Foreground(server, tmp_path, adapted(start))
         node.ports = {}
         cluster.nodes.append(node)
         node.start()
         assert [name for name in ("mqtt", "mqtts", "ws", "wss") if node.ready[name] != "off"] == ["mqtts"]
-
     until(lambda: all(server.is_whole() for server in servers), "every node has a replica in sync")
-    servers[0].run(step("6. Check the cluster"))
+
+    for command in changes:
+        user = re.match(r"node user add (\w+)", command)
+        servers[-1].run(command, f"{user[1].upper()}_PASSWORD\n" if user else "")
+
+    servers[0].run(step("Check the cluster"))
     members = json.loads(servers[0].run("node key list --json"))["members"]
     assert [len(member["keys"]) for member in members] == [1] * len(servers)
 
-    connect = "cd dunlin-secrets\n" + step("7. Connect a client")
-    assert_documented_output(section(RECIPE, "7. Connect a client"), shell.run(connect, PATH=path))
+    connect = "cd dunlin-ca\n" + step("Connect a client")
+    assert_documented_output(section(RECIPE, "Connect a client"), shell.run(connect, PATH=path))
 
-    # An anonymous client, a wrong password, and a user whom the ACL does not allow to publish.
+    # An anonymous client, a wrong password, and a user whose role does not allow publishing.
     login = "-u sensor -P SENSOR_PASSWORD"
     for flags, status in [("", 5), ("-u sensor -P wrong", 4), ("-V 5 -u dashboard -P DASHBOARD_PASSWORD", 1)]:
         shell.run(connect.replace(login, flags), status, PATH=path)
+    for node in cluster.nodes:
+        assert secret not in node.log() and "_PASSWORD" not in node.log()
