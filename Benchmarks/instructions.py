@@ -42,6 +42,7 @@ class Scenario:
     messages: int
     nodes: int = 1
     is_persistent: bool = False
+    flags: tuple[str, ...] = ()
 
 
 SCENARIOS: list[Scenario] = [
@@ -104,7 +105,7 @@ def start_node(program: str, scenario: Scenario, peers: list[ProfiledNode]) -> I
         command += [program, "--name", f"n{number}", "--bind", f"127.0.0.{number}", "--shards", "1"]
         command += ["--mqtt-port", "0", "--ws-port", "off", "--gossip-port", "0", "--link-port", "0"]
         # Under callgrind a node is slow enough to be declared dead by the default profile.
-        command += ["--gossip-profile", "wan", "--control-socket", f"{folder}/control"]
+        command += ["--gossip-profile", "wan", "--control-socket", f"{folder}/control", *scenario.flags]
         command += ["--data", f"{folder}/data"] if scenario.is_persistent else []
         command += ["--join", peers[0].addresses["gossip"]] if peers else []
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, text=True, env=ENVIRONMENT) as process:
