@@ -32,6 +32,14 @@ struct HTTPSettingsTests {
         #expect(HTTPURL.redacted(text) == "***")
     }
 
+    @Test(
+        "a password with unencoded delimiters is hidden",
+        arguments: ["https://a:12/secret@h", "https://a:b@secret?c@h", "https://sec/ret@h/"]
+    )
+    func ambiguousCredentials(text: String) {
+        #expect(HTTPURL.redacted(text) == "https://***")
+    }
+
     @Test("the policy applies to IP addresses in plain URLs")
     func literals() throws {
         let rows: [(String, Bool, Bool)] = [

@@ -23,6 +23,7 @@ struct IdentitySettingsTests {
         arguments: [
             ("--users --gossip-port=off", "users needs data"),
             ("--users --data=d", "users needs authenticated cluster links"),
+            ("--users --data=d --cluster-key-file=k --link-port=off", "users needs cluster links"),
             ("--cluster-secret=hunter2", "cluster-secret must be at least 16 bytes"),
             ("--cluster-secret=hunter2-0123456789 --cluster-key-file=k", "cannot be combined"),
             ("--auth-acl-url=https://localhost/?hunter2", "auth-acl-url needs auth-url"),

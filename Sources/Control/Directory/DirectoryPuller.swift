@@ -5,6 +5,8 @@ import Support
 actor DirectoryPuller {
     /// How long a bulk transfer waits for one from another peer, which is likely to bring the same records.
     private static let bulkWaitMax: Duration = .seconds(4)
+    /// How often `pullFromAll` checks which members are still reachable.
+    private static let membershipInterval: Duration = .milliseconds(250)
 
     private struct Peer {
         /// How much of its directory this node has.
@@ -49,16 +51,24 @@ actor DirectoryPuller {
 
     /// Waits until a pull from each reachable member has succeeded, or a further attempt has failed.
     ///
+    /// Members that die meanwhile are not awaited. Nor are promoted replicas, which have links but never respond.
+    ///
     /// - Returns: false if the time ran out.
     func pullFromAll(within limit: Duration) async -> Bool {
+        let deadline: ContinuousClock.Instant = .now + limit
         await self.requestAll()
         let before: [String: Int] = self.peers.mapValues(\.attempts)
-        return await self.progress.wait(atMost: limit) {
-            before.allSatisfy { (name: String, attempts: Int) -> Bool in
-                guard let peer: Peer = self.peers[name] else { return true }
-                return peer.position != nil || peer.task == nil || peer.attempts >= attempts + 2
+        repeat {
+            let names: Set<String> = await self.transport.members().reachable
+            let isComplete: Bool = await self.progress.wait(atMost: Self.membershipInterval) {
+                names.allSatisfy { (name: String) -> Bool in
+                    guard let peer: Peer = self.peers[name] else { return true }
+                    return peer.position != nil || peer.task == nil || peer.attempts >= before[name, default: 0] + 2
+                }
             }
-        }
+            if isComplete { return true }
+        } while ContinuousClock.now < deadline && !Task.isCancelled && !self.isStopped
+        return false
     }
 
     /// - Returns: whether this node has the peer's directory up to `position`.

@@ -14,6 +14,8 @@ package final class DirectoryService: Sendable {
         /// For each of the two steps before a receipt. Together they stay below the request's timeout.
         var receiptStep: Duration = .seconds(1)
         var firstExchange: Duration = .seconds(30)
+        /// For a node without users or stored records, whose cluster probably has no directory.
+        var firstExchangeIfUnused: Duration = .seconds(1)
         var surveyRetry: Duration = .milliseconds(300)
     }
 
@@ -87,11 +89,15 @@ package final class DirectoryService: Sendable {
         }
     }
 
-    /// Pulls once from each reachable member. Returns early if the task is cancelled.
+    /// Pulls once from each reachable member and enforces the result. Returns early if the task is cancelled.
     package func awaitFirstExchange() async {
-        guard await self.puller?.pullFromAll(within: self.timing.firstExchange) == false, !Task.isCancelled else {
-            return
-        }
+        guard let puller: DirectoryPuller = self.puller else { return }
+        let isUsed: Bool = self.support.enforcesUsers || !self.store.snapshot.isEmpty
+        let limit: Duration = isUsed ? self.timing.firstExchange : self.timing.firstExchangeIfUnused
+        let isComplete: Bool = await puller.pullFromAll(within: limit)
+        // A deleted user's sessions must end before a new user of that name can resume them.
+        await self.store.awaitEnforcement(within: limit)
+        guard isUsed, !isComplete, !Task.isCancelled else { return }
         self.logger.warning("directory is not in sync yet; accepting clients with the stored users, roles and bans")
     }
 

@@ -76,10 +76,19 @@ actor DirectoryStore {
         return self.write != nil && self.storedSequence >= sequence ? .stored : .memoryOnly
     }
 
+    /// Waits until all changes so far are enforced.
+    func awaitEnforcement(within limit: Duration) async {
+        let sequence: UInt64 = self.journal.position.sequence
+        await self.progress.wait(atMost: limit) { self.enforcing.sequence >= sequence }
+    }
+
     /// Rejects further changes and completes the earlier ones. Must precede the broker's stop.
     func stop() async {
         self.isStopped = true
-        _ = await self.settle(within: .seconds(5))
+        guard await self.settle(within: .seconds(5)) != .stored, self.isFailing else { return }
+        self.logger.error(
+            "stopping with directory changes that could not be stored; they are lost unless a peer has them"
+        )
     }
 
     /// Writes the records that are not yet stored, including those of a failed write.

@@ -46,7 +46,8 @@ package struct HTTPURL: Hashable, Sendable, CustomStringConvertible {
         let path: Substring = target.prefix { $0 != "?" }
         let user: String = authorization == nil ? "" : "***@"
         let query: String = target.contains("?") ? "?***" : ""
-        self.description = "\(scheme)\(user)\(authority)\(path)\(query)"
+        // An unencoded '/' or '?' in a password makes its parts look like the host and the path.
+        self.description = target.contains("@") ? "\(scheme)***" : "\(scheme)\(user)\(authority)\(path)\(query)"
     }
 
     /// A URL as it may be displayed. An invalid one is hidden entirely, because its secret parts cannot be located.

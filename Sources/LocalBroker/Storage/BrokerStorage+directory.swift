@@ -41,7 +41,7 @@ extension Broker {
 
     /// Stores records in one transaction that survives a power loss, regardless of the sync setting.
     ///
-    /// - Throws: the storage's error. The write is not retried.
+    /// - Throws: the storage's error. The caller must repeat the write.
     @concurrent
     package func storeDirectoryRecords(_ records: [DirectoryRecord]) async throws {
         guard let writer: StorageWriter = self.storage?.host.writer else {

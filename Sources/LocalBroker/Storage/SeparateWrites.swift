@@ -2,20 +2,11 @@ import Synchronization
 
 /// Queues durable transactions that the storage writer commits between its batches.
 ///
-/// They wait for neither the write delay nor replicas. A failed one is not retried, so it cannot block other changes.
+/// They wait for neither the write delay nor replicas. The caller must repeat a failed one.
 final class SeparateWrites: Sendable {
     struct Request: Sendable {
         var changes: [StorageChange]
         var continuation: CheckedContinuation<Void, any Error>
-
-        func write(to storage: any Storage) async {
-            do {
-                try await storage.write(self.changes, isDurable: true)
-                self.continuation.resume()
-            } catch {
-                self.continuation.resume(throwing: error)
-            }
-        }
     }
 
     private static let closed: StorageError = .failed(reason: "the storage is closed")

@@ -247,13 +247,35 @@ final class StorageWriter: Sendable {
 
     private func nextBatch(orEmpty: Bool) async -> Batch? {
         while let request: SeparateWrites.Request = self.separateWrites.next() {
-            await request.write(to: self.storage)
+            request.continuation.resume(with: await self.writeSeparately(request.changes))
         }
         if let space = self.space {
             let hasPendingChanges: Bool = self.pending.withLock { !$0.isEmpty }
             await space.measureIfDue(hasPendingChanges: hasPendingChanges)
         }
         return self.takeBatch(orEmpty: orEmpty)
+    }
+
+    /// `Storage` promises that the call after a failure repeats the failed changes. A data directory does not rely on
+    /// that, so on a full disk a revocation can overtake failed messages, and a failed import does not block deletions.
+    private func writeSeparately(_ changes: [StorageChange]) async -> Result<Void, any Error> {
+        let repeatsFailures: Bool = self.space == nil
+        if repeatsFailures, self.isFailing {
+            return .failure(StorageError.failed(reason: "an earlier write is still being retried"))
+        }
+        do {
+            try await self.storage.write(changes, isDurable: true)
+            return .success(())
+        } catch {
+            guard repeatsFailures else { return .failure(error) }
+            self.pending.withLock { pending in
+                for case .put(let value) in changes { pending.add(.put(value)) }
+                // `onFailure` puts them back, as for a failed batch.
+                _ = pending.take()
+            }
+            self.onFailure(error)
+            return .failure(error)
+        }
     }
 
     private func takeBatch(orEmpty: Bool) -> Batch? {

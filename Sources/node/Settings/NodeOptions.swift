@@ -53,6 +53,9 @@ struct NodeOptions: ParsableArguments {
         guard self.access.users else { return [] }
         var conflicts: [String] = []
         if self.storage.data == nil { conflicts.append("users needs data, the directory in which users are stored") }
+        if self.addresses.gossipPort != .off, self.addresses.linkPort == .off {
+            conflicts.append("users needs cluster links: set link-port, or set gossip-port to off for a single node")
+        }
         if self.addresses.gossipPort != .off, !self.cluster.hasKey, self.cluster.linkCertificates == nil {
             conflicts.append(
                 """

@@ -16,6 +16,7 @@ private final class ServiceNetwork: Sendable {
         var frozen: Set<String> = []
         var dead: Set<String> = []
         var old: Set<String> = []
+        var asked: Set<String> = []
     }
 
     struct Peers: DirectoryPeers {
@@ -29,6 +30,7 @@ private final class ServiceNetwork: Sendable {
         }
 
         func ask(_ question: DirectoryQuestion, of peer: String) async -> DirectoryResponse {
+            self.network.update { $0.asked.insert(peer) }
             await self.network.wait { !$0.frozen.contains(peer) }
             let state = self.network.current
             guard !state.dead.contains(peer) else { return .failed }
@@ -87,7 +89,8 @@ private final class ServiceNetwork: Sendable {
             timing: DirectoryService.Timing(
                 interval: ticks ? .milliseconds(20) : .seconds(3600),
                 confirmation: .seconds(300),
-                firstExchange: .seconds(300),
+                firstExchange: .seconds(600),
+                firstExchangeIfUnused: .zero,
                 surveyRetry: .zero
             ),
             now: { 1000 },
@@ -178,8 +181,29 @@ extension DirectoryService {
             #expect(await joiner.differences().map(\.node) == ["a"])
             await joiner.awaitFirstExchange()
             #expect(joiner.userCount == 1)
+            #expect(network.current.enforced["b"] == [.user("u")])
             network.add("c", ticks: true)
             await network.wait { $0.stored["c"] == [.user("u")] }
+        }
+    }
+
+    @Test func theStartDoesNotWaitForAPeerThatDiesDuringThePull() async {
+        await ServiceNetwork.run { network in
+            network.add("a")
+            network.update { $0.frozen = ["a"] }
+            let joiner = network.add("b")
+            async let exchange: Void = joiner.awaitFirstExchange()
+            await network.wait { $0.asked.contains("a") }
+            network.update { $0.dead = ["a"] }
+            await exchange
+        }
+    }
+
+    @Test func aNodeWithoutADirectoryStartsDespiteAFrozenPeer() async {
+        await ServiceNetwork.run { network in
+            network.add("a", users: false)
+            network.update { $0.frozen = ["a"] }
+            await network.add("b", users: false).awaitFirstExchange()
         }
     }
 

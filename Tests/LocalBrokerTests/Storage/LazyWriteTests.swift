@@ -46,6 +46,13 @@ private final class ManualWriter: Sendable {
         self.writer.submit(StorageSubmission(entries: [entry], urgency: urgency), from: 0)
     }
 
+    func writeSeparately(_ value: String) async throws {
+        try await withCheckedThrowingContinuation { (continuation: CheckedContinuation<Void, any Error>) in
+            self.writer.separateWrites.add(.init(changes: [Self.change(value)], continuation: continuation))
+            self.writer.wake()
+        }
+    }
+
     func advance(until condition: @escaping @Sendable () -> Bool) async throws -> Bool {
         try await eventually {
             await self.loop.advanceTime(by: .milliseconds(100))
@@ -121,6 +128,21 @@ struct LazyWriteTests {
             #expect(try await eventually { bench.storage.attempts > attempts + 1 })
             bench.storage.error = nil
             #expect(try await eventually { bench.storage.writes == [[ManualWriter.change("2")]] })
+        }
+    }
+
+    @Test("a custom storage gets a failed separate write again before any later one")
+    func failedSeparateWrite() async throws {
+        try await ManualWriter.run { bench async throws in
+            bench.storage.error = .full(reason: "test")
+            await #expect(throws: StorageError.full(reason: "test")) { try await bench.writeSeparately("1") }
+            await #expect(throws: StorageError.failed(reason: "an earlier write is still being retried")) {
+                try await bench.writeSeparately("2")
+            }
+            bench.storage.error = nil
+            #expect(try await eventually { !bench.writer.isFailing })
+            try await bench.writeSeparately("3")
+            #expect(bench.storage.writes == [[ManualWriter.change("1")], [ManualWriter.change("3")]])
         }
     }
 
