@@ -7,6 +7,11 @@ extension Directory {
 
     package func hasRole(_ name: String) -> Bool { self.index.roles[.role(name)]?.isDeleted == false }
 
+    /// Whether one of the user's roles has not reached this node, so that its rights are unknown.
+    package func lacksRole(of account: DirectoryAccount) -> Bool {
+        account.versions.contains { user in user.roles.contains { self.index.roles[.role($0)] == nil } }
+    }
+
     /// What a user's roles allow. Whether the user may log in is a separate question.
     package func rights(of account: DirectoryAccount, clientID: [UInt8]) -> DirectoryRights {
         let name: [UInt8] = Array(account.name.utf8)

@@ -148,7 +148,8 @@ final class AccessControl: Sendable {
             file = self.state.withLock { $0.rules[path] } ?? ACLFile()
         }
         let account: DirectoryAccount? = self.directory.account(named: userName)
-        if account?.isDeleted == true { return TopicRules() }
+        // A missing role might deny what the file or the grant allows.
+        if let account, account.isDeleted || self.directory.lacksRole(of: account) { return TopicRules() }
         let rights: DirectoryRights? = self.directory.rights(of: account, userName: userName, clientID: clientID)
         guard file != nil || grant != nil || rights != nil else { return nil }
         var rules: TopicRules = (file ?? ACLFile()).rules(clientID: clientID, userName: userName, grant: grant)

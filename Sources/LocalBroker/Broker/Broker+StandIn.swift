@@ -69,7 +69,8 @@ extension Broker {
             willsHeldSeconds: willsHeldSeconds,
             former: former,
             batch: batch,
-            bridges: self.shared.bridges
+            bridges: self.shared.bridges,
+            access: OfflineAccess(self.shared.access, isPromoted: true)
         )
         return configuration
     }
@@ -91,4 +92,6 @@ struct StandInSettings: Sendable {
     var batch: UInt64 = 0
     /// The host's, so that reloads apply here too.
     var bridges: BridgeRegistry?
+    /// Nil if the host has no users.
+    var access: OfflineAccess?
 }

@@ -219,6 +219,8 @@ extension Connection {
             )
         }
         guard let session = self.session else { return }
+        // Otherwise a restart or failover would publish the discarded will.
+        if self.will == nil, session.connection === self { self.shard.forgetWill(of: session) }
         self.shard.removeSubscriptions(of: session, metadata: self.metadata) { rules.coverage(of: $0) == .nothing }
     }
 

@@ -61,6 +61,7 @@ extension Shard {
         let access = self.shared.access
         // Rights that come with credentials are known only when the client is back.
         guard session.feed == nil, !session.isBridge, !access.mayGrant else { return .all }
+        if access.directory.awaitsRights(of: session.state.userName?.text) { return .all }
         // The listener of a restored or migrated session is not known. It queues what any listener's ACL allows, and
         // the queue is filtered when the client reconnects.
         let acls: [AccessFile] = session.listener.map { [$0.configuration.aclFile] } ?? access.listeners.possibleACLs

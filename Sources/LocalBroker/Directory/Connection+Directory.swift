@@ -16,17 +16,22 @@ extension Connection {
 
     /// Applies to every client with the name of a directory user, however it was authenticated.
     func passesAccount(clientID: String, userName: String?) -> Bool {
-        guard let account: DirectoryAccount = self.shard.shared.access.directory.account(named: userName),
-            account.lockReason != nil || !account.allowsLogin(clientID: Array(clientID.utf8))
-        else { return true }
-        self.revoke(.badUserNameOrPassword, account.lockReason ?? "the user is restricted to another client ID")
+        let directory: DirectoryAccess = self.shard.shared.access.directory
+        guard let account: DirectoryAccount = directory.account(named: userName) else { return true }
+        guard account.allowsLogin(clientID: Array(clientID.utf8)) else {
+            self.revoke(.badUserNameOrPassword, account.lockReason ?? "the user is restricted to another client ID")
+            return false
+        }
+        guard directory.lacksRole(of: account) else { return true }
+        // Serving the client without rights would remove its subscriptions and drop its messages.
+        self.revoke(.serverBusy, "one of the user's roles has not reached this node yet")
         return false
     }
 
-    /// Refuses a connecting client with `reason`, or disconnects a connected one with 0x87.
+    /// Refuses a connecting client with `reason`, or disconnects a connected one with 0x87 unless it should retry.
     func revoke(_ reason: ReasonCode, _ explanation: String, _ level: Logger.Level = .warning) {
         guard self.core.phase == .connected else { return self.refuse(reason, "client refused: \(explanation)", level) }
-        self.endForAccess(.notAuthorized, explanation)
+        self.endForAccess(reason == .serverBusy ? reason : .notAuthorized, explanation)
     }
 }
 

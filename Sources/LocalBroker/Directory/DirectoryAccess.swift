@@ -68,6 +68,22 @@ final class DirectoryAccess: Sendable {
         return self.contents.read { $0.account(named: name) }
     }
 
+    func lacksRole(of account: DirectoryAccount) -> Bool { self.contents.read { $0.lacksRole(of: account) } }
+
+    /// Whether roles apply to a user, or to anonymous clients, and this node has them all.
+    func knowsRoles(of user: String?) -> Bool {
+        guard let user, !user.isEmpty else {
+            return self.contents.read { $0.hasHeld(.role(DirectoryRole.anonymousName)) }
+        }
+        return self.account(named: user).map { !self.lacksRole(of: $0) } ?? false
+    }
+
+    /// Whether a user's rights may depend on records that this node has yet to receive.
+    func awaitsRights(of user: String?) -> Bool {
+        guard self.hasUsers else { return false }
+        return self.account(named: user).map { self.lacksRole(of: $0) } ?? self.contents.read { $0.isEmpty }
+    }
+
     /// What a client's roles allow and deny; nil if roles do not apply to it.
     func rights(of account: DirectoryAccount?, userName: String?, clientID: String) -> DirectoryRights? {
         guard self.hasUsers, account != nil || (userName ?? "").isEmpty else { return nil }

@@ -252,6 +252,9 @@ extension Shard {
         var request = request
         // An anonymous client's session is not for a user with the same client identifier.
         if session.state.userName != request.userName { request.discards = true }
+        if self.shared.configuration.standsIn?.access?.isDeleted(session.state.userName) == true {
+            request.discards = true
+        }
         if !request.isTransfer, session.hasExpired(at: self.now) { request.discards = true }
         // The client of a provisional session may still be connected to its own node.
         let staysPostponed: Bool = request.isTransfer && (session.state.provisional?.willPostponedSeconds ?? 0) > 0

@@ -32,6 +32,11 @@ extension Shard {
     }
 
     func publish(_ will: StoredWill, of session: Session?) {
+        if let session, !session.isApplication,
+            self.isRevoked(will, of: OfflineAccess.Owner(clientID: session.clientID, userName: session.state.userName))
+        {
+            return
+        }
         let expiry = will.expirySeconds.map { self.nowMilliseconds + UInt64($0) * 1000 } ?? 0
         will.withMessage(expiry: expiry) { (message: MessageView) -> Void in
             guard let admitted = self.wills.admit(own: message) else { return }
@@ -120,8 +125,10 @@ extension Shard {
     func publishLeftWills() {
         self.beginTick()
         defer { self.leftWills = [] }
-        for stored in self.leftWills {
-            if let will = StoredWill(stored) { self.publish(will, of: nil) }
+        for (stored, owner) in self.leftWills {
+            if let will = StoredWill(stored), owner.map({ self.isRevoked(will, of: $0) }) != true {
+                self.publish(will, of: nil)
+            }
             self.store(.delete(.will(session: stored.session)))
         }
     }

@@ -49,7 +49,7 @@ final class Shard {
     /// Changes still to be stored.
     @exclusivity(unchecked) var journal: ShardJournal
     /// Wills to publish as soon as the broker serves clients.
-    var leftWills: [Stored.Will] = []
+    var leftWills: [(will: Stored.Will, owner: OfflineAccess.Owner?)] = []
     /// How many wills have been published here.
     var willCount: UInt64 = 0
     var peerPromises = PeerPromises()

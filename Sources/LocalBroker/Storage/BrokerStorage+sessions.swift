@@ -54,7 +54,7 @@ extension BrokerStorage {
             guard case .setting(let mark) = value, mark.name.hasPrefix(ProvisionalSession.settingPrefix) else { return }
             marks[mark.name] = mark.value
         }
-        var sessions = try await self.readSessions(
+        var (sessions, willOwners) = try await self.readSessions(
             nowMilliseconds: nowMilliseconds,
             wallLead: wallLead,
             marks: marks,
@@ -91,6 +91,10 @@ extension BrokerStorage {
             // So has it their wills.
             for will in wills { self.submit(.delete(.will(session: will.session))) }
             wills = []
+        }
+        for will in wills {
+            guard let session: LoadedSession = sessions[will.session]?.session else { continue }
+            willOwners[will.session] = OfflineAccess.Owner(clientID: session.clientID, userName: session.state.userName)
         }
         shared.lastSessionNumber.store(max(sessions.keys.max() ?? 0, lastWill, lastOrphan), ordering: .relaxed)
         var parts = [[(LoadedSession, SessionDirectory.Owner)]](repeating: [], count: shards.count)
@@ -170,7 +174,8 @@ extension BrokerStorage {
             }.get()
         }
         if let shard = shards.first {
-            try await shard.eventLoop.submit { [wills] in shard.value.leftWills = wills }.get()
+            let left: [(will: Stored.Will, owner: OfflineAccess.Owner?)] = wills.map { ($0, willOwners[$0.session]) }
+            try await shard.eventLoop.submit { shard.value.leftWills = left }.get()
         }
         self.noteUse()
         return goneCount
@@ -289,8 +294,9 @@ extension BrokerStorage {
         marks: [String: String],
         standsIn: StandInSettings?,
         hasSuccessor: Bool
-    ) async throws -> [UInt64: Loading] {
+    ) async throws -> (sessions: [UInt64: Loading], ended: [UInt64: OfflineAccess.Owner]) {
         var sessions: [UInt64: Loading] = [:]
+        var ended: [UInt64: OfflineAccess.Owner] = [:]
         try await self.forEach(.sessions) { value in
             guard case .session(var stored) = value else { return }
             var session = LoadedSession(stored, nowMilliseconds: nowMilliseconds, wallLead: wallLead)
@@ -322,6 +328,7 @@ extension BrokerStorage {
             if let provisional = session.state.provisional { session.state.epoch = provisional.sessionEpoch }
             guard session.endsAt.map({ $0 > nowMilliseconds }) ?? true else {
                 self.submit(.delete(value.key))
+                ended[stored.number] = OfflineAccess.Owner(clientID: session.clientID, userName: session.state.userName)
                 // The will of a session that is not kept stays stored until it is published.
                 if stored.expirySeconds != 0 { self.submit(.delete(.will(session: stored.number))) }
                 return
@@ -332,6 +339,6 @@ extension BrokerStorage {
             stored.disconnectedAt = nowMilliseconds
             self.submit(.put(.session(stored)))
         }
-        return sessions
+        return (sessions, ended)
     }
 }

@@ -271,6 +271,78 @@ struct DirectoryAccessTests {
         }
     }
 
+    @Test("re-authentication keeps the roles, and a new password still disconnects")
+    func reauthentication() async throws {
+        try await self.run { broker in
+            let scram = SCRAMClient(user: "alice", password: "alicepw")
+            var connect = Connect.test("c")
+            connect.properties.authenticationMethod = SCRAMServer.method
+            connect.properties.authenticationData = scram.first
+            var again = Auth(reason: .reAuthenticate)
+            again.properties.authenticationMethod = SCRAMServer.method
+            again.properties.authenticationData = scram.first
+            let client = try await broker.client()
+            for first in [Packet.connect(connect), .auth(again)] {
+                try await client.send(first)
+                guard case .auth(var auth)? = try await client.next() else { throw TestClient.Failure.closed }
+                auth.properties.authenticationData = try scram.final(auth.properties.authenticationData ?? []).0
+                try await client.send(.auth(auth))
+                switch try await client.next() {
+                case .connAck(let answer)?: #expect(answer.reason == .success)
+                case .auth(let answer)?: #expect(answer.reason == .success)
+                default: throw TestClient.Failure.closed
+                }
+                try await client.publish("home/lamp", "on")
+                try await client.expectCannotPublish("home/safe")
+            }
+            try await broker.change(.password("alice", "new"))
+            try await client.expectRevoked()
+        }
+    }
+
+    @Test("a user must retry while one of its roles is missing, and loses no messages")
+    func missingRole() async throws {
+        try await self.run { broker in
+            let alice = try await broker.user("alice", keeps: true)
+            try await alice.subscribe("home/lamp")
+            var peer = broker.broker.directory.read { $0 }
+            var generator = SystemRandomNumberGenerator()
+            for change in [DirectoryChange.role("late", deny: ["door"]), .grant(name: "alice", role: "late")] {
+                _ = try peer.apply(change, now: 1, using: &generator)
+            }
+            let user = try #require(peer.record(for: .user("alice")))
+            let role = try #require(peer.record(for: .role("late")))
+            await broker.broker.directoryDidChange(broker.broker.directory.update { $0.merge([user]) })
+            guard case .disconnect(let packet)? = try await alice.next() else { throw TestClient.Failure.closed }
+            #expect(packet.reason == .serverBusy)
+            #expect(try await broker.code("alice", "alicepw", id: "other") == .serverBusy)
+            let grant = TopicGrant(publish: ["door"])
+            let rules = broker.broker.shared.access.rules(clientID: "c", userName: "alice", grant: grant, acl: .off)
+            #expect(rules == TopicRules())
+            try await broker.user("bob").publish("home/lamp", "on")
+            try await broker.settle()
+            await broker.broker.directoryDidChange(broker.broker.directory.update { $0.merge([role]) })
+            try await broker.user("alice", keeps: true).expectMessage("home/lamp", "on")
+        }
+    }
+
+    @Test("a promoted replica follows its host's deletions and roles")
+    func promotedReplica() async throws {
+        try await self.run { broker in
+            try await broker.change(.user("carol"), .deleteUser(name: "carol"), .user("carol"))
+            try await broker.change(.deleteUser(name: "alice"))
+            let access = try #require(OfflineAccess(broker.broker.shared.access, isPromoted: true))
+            try await broker.change(.user("alice"), .deleteUser(name: "bob"), .user("bob"))
+            let names: [String] = ["alice", "bob", "carol", "stranger"]
+            #expect(names.filter { access.isDeleted(UserName($0)) } == ["alice", "bob"])
+            let topics: [String] = ["home/lamp", "home/safe", "other"]
+            for (name, expected) in [("carol", ["home/lamp"]), ("stranger", topics)] {
+                let owner = OfflineAccess.Owner(clientID: ClientID(text: "c"), userName: UserName(name))
+                #expect(topics.filter { access.allowsWill(to: Array($0.utf8), of: owner) } == expected)
+            }
+        }
+    }
+
     @Test("a joining node has the same SCRAM decoys, and ends no sessions of users that were added again")
     func joining() async throws {
         try await self.run { broker in

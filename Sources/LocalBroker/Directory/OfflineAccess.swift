@@ -1,0 +1,61 @@
+/// Applies the directory to wills and sessions that have no connection, and therefore no compiled rules.
+struct OfflineAccess: Sendable {
+    struct Owner: Sendable {
+        var clientID: ClientID
+        var userName: UserName?
+    }
+
+    private let access: AccessControl
+    /// The directory when the replica was promoted; nil for a node's own sessions.
+    ///
+    /// Nothing sweeps a promoted replica. But it gains no sessions, so every later deletion applies to all that it has.
+    private let atPromotion: Directory?
+
+    /// Returns nil if the node has no users.
+    init?(_ access: AccessControl, isPromoted: Bool) {
+        guard access.directory.hasUsers else { return nil }
+        self.access = access
+        self.atPromotion = isPromoted ? access.directory.contents.read { $0 } : nil
+    }
+
+    func isDeleted(_ user: UserName?) -> Bool {
+        guard let account: DirectoryAccount = self.access.directory.account(named: user?.text) else { return false }
+        if account.isDeleted { return true }
+        guard let earlier: DirectoryAccount = self.atPromotion?.account(named: account.name) else { return false }
+        return earlier.isDeleted || earlier.deletionStamp < account.deletionStamp
+    }
+
+    /// False if the owner's current rights forbid a will's topic, whatever its listener and credentials were.
+    func allowsWill(to topic: [UInt8], of owner: Owner) -> Bool {
+        let user: String? = owner.userName?.text
+        guard !owner.clientID.isBridge, self.access.directory.knowsRoles(of: user) else { return true }
+        return self.access.listeners.possibleACLs.contains { (acl: AccessFile) -> Bool in
+            let rules: TopicRules? = self.access.rules(
+                clientID: owner.clientID.text,
+                userName: user,
+                grant: nil,
+                acl: acl
+            )
+            guard let rules else { return true }
+            // Grants are not stored, but none overrides a denial. The pointer does not escape.
+            return topic.withUnsafeBytes {
+                self.access.mayGrant ? !rules.denied.match($0) : rules.allowsPublish(to: $0)
+            }
+        }
+    }
+}
+
+extension Shard {
+    /// A promoted replica uses the directory and rules of its host.
+    var offlineAccess: OfflineAccess? {
+        self.shared.configuration.standsIn?.access ?? OfflineAccess(self.shared.access, isPromoted: false)
+    }
+
+    /// Whether a will's owner has lost the right to publish it since connecting.
+    func isRevoked(_ will: StoredWill, of owner: OfflineAccess.Owner) -> Bool {
+        guard let access: OfflineAccess = self.offlineAccess else { return false }
+        if access.isDeleted(owner.userName) { return true }
+        // A hook may have moved the will to a topic that the client cannot publish to.
+        return self.shared.configuration.hooks.isEmpty && !access.allowsWill(to: will.topic, of: owner)
+    }
+}
