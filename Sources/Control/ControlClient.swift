@@ -47,8 +47,13 @@ package struct ControlClient {
         let line: [UInt8]?
         do {
             let message = ControlMessage.Question(command: type(of: question).command, body: question)
+            let request: [UInt8] = try ControlMessage.encode(message)
+            // The node would close the connection, which looks like a lack of permission.
+            guard request.count <= ControlMessage.questionBytesMax else {
+                throw ControlFailure("it is larger than \(ControlMessage.questionBytesMax) bytes")
+            }
             let socket = try LocalSocket(connectingTo: self.path, within: timeout)
-            try socket.write(try ControlMessage.encode(message))
+            try socket.write(request)
             line = try socket.readLine(bytesMax: ControlMessage.answerBytesMax)
         } catch let error as SocketError {
             throw self.failure(error, timeout)

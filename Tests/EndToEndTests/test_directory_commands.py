@@ -118,3 +118,9 @@ def test_a_list_includes_every_page(node, tmp_path):
     path.write_text("".join(f"{name}:{hashed}\n" for name in names))
     assert admin(node, "user", "import", str(path)).returncode == 0
     assert [user["name"] for user in listed(node, "user")] == names
+
+
+def test_a_request_above_the_size_limit_is_explained(node):
+    # JSON takes six bytes for each control character.
+    done = admin(node, "role", "set", "huge", *["--read=" + "\x01" * 60_000] * 3)
+    assert done.returncode == REFUSED and "larger than 1048576 bytes" in done.stderr

@@ -49,6 +49,7 @@ struct HTTPAuthServiceTests {
     func responses() async throws {
         let rows: [(HTTPAuthFormat, Int, String, String)] = [
             (.emqx, 204, "", "accepted"),
+            (.emqx, 200, #"{"result":"allow","client_attrs":[[1e999]]}"#, "accepted"),
             (.emqx, 200, #"{"result":"allow","expire_at":null}"#, "accepted"),
             (.emqx, 200, #"{"result":"allow","is_superuser":true}"#, "unrestricted"),
             (.emqx, 200, #"{"result":"deny","is_superuser":true}"#, "denied"),

@@ -53,6 +53,28 @@ enum ServiceAnswer: Hashable, Sendable {
 
     private static func object(_ body: [UInt8]) -> [String: JWTClaimValue]? {
         // The decoder's errors quote the input.
-        try? JSONDecoder().decode([String: JWTClaimValue].self, from: Data(body))
+        try? JSONDecoder().decode(KnownMembers.self, from: Data(body)).values
+    }
+}
+
+/// Skips the other members of a response. They may hold a user's own data, and deeply nested values take seconds to decode.
+private struct KnownMembers: Decodable {
+    private struct Key: CodingKey {
+        let stringValue: String
+        var intValue: Int? { nil }
+
+        init(stringValue: String) { self.stringValue = stringValue }
+        init?(intValue: Int) { nil }
+    }
+
+    private static let names: Set<String> = ["ok", "result", "expire_at", "is_superuser", "acl"]
+
+    var values: [String: JWTClaimValue] = [:]
+
+    init(from decoder: any Decoder) throws {
+        let container: KeyedDecodingContainer<Key> = try decoder.container(keyedBy: Key.self)
+        for key in container.allKeys where Self.names.contains(key.stringValue.lowercased()) {
+            self.values[key.stringValue] = try container.decode(JWTClaimValue.self, forKey: key)
+        }
     }
 }
