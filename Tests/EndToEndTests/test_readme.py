@@ -1,4 +1,4 @@
-"""Runs the commands of the README, the quick start and "Securing a cluster" as written.
+"""Runs the commands of the README, the quick start, "Securing a cluster" and the users guide as written.
 
 In these pages, `sh` blocks are commands and `text` blocks are lines that the commands must print.
 """
@@ -107,6 +107,22 @@ def test_the_quick_start_recovers_a_queued_message(shell):
     assert sorted(re.findall(r"^(n\d) .* alive ", output, re.MULTILINE)) == ["n1", "n2"], output
     assert re.search(r"^logger .* disconnected .* 1$", output, re.MULTILINE), output
     assert_documented_output(text, output)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("network", [1], indirect=True)
+def test_the_examples_of_the_users_guide_succeed(shell):
+    text = (ROOT / "docs/guides/users.md").read_text()
+    (start,) = re.findall(r"`(node --users [^`]+)`", text)
+    script = f"""
+        {start} &
+        while kill -0 $! && ! node status --ready; do sleep 0.2; done
+        exec <<<password
+        {"".join(blocks(text))}
+        kill $!
+        wait $!
+    """
+    assert "Added user ann." in shell.run(script, PATH=f"{shell.folder}/.build/release:{ENVIRONMENT['PATH']}")
 
 
 @pytest.fixture
