@@ -1,5 +1,7 @@
 """Revocations also apply to certificate logins and to wills that outlive their connections."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
 import wire
@@ -12,7 +14,9 @@ from directory_support import (
     PENDING,
     add_user,
     change,
+    listed,
     log_in,
+    login_code,
     secured_cluster,
     secured_node,
     set_role,
@@ -103,13 +107,19 @@ def test_a_promoted_replica_publishes_only_allowed_wills(cluster, tmp_path, revo
     with (
         log_in(first, "bob") as watcher,
         log_in(second, "alice", will=("home/will", b"alice"), persistent=persistent),
-        log_in(second, "bob", will=("home/will", b"bob"), persistent=persistent),
+        log_in(second, "bob", will=("home/will", b"bob"), persistent=persistent) as bob,
+        ThreadPoolExecutor() as pool,
     ):
         watcher.subscribe("home/will")
         until(replicated, "the wills are replicated")
+        before = listed(first, "user")
         second.pause()
-        change(first, "user", *revoke.split(), status=PENDING)
+        revoked = pool.submit(change, first, "user", *revoke.split(), status=PENDING)
+        until(lambda: listed(first, "user") != before, "the change is applied")
         second.kill()
+        revoked.result()
+        # If the node was declared dead while paused, its wills are postponed. A clean start releases this one.
+        until(lambda: login_code(first, "bob", client_id=bob.client_id) == ACCEPTED, "the client has reconnected")
         assert watcher.receive() == ("home/will", b"bob")
         until(lambda: not status(first)["replicas"]["stand_ins"], "the sessions are adopted")
         watcher.publish("home/will", b"marker")
