@@ -39,8 +39,9 @@ PASSWORD: str = "benchmark-password"
 # The default of mosquitto 2.0, which keeps thousands of logins cheap.
 ITERATIONS: int = 101
 REVOCATIONS: list[str] = ["user disable", "user delete", "user passwd", "ban add user"]
-# Connections or messages in flight, and the number of topics that a publisher rotates through.
-WINDOW: int = 100
+CONNECT_WINDOW: int = 100
+# A batch has one message for each topic, so the cache of a client's last allowed topic never applies.
+TOPICS: int = 1_000
 # The denial overlaps the subscriptions, so each delivery is checked as well as each publish.
 RULES: list[tuple[str, str]] = [
     *((access, f"site/{number}/+/state") for access in ("read", "write") for number in range(8)),
@@ -64,10 +65,10 @@ class Results(Report):
         print(self._rows[-1], file=sys.stderr, flush=True)
 
 
-def admin(program: str, control: Path, *arguments: str) -> str:
+def admin(program: str, control: str, *arguments: str) -> str:
     """Runs an admin command. A change that leaves members pending fails the benchmark."""
-    command = [program, *arguments, "--node", str(control)]
-    done = subprocess.run(command, input=f"{PASSWORD}\n", capture_output=True, text=True, timeout=600, env=ENVIRONMENT)
+    command, environment = [program, *arguments], ENVIRONMENT | {"DUNLIN_CONTROL_SOCKET": control}
+    done = subprocess.run(command, input=f"{PASSWORD}\n", capture_output=True, text=True, timeout=600, env=environment)
     if done.returncode != 0:
         sys.exit(f"{' '.join(command)} failed:\n{done.stdout}{done.stderr}")
     return done.stdout
@@ -101,8 +102,8 @@ def subscribers(addresses: Sequence[str], users: Sequence[str], prefix: str) -> 
     """One persistent session with one subscription for each entry of `users`, spread evenly over the addresses."""
     clients: list[socket.socket] = []
     with ExitStack() as stack:
-        for first in range(0, len(users), WINDOW):
-            for number, user in enumerate(users[first : first + WINDOW], first):
+        for first in range(0, len(users), CONNECT_WINDOW):
+            for number, user in enumerate(users[first : first + CONNECT_WINDOW], first):
                 client = send_connect(addresses[number % len(addresses)], user, f"{prefix}-{number}")
                 clients.append(stack.enter_context(client))
                 client.sendall(packet(0x82, b"\x00\x01" + text(f"devices/{user}/#") + b"\x00"))
@@ -140,7 +141,7 @@ class UserCluster:
         self.active = random.Random(1).sample(self.users, options.connections)
 
     def admin(self, node: Any, *arguments: str) -> str:
-        return admin(self.options.node, self.folder / "control" / f"{node.name}.sock", *arguments)
+        return admin(self.options.node, f"{self.folder}/control/", *arguments, "--node", node.name)
 
     def report_memory(self, when: str, nodes: list[Any]) -> None:
         lines = [line for node in nodes for line in Path(f"/proc/{node.process.pid}/status").read_text().splitlines()]
@@ -242,14 +243,14 @@ def count_instructions(options: argparse.Namespace, name: str, flags: list[str])
         for node in nodes:
             node.wait_for_peer(needs_replica=True)
         if "--users" in flags:
-            control = nodes[0].folder / "control"
+            control = str(nodes[0].folder / "control")
             admin(options.node, control, "role", "set", "device", *(f"--{access}={topic}" for access, topic in RULES))
             admin(options.node, control, "user", "add", "meter", "--role", "device", "--iterations", "4096")
         first, *others = (node.addresses["mqtt"] for node in nodes)
         receivers = stack.enter_context(subscribers(others, ["meter"] * len(others), "receiver"))
         publisher = stack.enter_context(send_connect(first, "meter"))
         expect(publisher, b"\x20\x02\x00\x00")
-        batch = b"".join(packet(0x30, text(f"devices/meter/{n:03}/state") + b"x" * 64) for n in range(WINDOW))
+        batch = b"".join(packet(0x30, text(f"devices/meter/{n:03}/state") + b"x" * 16) for n in range(TOPICS))
 
         def count(batches: int) -> int:
             for _ in range(batches):
@@ -261,11 +262,9 @@ def count_instructions(options: argparse.Namespace, name: str, flags: list[str])
 
         # If the rules are not enforced, the subscribers receive this and the run fails.
         publisher.sendall(packet(0x30, text("devices/meter/000/secret")))
-        count(10)  # Warm-up: includes startup and lazy initialization.
-        batches, counts = max(1, scenario.messages // WINDOW), []
-        for _ in range(options.rounds):
-            baseline = count(1)
-            counts.append((count(1 + batches) - baseline) / (batches * WINDOW))
+        count(2)  # Warm-up: includes startup and lazy initialization.
+        batches = max(1, scenario.messages // TOPICS)
+        counts = [count(batches) / (batches * TOPICS) for _ in range(2 * options.rounds)]
         for node in nodes if options.profiles else []:
             options.profiles.mkdir(parents=True, exist_ok=True)
             shutil.copy(node.profile, options.profiles / f"{name}.{node.addresses['name']}")
@@ -280,12 +279,13 @@ def measure_roles(options: argparse.Namespace, folder: Path, flags: list[str], r
     # Both clusters run at once, because a node takes about ten seconds to start under callgrind.
     with ThreadPoolExecutor() as executor:
         results = list(executor.map(lambda name: count_instructions(options, name, variants[name]), variants))
-    medians = {}
+    # Timers and other background work only add instructions, so the lowest sample is the most accurate.
+    lowest = {}
     for name, counts in zip(variants, results, strict=True):
-        medians[name] = statistics.median(counts)
-        shown = f"{medians[name]:,.0f}, from {min(counts):,.0f} to {max(counts):,.0f} ({len(counts)})"
+        lowest[name] = min(counts)
+        shown = f"min {lowest[name]:,.0f}, median {statistics.median(counts):,.0f} ({len(counts)})"
         report.add_without_goal(f"instructions per message, {name}", shown)
-    percent = 100 * (medians["roles"] / medians["acl-file"] - 1)
+    percent = 100 * (lowest["roles"] / lowest["acl-file"] - 1)
     goal = f"no more, within {TOLERANCE_PERCENT} %"
     report.add("roles compared with the ACL file", f"{percent:+.1f} %", goal, percent <= TOLERANCE_PERCENT)
 
@@ -297,7 +297,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--directory", help="where `revoke` and `join` create data directories")
     parser.add_argument("--users", type=int, default=100_000, help="users to import (default: 100000)")
     parser.add_argument("--connections", type=int, default=10_000, help="connections to all nodes (default: 10000)")
-    parser.add_argument("--rounds", type=int, default=5, help="samples of each figure (default: 5)")
+    parser.add_argument("--rounds", type=int, default=5, help="samples per figure, doubled for `roles` (default: 5)")
     parser.add_argument("--messages", type=int, default=10_000, help="messages per sample of `roles` (default: 10000)")
     parser.add_argument("--profiles", type=Path, metavar="DIR", help="save the profiles for callgrind_annotate in DIR")
     options = parser.parse_args()
