@@ -106,7 +106,7 @@ def test_a_promoted_replica_publishes_only_allowed_wills(cluster, tmp_path, revo
 
     with (
         log_in(first, "bob") as watcher,
-        log_in(second, "alice", will=("home/will", b"alice"), persistent=persistent),
+        log_in(second, "alice", will=("home/will", b"alice"), persistent=persistent) as alice,
         log_in(second, "bob", will=("home/will", b"bob"), persistent=persistent) as bob,
         ThreadPoolExecutor() as pool,
     ):
@@ -122,5 +122,8 @@ def test_a_promoted_replica_publishes_only_allowed_wills(cluster, tmp_path, revo
         until(lambda: login_code(first, "bob", client_id=bob.client_id) == ACCEPTED, "the client has reconnected")
         assert watcher.receive() == ("home/will", b"bob")
         until(lambda: not status(first)["replicas"]["stand_ins"], "the sessions are adopted")
+        if revoke == "delete alice":
+            add_user(first, "alice", roles=["home"], status=PENDING)
+        until(lambda: login_code(first, "alice", client_id=alice.client_id) == ACCEPTED, "no will is postponed")
         watcher.publish("home/will", b"marker")
         assert watcher.receive() == ("home/will", b"marker")
