@@ -13,7 +13,18 @@ KINDS = {"String": "text", "Bool": "true or false", "Double": "number", "Float":
 WHOLE_NUMBER = re.compile(r"U?Int(\d+)?")
 ALWAYS = "always there"
 # Commands that print a result of their own instead of a node's response.
-LOCAL_RESULTS: dict[str, str] = {"backup": "BackupCommand.Report"}
+LOCAL_RESULTS: dict[str, str] = {
+    "backup": "BackupCommand.Report",
+    "ban": "NodeCommandOptions.ChangeResult",
+    "role": "NodeCommandOptions.ChangeResult",
+    "user": "NodeCommandOptions.ChangeResult",
+    "user import": "ImportReport",
+}
+# Commands that print the generic LIST_RESULT, and the types of their items.
+LIST_ITEMS: dict[str, str] = {"ban list": "ListedBan", "role list": "ListedRole", "user list": "ListedUser"}
+LIST_RESULT: str = "NodeCommandOptions.ListResult"
+# Requests whose responses no command prints.
+UNPRINTED: set[str] = {"directory", "directory-change", "directory-list"}
 
 
 class Answers:
@@ -34,13 +45,17 @@ class Answers:
             command = next((one for one in members if one.name == f"{scope}.command"), None)
             if command is not None and f"{scope}.Answer" in self.types:
                 name = command.rest.partition("=")[2].strip().strip('"')
-                self._add_fields(f"json {name} ", f"{scope}.Answer", surface)
+                if name not in UNPRINTED:
+                    self._add_fields(f"json {name} ", f"{scope}.Answer", surface)
         for name, owner in LOCAL_RESULTS.items():
             if owner in self.types:
                 self._add_fields(f"json {name} ", owner, surface)
+        for name, item in LIST_ITEMS.items():
+            if item in self.types:
+                self._add_fields(f"json {name} ", LIST_RESULT, surface, item)
         return surface
 
-    def _add_fields(self, path: str, owner: str, surface: Surface) -> None:
+    def _add_fields(self, path: str, owner: str, surface: Surface, item: str = "Item") -> None:
         keys = {
             one.name.rpartition(".")[2]: one.rest.partition("=")[2].strip().strip('"')
             for one in self.members.get(f"{owner}.CodingKeys", [])
@@ -50,7 +65,7 @@ class Answers:
             is_stored = one.kind in ("var", "let") and one.accessors is None and "static" not in one.modifiers
             if is_stored and (not keys or field in keys):
                 kind = one.rest.partition("=")[0].strip().removeprefix(":").strip()
-                self._add(path + (keys.get(field) or field), kind, owner, surface)
+                self._add(path + (keys.get(field) or field), kind.replace("[Item]", f"[{item}]"), owner, surface)
 
     def _add(self, path: str, kind: str, scope: str, surface: Surface) -> None:
         promises = [] if kind.endswith("?") else [ALWAYS]
@@ -88,5 +103,6 @@ class Answers:
 
 def json_answers(sources: Path) -> Surface:
     """The fields of all commands of the program in a folder `Sources`."""
-    files = [path for folder in ("Control", "node") for path in sorted((sources / folder).rglob("*.swift"))]
+    folders = ("Auth/Directory", "Control", "node")
+    files = [path for folder in folders for path in sorted((sources / folder).rglob("*.swift"))]
     return Answers([path.read_text() for path in files]).surface()
