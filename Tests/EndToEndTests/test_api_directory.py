@@ -25,6 +25,7 @@ from openapi import validate_response
 from test_api_actions import do, token_of
 from test_console import FREE
 from test_node_status import wait_for_links
+from tiers import full_only
 
 
 class Caller:
@@ -134,7 +135,7 @@ def test_a_login_has_each_nodes_own_permission_until_logout(pair):
     until(lambda: ann.right(pair[0]) is None, "the logout reaches the issuing node")
 
 
-@pytest.mark.parametrize("user", ["disable", "delete", "ban", "passwd"])
+@pytest.mark.parametrize("user", ["disable", full_only("delete"), full_only("ban"), "passwd"])
 def test_a_revocation_ends_logins_and_streams_for_good(pair, user):
     add_user(pair[0], user)
     caller = console_login(pair[0], user)

@@ -159,7 +159,7 @@ def test_credentials_are_sent_and_reloaded_but_not_logged(cluster, service, tmp_
     headers.write_text("X-Key: hidden-1\n")
     host = f"localhost:{service.server_port}"
     url = f"http://node:hidden-2@{host}/login?key=hidden-3"
-    node = cluster.node(flags=["--auth-url", url, "--auth-header-file", str(headers)])
+    node = cluster.node(flags=["--auth-url", url, "--auth-timeout", "9", "--auth-header-file", str(headers)])
     service.always((200, PASSWORD))
     assert login_code(node, "ann") == SERVER_BUSY
     request = service.requests[0]

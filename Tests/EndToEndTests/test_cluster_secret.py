@@ -7,9 +7,12 @@ from test_key_commands import lists, new_key
 from test_members import command
 from test_node_status import wait_for_links
 
+# Key commands skip a member that was declared dead because it stalled.
+PATIENT = ["--gossip-profile", "wan"]
+
 
 def secret_node(cluster, folder, name, secret=SECRET, join=()):
-    flags = ["--data", str(folder / name), "--log-level", "debug"]
+    flags = ["--data", str(folder / name), "--log-level", "debug", *PATIENT]
     return cluster.node(name, join=join, flags=flags, environment={"DUNLIN_CLUSTER_SECRET": secret})
 
 
@@ -27,7 +30,7 @@ def test_derive_refuses_wrong_input_without_repeating_it(arguments, text, status
 
 def test_a_secret_and_its_key_file_form_one_authenticated_cluster(cluster, tmp_path):
     first = secret_node(cluster, tmp_path, "first")
-    second = secured_node(cluster, tmp_path, join=[first], users=False)
+    second = secured_node(cluster, tmp_path, join=[first], users=False, flags=PATIENT)
     wait_for_links(first, second)
     assert change(second, "ban", "add", "client", "intruder") == []
     assert [ban["value"] for ban in listed(first, "ban")] == ["intruder"]

@@ -9,6 +9,7 @@ import os
 import signal
 import sqlite3
 import subprocess
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -61,10 +62,10 @@ def conflicts(node):
 
 
 def start_after_exchange(node):
-    """Starts a node, which knows its peers' changes when it is ready unless it logs that it gave up waiting."""
-    start = node.log_length()
+    """Starts a node, which knows its peers' changes when it is ready unless a timeout of 2 s or more expired."""
+    start, began = node.log_length(), time.monotonic()
     node.start_anywhere()
-    if "accepting clients anyway" in node.log(start):
+    if time.monotonic() - began >= 2:
         node.wait_for_log("directory updated from a peer", start)
 
 
@@ -140,8 +141,8 @@ def test_a_restored_backup_undoes_nothing(cluster, tmp_path):
     add_user(second, "bob")
     backup(second, tmp_path / "copy")
     with contextlib.closing(sqlite3.connect(tmp_path / "copy" / "dunlin.db")) as database:
-        rows = database.execute("SELECT name FROM setting WHERE name LIKE 'directory/%' ORDER BY name").fetchall()
-    assert rows == [("directory/user/alice",), ("directory/user/bob",)]
+        rows = database.execute("SELECT name FROM setting WHERE name LIKE 'directory/user/%'").fetchall()
+    assert sorted(rows) == [("directory/user/alice",), ("directory/user/bob",)]
     change(second, "user", "delete", "alice")
     set_password(first, "bob", "changed")
     change(second, "ban", "add", "client", "stolen")

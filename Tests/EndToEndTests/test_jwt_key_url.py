@@ -76,7 +76,7 @@ class Provider(http.server.ThreadingHTTPServer):
         self.responsive = threading.Event()
         self.responsive.set()
         url = f"{'https' if context else 'http'}://127.0.0.1:{self.server_port}/keys?{QUERY}"
-        self.flags = ["--jwt-key-url", url, "--jwt-audience", "mqtt"]
+        self.flags = ["--jwt-key-url", url, "--jwt-audience", "mqtt", "--auth-timeout", "9"]
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
 
     def __exit__(self, *_exception):

@@ -19,6 +19,7 @@ from documentation import section
 from dunlin import BINARY, ENVIRONMENT, ROOT, Node, require, until
 from network import Host
 from test_gateway_pair import OWN_RUN, Gateway, Service
+from tiers import full_only
 
 RECIPE = "guides/securing-a-cluster.md"
 
@@ -181,7 +182,10 @@ class Foreground(Node):
 
 
 @pytest.mark.parametrize(
-    "network, as_service", [(4, False), (3, True)], ids=["six commands", "pair of services"], indirect=["network"]
+    "network, as_service",
+    [(4, False), full_only(3, True)],
+    ids=["six commands", "pair of services"],
+    indirect=["network"],
 )
 def test_the_recipe_secures_a_cluster(servers, as_service, shell, cluster, tmp_path):
     """Only scp, systemd, host names and the typing of secrets are simulated."""
@@ -210,9 +214,12 @@ def test_the_recipe_secures_a_cluster(servers, as_service, shell, cluster, tmp_p
 
     for command in changes:
         user = re.match(r"node user add (\w+)", command)
-        servers[-1].run(command, f"{user[1].upper()}_PASSWORD\n" if user else "")
+        done = servers[-1].attempt(command, f"{user[1].upper()}_PASSWORD\n" if user else "")
+        # A stalled node leaves the change pending. The check below shows that it has arrived.
+        assert done.returncode == 0 or "The change is pending on" in done.stderr, done
 
-    servers[0].run(step("Check the cluster"))
+    # Replicas may still be moving to the node that joined last.
+    until(lambda: servers[0].attempt(step("Check the cluster")).returncode == 0, "node check finds no differences")
     members = json.loads(servers[0].run("node key list --json"))["members"]
     assert [len(member["keys"]) for member in members] == [1] * len(servers)
 

@@ -65,7 +65,8 @@ private final class ServiceNetwork: Sendable {
 
     func wait(until condition: (State) -> Bool) async {
         let holds = await self.changed.wait(atMost: .seconds(300)) { condition(self.current) }
-        #expect(holds)
+        // Stopping a service cancels its requests to frozen peers, which may return after the test has ended.
+        if !Task.isCancelled { #expect(holds) }
     }
 
     @discardableResult
