@@ -193,14 +193,15 @@ def test_an_older_release_stays_pending_until_it_is_upgraded(cluster, tmp_path, 
     assert findings(first) == []
 
 
-def test_an_older_release_keeps_the_stored_directory(cluster, tmp_path, old_release):
+def test_an_older_release_refuses_the_data_directory_and_leaves_it_intact(cluster, tmp_path, old_release):
     node = secured_node(cluster, tmp_path)
     add_user(node, "alice")
     change(node, "ban", "add", "client", "stolen")
     assert node.terminate() == 0
     node.flags.remove("--users")
-    with old_release():
-        assert node.start_anywhere().terminate() == 0
+    with old_release(), pytest.raises(AssertionError, match="this release knows formats up to"):
+        node.start_anywhere()
+    assert node.process.wait(PATIENCE) > 0
     node.flags.append("--users")
     node.start_anywhere()
     assert login_code(node, "alice") == ACCEPTED
