@@ -4,9 +4,14 @@ import contextlib
 import json
 import ssl
 import threading
+from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from types import SimpleNamespace
 from urllib.parse import parse_qsl
+
+from certificates import Authority
+
+Response = tuple[int, str] | bytes | None
 
 ALLOW = (200, '{"result": "allow"}')
 DENY = (200, '{"result": "deny"}')
@@ -29,26 +34,26 @@ class AuthService(ThreadingHTTPServer):
 
     request_queue_size = 512
 
-    def __init__(self, authority=None):
+    def __init__(self, authority: Authority | None = None) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
-        self.requests = []
-        self.respond = lambda _request: ALLOW
+        self.requests: list[SimpleNamespace] = []
+        self.respond: Callable[[SimpleNamespace], Response] = lambda _request: ALLOW
         self.url = f"{'https' if authority else 'http'}://127.0.0.1:{self.server_port}"
         if authority:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-            context.load_cert_chain(authority.directory / "server.pem", authority.directory / "server.key")
+            context.load_cert_chain(f"{authority.directory}/server.pem", f"{authority.directory}/server.key")
             self.socket = context.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
 
-    def __exit__(self, *_exception):
+    def __exit__(self, *_exception: object) -> None:
         self.shutdown()
         self.server_close()
 
-    def always(self, response, path=None):
+    def always(self, response: Response, path: str | None = None) -> None:
         """Gives this response at one path or at all, and allows everything else."""
         self.respond = lambda request: response if path in (None, request.path) else ALLOW
 
-    def fields(self, path):
+    def fields(self, path: str) -> list[dict[str, object]]:
         return [request.fields for request in self.requests if request.path == path]
 
 
@@ -56,12 +61,12 @@ class _Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     server: AuthService
 
-    def handle(self):
+    def handle(self) -> None:
         # The node resets connections on which it has given up.
         with contextlib.suppress(OSError):
             super().handle()
 
-    def do_POST(self):
+    def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"])).decode()
         fields = json.loads(body) if self.headers["Content-Type"] == "application/json" else dict(parse_qsl(body))
         request = SimpleNamespace(path=self.path, headers=self.headers, fields=fields)

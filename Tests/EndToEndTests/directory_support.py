@@ -2,12 +2,19 @@
 
 import json
 import time
+from collections.abc import Iterable
+from pathlib import Path
+from subprocess import CompletedProcess
+from typing import TYPE_CHECKING, Any
 
 import wire
-from dunlin import unique, until
+from dunlin import Node, unique, until
 from network import within_namespace
 from test_members import command
 from test_node_status import wait_for_links
+
+if TYPE_CHECKING:
+    from conftest import Cluster
 
 SECRET = "0123456789abcdef"
 # The key that nodes derive from SECRET.
@@ -21,7 +28,14 @@ REFUSED, PENDING = 1, 2
 CONFIRMATION_SECONDS = 8
 
 
-def secured_node(cluster, folder, name=None, flags=(), users=True, **options):
+def secured_node(
+    cluster: "Cluster",
+    folder: Path,
+    name: str | None = None,
+    flags: Iterable[str] = (),
+    users: bool = True,
+    **options: Any,
+) -> Node:
     """Starts a node with its data in `folder / name`. Other options are those of `cluster.node`.
 
     It uses a key file, which avoids the cost of deriving the key from the secret.
@@ -34,7 +48,7 @@ def secured_node(cluster, folder, name=None, flags=(), users=True, **options):
     return cluster.node(name, flags=[*own, *flags], **options)
 
 
-def secured_cluster(cluster, folder, count, **options):
+def secured_cluster(cluster: "Cluster", folder: Path, count: int, **options: Any) -> list[Node]:
     """Starts `count` secured nodes and waits until all are linked."""
     first = secured_node(cluster, folder, **options)
     nodes = [first] + [secured_node(cluster, folder, join=[first], **options) for _ in range(count - 1)]
@@ -42,12 +56,12 @@ def secured_cluster(cluster, folder, count, **options):
     return nodes
 
 
-def admin(node, *arguments, text=None):
+def admin(node: Node, *arguments: str, text: str | None = None) -> CompletedProcess[str]:
     """Runs an admin command with `text` as its standard input, and returns the finished process."""
     return command(*arguments, "--node", node.name, folder=node.control, text=text)
 
 
-def change(node, *arguments, text=None, status=0):
+def change(node: Node, *arguments: str, text: str | None = None, status: int = 0) -> list[str]:
     """Runs a command that changes the directory, checks its exit status and returns the pending members."""
     began = time.monotonic()
     done = admin(node, *arguments, "--json", text=text)
@@ -60,11 +74,18 @@ def change(node, *arguments, text=None, status=0):
     return json.loads(done.stdout)["pending"]
 
 
-def repeated(flag, values):
+def repeated(flag: str, values: Iterable[str]) -> list[str]:
     return [f"{flag}={value}" for value in values]
 
 
-def add_user(node, name, password=PASSWORD, roles=(), flags=(), status=0):
+def add_user(
+    node: Node,
+    name: str,
+    password: str | None = PASSWORD,
+    roles: Iterable[str] = (),
+    flags: Iterable[str] = (),
+    status: int = 0,
+) -> list[str]:
     """A password of None adds a user without one."""
     arguments = ["user", "add", name, *repeated("--role", roles), *flags]
     if password is None:
@@ -72,16 +93,23 @@ def add_user(node, name, password=PASSWORD, roles=(), flags=(), status=0):
     return change(node, *arguments, *CHEAP, text=f"{password}\n", status=status)
 
 
-def set_password(node, name, password, status=0):
+def set_password(node: Node, name: str, password: str, status: int = 0) -> list[str]:
     return change(node, "user", "passwd", name, *CHEAP, text=f"{password}\n", status=status)
 
 
-def set_role(node, name, read=(), write=(), deny=(), status=0):
+def set_role(
+    node: Node,
+    name: str,
+    read: Iterable[str] = (),
+    write: Iterable[str] = (),
+    deny: Iterable[str] = (),
+    status: int = 0,
+) -> list[str]:
     filters = repeated("--read", read) + repeated("--write", write) + repeated("--deny", deny)
     return change(node, "role", "set", name, *filters, status=status)
 
 
-def listed(node, kind):
+def listed(node: Node, kind: str) -> list[dict[str, Any]]:
     """All items of `node user list`, `node role list` or `node ban list`."""
     done = admin(node, kind, "list", "--json")
     assert (done.returncode, done.stderr) == (0, ""), done
@@ -94,12 +122,21 @@ class Login(wire.Raw):
     A persistent session is resumed if it exists and outlives the connection. `will` is a topic and a payload.
     """
 
-    def __init__(self, node, user=None, password=PASSWORD, client_id=None, version=5, persistent=False, will=None):
+    def __init__(
+        self,
+        node: Node,
+        user: str | None = None,
+        password: str | None = PASSWORD,
+        client_id: str | None = None,
+        version: int = 5,
+        persistent: bool = False,
+        will: tuple[str, bytes] | None = None,
+    ) -> None:
         with within_namespace(node.prefix):
             super().__init__(node.mqtt)
         self.client_id = unique("login") if client_id is None else client_id
         self.version = version
-        self._messages = []
+        self._messages: list[tuple[int, bytes]] = []
         flags, rest = 0 if persistent else 0x02, b""
         if will:
             flags |= 0x04
@@ -116,18 +153,18 @@ class Login(wire.Raw):
         assert first == wire.CONNACK, (first, body)
         self.session_present, self.code = body[0] == 1, body[1]
 
-    def subscribe(self, topic_filter, qos=0):
+    def subscribe(self, topic_filter: str, qos: int = 0) -> int:
         """Returns the SUBACK's reason code."""
         self.send(wire.subscribe(topic_filter, options=qos, version=self.version))
         return self._response(wire.SUBACK)[-1]
 
-    def publish(self, topic, payload=b"", retain=False):
+    def publish(self, topic: str, payload: bytes = b"", retain: bool = False) -> int:
         """Publishes at QoS 1 and returns the PUBACK's reason code; "no matching subscribers" counts as ACCEPTED."""
         self.send(wire.publish(topic, payload, qos=1, retain=retain, version=self.version))
         body = self._response(wire.PUBACK)
         return body[2] if len(body) > 2 and body[2] >= 0x80 else ACCEPTED
 
-    def receive(self):
+    def receive(self) -> tuple[str, bytes]:
         """Returns the next message's topic and payload, and acknowledges it if its QoS is 1."""
         first, body = self._messages.pop(0) if self._messages else self.packet()
         assert first is not None and first & 0xF0 == wire.PUBLISH, (first, body)
@@ -138,7 +175,7 @@ class Login(wire.Raw):
             rest = rest[2:]
         return topic, rest[1 + rest[0] :] if self.version == 5 else rest
 
-    def _response(self, expected):
+    def _response(self, expected: int) -> bytes:
         while True:
             first, body = self.packet()
             if first == expected:
@@ -147,14 +184,14 @@ class Login(wire.Raw):
             self._messages.append((first, body))
 
 
-def log_in(node, user=None, password=PASSWORD, **options):
+def log_in(node: Node, user: str | None = None, password: str | None = PASSWORD, **options: Any) -> Login:
     """Returns an accepted `Login`."""
     login = Login(node, user, password, **options)
     assert login.code == ACCEPTED, f"{user} got {login.code:#x} at {node.name}"
     return login
 
 
-def login_code(node, user=None, password=PASSWORD, **options):
+def login_code(node: Node, user: str | None = None, password: str | None = PASSWORD, **options: Any) -> int:
     """Returns the CONNACK's code and closes the connection."""
     with Login(node, user, password, **options) as login:
         return login.code
