@@ -18,6 +18,8 @@ actor DirectoryPuller {
         var task: Task<Void, Never>?
         var attempts: Int = 0
         var hasInvalidRecords: Bool = false
+        /// Whether the last request timed out or failed, so that another attempt may succeed.
+        var isUnresponsive: Bool = false
     }
 
     private let store: DirectoryStore
@@ -34,6 +36,8 @@ actor DirectoryPuller {
         self.logger = logger
     }
 
+    private var hasPulled: Bool { self.peers.values.contains { $0.position != nil } }
+
     /// Starts a pull, or schedules one after the current one.
     func request(_ name: String) {
         guard !self.isStopped else { return }
@@ -49,7 +53,8 @@ actor DirectoryPuller {
         for name in names { self.request(name) }
     }
 
-    /// Waits until a pull from each reachable member has succeeded, or a further attempt has failed.
+    /// Waits until a pull from each reachable member has succeeded, or a further attempt has failed. As long as no pull
+    /// has succeeded, unresponsive members are asked again, because the stored directory may be from an old backup.
     ///
     /// Members that die meanwhile are not awaited. Nor are promoted replicas, which have links but never respond.
     ///
@@ -61,12 +66,15 @@ actor DirectoryPuller {
         repeat {
             let names: Set<String> = await self.transport.members().reachable
             let isComplete: Bool = await self.progress.wait(atMost: Self.membershipInterval) {
-                names.allSatisfy { (name: String) -> Bool in
+                let hasPulled: Bool = self.hasPulled
+                return names.allSatisfy { (name: String) -> Bool in
                     guard let peer: Peer = self.peers[name] else { return true }
+                    guard hasPulled else { return peer.task == nil && !peer.isUnresponsive }
                     return peer.position != nil || peer.task == nil || peer.attempts >= before[name, default: 0] + 2
                 }
             }
             if isComplete { return true }
+            for name in names where !self.hasPulled && self.peers[name]?.task == nil { self.request(name) }
         } while ContinuousClock.now < deadline && !Task.isCancelled && !self.isStopped
         return false
     }
@@ -113,9 +121,10 @@ actor DirectoryPuller {
         let start: DirectoryQuestion.Position? = peer.comparesBuckets ? nil : peer.position
         var pull: DirectoryPull = DirectoryPull(after: start, into: self.store.snapshot)
         while let question: DirectoryQuestion = pull.question {
-            guard !self.isStopped, case .answer(let answer) = await self.transport.ask(question, of: name) else {
-                return nil
-            }
+            guard !self.isStopped else { return nil }
+            let response: DirectoryResponse = await self.transport.ask(question, of: name)
+            self.peers[name]?.isUnresponsive = if case .failed = response { true } else { false }
+            guard case .answer(let answer) = response else { return nil }
             try pull.onAnswer(answer, directory: self.store.snapshot)
             guard pull.isBulk, !self.bulkSources.contains(name) else { continue }
             if !self.bulkSources.isEmpty {

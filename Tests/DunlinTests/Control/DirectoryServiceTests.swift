@@ -17,6 +17,7 @@ private final class ServiceNetwork: Sendable {
         var dead: Set<String> = []
         var old: Set<String> = []
         var asked: Set<String> = []
+        var timeoutsLeft = 0
     }
 
     struct Peers: DirectoryPeers {
@@ -33,7 +34,8 @@ private final class ServiceNetwork: Sendable {
             self.network.update { $0.asked.insert(peer) }
             await self.network.wait { !$0.frozen.contains(peer) }
             let state = self.network.current
-            guard !state.dead.contains(peer) else { return .failed }
+            self.network.update { $0.timeoutsLeft = max(0, $0.timeoutsLeft - 1) }
+            guard !state.dead.contains(peer), state.timeoutsLeft == 0 else { return .failed }
             guard let service = state.services[peer] else { return .unsupported }
             do {
                 let received = try JSONDecoder().decode(DirectoryQuestion.self, from: JSONEncoder().encode(question))
@@ -185,6 +187,16 @@ extension DirectoryService {
             #expect(network.current.enforced["b"] == [.user("u")])
             network.add("c", ticks: true)
             await network.wait { $0.stored["c"] == [.user("u")] }
+        }
+    }
+
+    @Test func theStartRetriesUntilOnePullSucceeds() async {
+        await ServiceNetwork.run { network in
+            await network.add("a").addUser("u")
+            network.update { $0.timeoutsLeft = 3 }
+            let joiner = network.add("b")
+            await joiner.awaitFirstExchange()
+            #expect(joiner.userCount == 1)
         }
     }
 
