@@ -1,98 +1,118 @@
-// What the nodes' figures say about the cluster.
+// The cluster's nodes as a table and as a map of their links.
 
-import { ask } from "./api.js";
-import { link } from "./dom.js";
+import { toneOf } from "./alerts.js";
+import { h, link, svg } from "./dom.js";
+import { bytes, count, duration, plural } from "./format.js";
+import { dataTable } from "./table.js";
+import { badge } from "./ui.js";
 import { words } from "./words.js";
 
-const texts = words.overview;
-/** Must equal `ClockReading.differenceMax`, the threshold used by the logs and `node check`. */
-const maxClockSkewMilliseconds = 60_000;
-
-/** Who is in the cluster. A node that is alone has no members. */
-export async function membersOf(nodes, signal) {
-  return nodes.some((item) => item.gossip) ? (await ask("members", {}, signal)).members : [];
-}
-
-/** One item per bridge. Makes no request if no node has a bridge. */
-export async function bridgesOf(nodes, signal) {
-  return nodes.some((item) => item.bridges) ? (await ask("bridges", {}, signal)).items : [];
-}
-
-/** What wants attention, the most urgent first. */
-export function findings(nodes, missing, members, bridges = []) {
-  const found = [];
-  const add = (level, text, name) => found.push({ level, text, name, to: link("node", { name }) });
-  for (const member of members) {
-    if (member.state !== "alive") add(member.state === "dead" ? 0 : 2, texts.gone(member.name, member.state), member.name);
-  }
-  const gone = new Set(members.filter((member) => member.state !== "alive").map((member) => member.name));
-  for (const one of missing) if (!gone.has(one.name)) add(0, texts.silent(one.name), one.name);
-  for (const { node, links, storage, replicas } of nodes) {
-    if (!node.accepts_clients) add(1, texts.draining(node.name), node.name);
-    if (storage?.failing) add(0, texts.noStorage(node.name), node.name);
-    if (storage?.damage) add(1, texts.damaged(node.name), node.name);
-    if (replicas && !replicas.backups?.some((backup) => backup.in_step)) add(1, texts.noBackup(node.name), node.name);
-    for (const peer of links?.peers ?? []) {
-      if (gone.has(peer.name)) continue;
-      if (peer.state === "connecting") add(0, texts.noLink(node.name, peer.name), node.name);
-      else if (peer.state === "connected" && !peer.in_step) add(2, texts.behind(node.name, peer.name), node.name);
-      if (peer.congested) add(1, texts.congested(node.name, peer.name), node.name);
-      if (node.name < peer.name && Math.abs(peer.clock_ahead_ms ?? 0) > maxClockSkewMilliseconds) {
-        add(2, texts.clockOff(node.name, peer.name), node.name);
-      }
-    }
-  }
-  for (const { name, node, state, error } of bridges) {
-    if (state === "connecting") add(1, words.bridges.down(name), node);
-    else if (state === "orphaned") add(2, words.bridges.orphaned(name), node);
-    else if (error) add(2, words.bridges.failing(name), node);
-  }
-  return found.sort((left, right) => left.level - right.level);
-}
-
-/** The worse of the two links between two nodes: "good", "warn" if another node relays it, or "bad". */
-export function linkBetween(one, other) {
-  const states = [[one, other], [other, one]].map(([from, to]) => {
-    const peer = from.links?.peers.find((peer) => peer.name === to.node.name);
-    if (peer?.state !== "connected") return "bad";
-    return peer.via || peer.incoming_via ? "warn" : "good";
-  });
-  return ["bad", "warn"].find((state) => states.includes(state)) ?? "good";
-}
-
-const counters = {
-  received: (broker) => broker.publishes_received,
-  sent: (broker) => broker.publishes_sent,
-  dropped: (broker) => broker.dropped.slow + broker.dropped.queue + broker.dropped.size,
-  refused: (broker) => broker.refused.connect + broker.refused.publish + broker.refused.subscribe,
+export const texts = {
+  nodes: "Nodes",
+  healthy: "healthy",
+  unknown: "unknown",
+  silent: "not responding",
+  dead: "failed",
+  left: "left",
+  alerts: ["alert", "alerts"],
+  replicas: "Replicated to",
+  inSync: (name) => `${name} in sync`,
+  behind: (name) => `${name} not in sync`,
+  noReplica: "none",
+  clients: "Clients",
+  queued: "Queued",
+  memory: "Memory",
+  uptime: "Uptime",
+  version: "Version",
+  map: "Cluster links",
+  links: { good: "linked", warn: "relayed", bad: "no link" },
 };
 
-/** Turns answers that follow each other into rates. */
-export class Rates {
-  #last = new Map();
-  #time;
-  history = { received: [], sent: [] };
-  totals = { dropped: 0, refused: 0 };
+const mapNodesMax = 8;
+const toneOrder = ["bad", "warn", undefined, "good"];
 
-  add(nodes, now) {
-    const seconds = this.#time === undefined ? undefined : (now - this.#time) / 1000;
-    const sums = { received: 0, sent: 0, dropped: 0, refused: 0 };
-    const last = new Map();
-    for (const { node, broker } of nodes) {
-      // After a restart a node counts from 0.
-      const key = `${node.name} ${node.boot_epoch}`;
-      const counts = Object.fromEntries(Object.entries(counters).map(([name, read]) => [name, read(broker)]));
-      const before = this.#last.get(key) ?? counts;
-      for (const name in sums) sums[name] += counts[name] - before[name];
-      last.set(key, counts);
-    }
-    this.#last = last;
-    this.#time = now;
-    if (seconds === undefined) return;
-    for (const name in this.history) {
-      this.history[name].push(sums[name] / seconds);
-      if (this.history[name].length > 90) this.history[name].shift();
-    }
-    for (const name in this.totals) this.totals[name] += sums[name];
-  }
+export const nodeLink = (name) => h("a", { href: link("node", { name }) }, words.nodeName(name));
+
+/** The `text` and `tone` of a node's badge. */
+export function nodeState({ name, status, membership }, alerts) {
+  if (!status && membership === "left") return { text: texts.left };
+  const own = alerts.items.filter(({ node }) => node === name);
+  if (!status) return { text: membership === "dead" || own.some(({ kind }) => kind === "member_dead") ? texts.dead : texts.silent, tone: "bad" };
+  if (own.length > 0) return { text: plural(own.length, texts.alerts), tone: toneOf(own) };
+  const isKnown = alerts.isCurrent && !alerts.nodes.some((missing) => missing.name === name);
+  return isKnown ? { text: texts.healthy, tone: "good" } : { text: texts.unknown };
+}
+
+/** One row per node, ordered by name. Live members that are not brokers, such as Serf agents, are omitted. */
+export function nodeRows({ items, nodes }, members, alerts) {
+  const statuses = new Map(items.map((status) => [status.node.name, status]));
+  const absent = new Map(members.filter(({ state }) => state !== "alive").map(({ name, state }) => [name, state]));
+  const names = new Set([...statuses.keys(), ...nodes.map(({ name }) => name), ...absent.keys()]);
+  return [...names]
+    .sort(new Intl.Collator(words.language, { numeric: true }).compare)
+    .map((name) => ({ name, status: statuses.get(name), membership: absent.get(name) }))
+    .map((row) => ({ ...row, ...nodeState(row, alerts) }));
+}
+
+export function replicaBadges({ replicas }) {
+  const badges = (replicas?.backups ?? []).map(({ name, in_step: isInSync }) =>
+    isInSync ? badge(texts.inSync(name), "good") : badge(texts.behind(name), "warn")
+  );
+  return badges.length > 0 ? h("span", { class: "cluster-replicas" }, badges) : h("span", { class: "weak" }, texts.noReplica);
+}
+
+export function nodeTable() {
+  const number = (heading, read, format) => ({
+    heading,
+    class: "number",
+    value: ({ status }) => (status ? read(status) : -1),
+    cell: ({ status }) => (status ? format(read(status)) : "–"),
+  });
+  const columns = [
+    { heading: words.node, value: ({ name }) => name, cell: ({ name }) => nodeLink(name) },
+    { heading: words.state, value: ({ tone }) => toneOrder.indexOf(tone), cell: ({ text, tone }) => badge(text, tone) },
+    { heading: texts.replicas, cell: ({ status }) => (status ? replicaBadges(status) : "–") },
+    number(texts.clients, ({ broker }) => broker.clients_connected, count),
+    number(texts.queued, ({ broker }) => broker.queued_messages, count),
+    number(texts.memory, ({ broker }) => broker.resident_bytes, bytes),
+    number(texts.uptime, ({ node }) => node.uptime_seconds, duration),
+    { heading: texts.version, class: "short", value: ({ status }) => status?.node.release ?? "", cell: ({ status }) => status?.node.release ?? "–" },
+  ];
+  return dataTable(texts.nodes, columns, { empty: words.loading, sort: { key: words.state, descending: false } });
+}
+
+/** "good" for a direct link, "warn" if another node relays it, and otherwise "bad". */
+export function linkTone(peer) {
+  if (peer?.state !== "connected") return "bad";
+  return peer.via || peer.incoming_via ? "warn" : "good";
+}
+
+function linkBetween(one, other) {
+  const tones = [[one, other], [other, one]].map(([from, to]) => linkTone(from.status?.links?.peers.find(({ name }) => name === to.name)));
+  return toneOrder.find((tone) => tones.includes(tone));
+}
+
+/** Draws the nodes in a circle. Returns nothing for a single node, or for too many to tell their links apart. */
+export function linkMap(allRows) {
+  const rows = allRows.filter(({ membership }) => membership !== "left");
+  if (rows.length < 2 || rows.length > mapNodesMax) return undefined;
+  const places = rows.map((_, index) => {
+    const angle = (2 * Math.PI * index) / rows.length - (rows.length === 2 ? Math.PI : Math.PI / 2);
+    return [145 * Math.cos(angle), (rows.length > 5 ? 115 : 90) * Math.sin(angle)];
+  });
+  const lines = places.map(([x1, y1], one) =>
+    places.slice(0, one).map(([x2, y2], other) => svg("line", { x1, y1, x2, y2, class: linkBetween(rows[one], rows[other]) }))
+  );
+  const boxes = rows.map(({ name, tone }, index) => {
+    const [x, y] = places[index];
+    const label = svg("text", { x, y: y + 4 }, name.length > 13 ? `${name.slice(0, 6)}…${name.slice(-6)}` : name);
+    return svg("g", { class: tone ?? "weak" }, svg("title", {}, name), svg("rect", { x: x - 52, y: y - 15, width: 104, height: 30, rx: 15 }), label);
+  });
+  const heights = places.map(([, y]) => y);
+  const [top, bottom] = [Math.min(...heights) - 24, Math.max(...heights) + 24];
+  const legend = Object.entries(texts.links).map(([tone, text]) =>
+    h("span", {}, svg("svg", { width: 26, height: 8, "aria-hidden": "true" }, svg("line", { x1: 0, x2: 26, y1: 4, y2: 4, class: tone })), ` ${text}`)
+  );
+  const drawing = svg("svg", { viewBox: `-200 ${top} 400 ${bottom - top}`, role: "img", "aria-label": texts.map }, lines, boxes);
+  return h("div", { class: "cluster-map" }, drawing, h("p", { class: "weak small" }, legend));
 }

@@ -1,0 +1,73 @@
+// The alerts that the nodes report. The page does not assess the cluster's health itself.
+
+import { fill, h, link } from "./dom.js";
+import { badge, card, emptyState, missingNotes, pageHeader } from "./ui.js";
+import { words } from "./words.js";
+
+export const texts = {
+  title: "Alerts",
+  description: "Problems on all nodes, the most severe first. Each alert clears by itself.",
+  critical: "critical",
+  warning: "warning",
+  none: "No alerts",
+  monitored: "The nodes monitor members, links, replicas, dropped messages, disks, memory, bridges, certificates and clocks.",
+  unknown: "Status unknown",
+  unknownText: "Current alerts are not available from every node.",
+};
+
+/** The tone of the most severe alert. */
+export function toneOf(alerts) {
+  if (alerts.length === 0) return "good";
+  return alerts.some(({ severity }) => severity === "critical") ? "bad" : "warn";
+}
+
+/** Calls `onChange({items, nodes, isCurrent})` now and on each change. Before the first response, `isLoading` is set. */
+export function watchAlerts(view, onChange) {
+  let answer, previous;
+  let isStale = false;
+  function report() {
+    const state = { items: answer?.items ?? [], nodes: answer?.nodes ?? [], isCurrent: Boolean(answer) && !isStale, isLoading: !answer && !isStale };
+    const key = JSON.stringify(state);
+    if (key !== previous) onChange(state);
+    previous = key;
+  }
+  view.onStale((value) => {
+    isStale = value;
+    report();
+  });
+  view.onAlerts((value) => {
+    answer = value;
+    report();
+  });
+}
+
+function targetOf({ kind, node, subject }) {
+  if (kind === "messages_dropped") return subject ? link("client", { id: subject }) : link("clients", { sort: "dropped" });
+  return kind.startsWith("bridge_") ? link("bridges") : link("node", { name: node });
+}
+
+const withCode = (text) => text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? h("code", {}, part) : part));
+
+export function alertList(alerts) {
+  const row = (alert) => {
+    const { kind, severity, node, subject, message, advice } = alert;
+    const title = h("a", { href: targetOf(alert), "data-key": `${kind} ${node} ${subject}` }, message);
+    return h("li", { "data-alert": kind }, badge(texts[severity], toneOf([alert])), h("div", {}, title, h("p", {}, withCode(advice))));
+  };
+  return alerts.length > 0 && h("ul", { class: "alert-list", "aria-label": texts.title }, alerts.map(row));
+}
+
+export const alertCard = (alerts) => alerts.length > 0 && card(null, { flush: true }, alertList(alerts));
+
+export function show(main, parameters, view) {
+  const content = h("div");
+  fill(main, pageHeader(texts.title, { description: texts.description }), content);
+  watchAlerts(view, ({ items, nodes, isCurrent, isLoading }) => {
+    if (isLoading) return fill(content, h("p", { class: "weak" }, words.loading));
+    const empty =
+      isCurrent && nodes.length === 0
+        ? emptyState(texts.none, texts.monitored, { icon: "check" })
+        : emptyState(texts.unknown, texts.unknownText, { icon: "warning" });
+    fill(content, missingNotes(nodes), alertCard(items) || card(null, { flush: true }, empty));
+  });
+}

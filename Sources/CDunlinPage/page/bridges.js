@@ -1,0 +1,78 @@
+// The cluster's bridges to other brokers, with their backlogs.
+
+import { alertCard, watchAlerts } from "./alerts.js";
+import { ask } from "./api.js";
+import { nodeLink } from "./cluster.js";
+import { fill, h } from "./dom.js";
+import { bytes, count } from "./format.js";
+import { dataTable } from "./table.js";
+import { badge, card, emptyState, missingNotes, pageHeader, stat, stats } from "./ui.js";
+import { words } from "./words.js";
+
+export const texts = {
+  title: "Bridges",
+  description: "Connections to other MQTT brokers. Outgoing messages stay in the backlog until the remote broker acknowledges them.",
+  states: { connected: "connected", connecting: "connecting", orphaned: "orphaned" },
+  address: "Remote broker",
+  connected: "Connected",
+  backlog: "Backlog",
+  sent: "Sent",
+  received: "Received",
+  rejected: "Rejected",
+  dropped: "Dropped",
+  share: (part, all) => `${part} of ${all}`,
+  counters: "Rejected messages could not be accepted by their destination. Dropped messages were discarded before they were sent. Counters reset when a node restarts.",
+  none: "No bridges",
+  noneText: "A bridge forwards topics to and from another broker, and queues messages during an outage. To add one, start a node with these flags:",
+  example: "--uplink-to mqtts://hq.example.org \\\n--uplink-client-id gateway-7 \\\n--uplink-out 'plant/#'",
+  unknown: "The nodes that responded have no bridges.",
+};
+
+function stateBadge({ state, error }) {
+  if (state === "connecting") return badge(texts.states[state], "bad");
+  return badge(texts.states[state] ?? state, state === "connected" && !error ? "good" : "warn");
+}
+
+export function bridgeTable() {
+  const remote = ({ address, error }) => h("div", {}, h("span", { class: "mono" }, address ?? "–"), error && h("div", { class: "weak small" }, error));
+  const backlog = (bridge) => h("span", {}, count(bridge.queued_messages), h("span", { class: "weak" }, ` (${bytes(bridge.queued_bytes)})`));
+  const counter = (name) => ({ heading: texts[name], class: "number", value: (bridge) => bridge[name], cell: (bridge) => count(bridge[name]) });
+  const columns = [
+    { heading: words.name, class: "short", value: ({ name }) => name, cell: ({ name }) => h("strong", {}, name) },
+    { heading: words.state, value: ({ state }) => state, cell: stateBadge },
+    { heading: words.node, class: "short", value: ({ node }) => node, cell: ({ node }) => nodeLink(node) },
+    { heading: texts.address, value: ({ address }) => address ?? "", cell: remote },
+    { heading: texts.backlog, class: "number", value: (bridge) => bridge.queued_messages, cell: backlog },
+    ...["sent", "received", "rejected", "dropped"].map(counter),
+  ];
+  return dataTable(texts.title, columns, { empty: texts.none });
+}
+
+function tiles(bridges) {
+  const sum = (name) => bridges.reduce((total, bridge) => total + bridge[name], 0);
+  const connected = bridges.filter(({ state }) => state === "connected").length;
+  return stats(
+    stat(texts.connected, texts.share(connected, bridges.length), { tone: connected < bridges.length ? "bad" : undefined }),
+    stat(texts.backlog, count(sum("queued_messages")), { detail: bytes(sum("queued_bytes")) }),
+    stat(texts.sent, count(sum("sent"))),
+    stat(texts.received, count(sum("received")))
+  );
+}
+
+export function show(main, parameters, view) {
+  const [missing, alerts, totals] = [h("div"), h("div"), h("div")];
+  const table = bridgeTable();
+  const list = h("div", { hidden: true }, card(null, { flush: true }, table.element), h("p", { class: "weak small" }, texts.counters));
+  const example = h("pre", { class: "code bridges-example" }, texts.example);
+  const empty = h("div", { hidden: true }, card(null, { flush: true }, emptyState(texts.none, texts.noneText, { icon: "bridges", action: example })));
+  fill(main, pageHeader(texts.title, { description: texts.description }), missing, h("div", { class: "dashboard" }, alerts, totals, list, empty));
+  watchAlerts(view, ({ items }) => fill(alerts, alertCard(items.filter(({ kind }) => kind.startsWith("bridge_")))));
+  view.repeat(2, async () => {
+    const { items, nodes } = await ask("bridges", {}, view.signal);
+    list.hidden = items.length === 0;
+    empty.hidden = items.length > 0 || nodes.length > 0;
+    fill(missing, missingNotes(nodes), list.hidden && empty.hidden && h("p", { class: "weak" }, texts.unknown));
+    fill(totals, items.length > 0 && tiles(items));
+    table.update(items);
+  });
+}
