@@ -11,17 +11,32 @@ static const unsigned char index_html[] = {
 static const unsigned char icon_svg[] = {
 #embed "page/icon.svg"
 };
+static const unsigned char chart_css[] = {
+#embed "page/chart.css"
+};
+static const unsigned char overview_css[] = {
+#embed "page/overview.css"
+};
 static const unsigned char style_css[] = {
 #embed "page/style.css"
 };
 static const unsigned char access_js[] = {
 #embed "page/access.js"
 };
+static const unsigned char alerts_js[] = {
+#embed "page/alerts.js"
+};
 static const unsigned char api_js[] = {
 #embed "page/api.js"
 };
 static const unsigned char app_js[] = {
 #embed "page/app.js"
+};
+static const unsigned char bridges_js[] = {
+#embed "page/bridges.js"
+};
+static const unsigned char chart_js[] = {
+#embed "page/chart.js"
 };
 static const unsigned char client_js[] = {
 #embed "page/client.js"
@@ -43,6 +58,9 @@ static const unsigned char find_js[] = {
 };
 static const unsigned char format_js[] = {
 #embed "page/format.js"
+};
+static const unsigned char history_js[] = {
+#embed "page/history.js"
 };
 static const unsigned char log_js[] = {
 #embed "page/log.js"
@@ -84,10 +102,15 @@ static const unsigned char words_js[] = {
 static const struct dunlin_page_file files[] = {
     FILE_OF("", "text/html" TEXT, index_html),
     FILE_OF("icon.svg", "image/svg+xml", icon_svg),
+    FILE_OF("chart.css", "text/css" TEXT, chart_css),
+    FILE_OF("overview.css", "text/css" TEXT, overview_css),
     FILE_OF("style.css", "text/css" TEXT, style_css),
     FILE_OF("access.js", "text/javascript" TEXT, access_js),
+    FILE_OF("alerts.js", "text/javascript" TEXT, alerts_js),
     FILE_OF("api.js", "text/javascript" TEXT, api_js),
     FILE_OF("app.js", "text/javascript" TEXT, app_js),
+    FILE_OF("bridges.js", "text/javascript" TEXT, bridges_js),
+    FILE_OF("chart.js", "text/javascript" TEXT, chart_js),
     FILE_OF("client.js", "text/javascript" TEXT, client_js),
     FILE_OF("clients.js", "text/javascript" TEXT, clients_js),
     FILE_OF("cluster.js", "text/javascript" TEXT, cluster_js),
@@ -95,6 +118,7 @@ static const struct dunlin_page_file files[] = {
     FILE_OF("editor.js", "text/javascript" TEXT, editor_js),
     FILE_OF("find.js", "text/javascript" TEXT, find_js),
     FILE_OF("format.js", "text/javascript" TEXT, format_js),
+    FILE_OF("history.js", "text/javascript" TEXT, history_js),
     FILE_OF("log.js", "text/javascript" TEXT, log_js),
     FILE_OF("mqtt.js", "text/javascript" TEXT, mqtt_js),
     FILE_OF("node.js", "text/javascript" TEXT, node_js),
