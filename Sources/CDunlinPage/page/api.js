@@ -1,9 +1,11 @@
 // Questions to the node that serves this page. It answers for the whole cluster.
 
+import { problemReporter } from "./freshness.js";
 import { words } from "./words.js";
 
 const root = new URL("api/v1/", document.baseURI.split("#")[0]);
 const tokenKey = "dunlin-token";
+const readTimeoutMs = 30_000;
 
 /** Why a question has no answer. */
 export class Problem extends Error {
@@ -42,10 +44,31 @@ async function send(path, { method = "GET", parameters = {}, headers = {}, body,
   // The login is over, or the node was restarted.
   if (status === 401 && token) localStorage.removeItem(tokenKey);
   if (status === 401) dispatchEvent(new Event("login-needed"));
-  throw new Problem(status, problem.detail ?? response.statusText);
+  throw new Problem(status, problem.detail ?? `HTTP ${status} ${response.statusText}`);
 }
 
-export const ask = async (path, parameters, signal) => (await send(path, { parameters, signal })).json();
+/** Reads a resource. Retries while the node is busy, and times out so that a dead connection cannot stop a poll. */
+export async function ask(path, parameters, signal) {
+  const request = new AbortController();
+  const abort = () => request.abort();
+  const timer = setTimeout(abort, readTimeoutMs);
+  signal?.addEventListener("abort", abort);
+  if (signal?.aborted) abort();
+  try {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await (await send(path, { parameters, signal: request.signal })).json();
+      } catch (error) {
+        if (error.status !== 429 || attempt === 5) throw error instanceof Problem || signal?.aborted ? error : new Problem(0, words.noAnswer);
+      }
+      await new Promise((done) => setTimeout(done, 1000));
+    }
+  } finally {
+    clearTimeout(timer);
+    signal?.removeEventListener("abort", abort);
+  }
+}
+
 export const download = async (path, parameters) => (await send(path, { parameters })).blob();
 export const act = async (method, path, parameters, body) => (await send(path, { method, parameters, body })).json();
 
@@ -63,6 +86,7 @@ export async function logOut() {
 /** Listens to what happens, until the signal says so. A hidden page hears nothing, and goes on where it was. */
 export async function listen(path, parameters, signal, onItem) {
   let last;
+  const report = problemReporter(signal);
   while (!signal.aborted) {
     if (document.hidden) {
       await new Promise((done) => document.addEventListener("visibilitychange", done, { once: true, signal }));
@@ -76,16 +100,23 @@ export async function listen(path, parameters, signal, onItem) {
     try {
       const headers = { Accept: "text/event-stream", ...(last && { "Last-Event-ID": last }) };
       const response = await send(path, { parameters, headers, signal: turn.signal });
+      report(undefined);
+      // Safari cannot iterate over a ReadableStream.
+      const [reader, decoder] = [response.body.getReader(), new TextDecoder()];
       let text = "";
-      for await (const part of response.body.pipeThrough(new TextDecoderStream())) {
-        text += part;
+      for (let part = await reader.read(); !part.done; part = await reader.read()) {
+        text += decoder.decode(part.value, { stream: true });
         const events = text.split("\n\n");
         text = events.pop();
         for (const event of events) last = tell(event, onItem) ?? last;
       }
     } catch (error) {
-      if (error instanceof Problem && error.status >= 400) throw error;
+      // A proxy responds with 502 or 504 while the node restarts.
+      const isFinal = error instanceof Problem && error.status >= 400 && ![502, 504].includes(error.status);
+      report(isFinal || turn.signal.aborted ? undefined : words.stale.stream);
+      if (isFinal) throw error;
     } finally {
+      stop();
       signal.removeEventListener("abort", stop);
       document.removeEventListener("visibilitychange", onHidden);
     }

@@ -2,6 +2,9 @@
 
 import { ask, hasLogin, logIn, logOut } from "./api.js";
 import { field, fill, h, link } from "./dom.js";
+import { onStale, poll, problemReporter } from "./freshness.js";
+import { monitor, onAlerts } from "./status.js";
+import { icon } from "./ui.js";
 import { words } from "./words.js";
 
 const views = {
@@ -13,24 +16,27 @@ const views = {
   topics: () => import("./topics.js"),
   retained: () => import("./retained.js"),
   publish: () => import("./publish.js"),
+  bridges: () => import("./bridges.js"),
   access: () => import("./access.js"),
   log: () => import("./log.js"),
   node: () => import("./node.js"),
 };
-const letters = { o: "overview", f: "find", c: "clients", s: "subscriptions", t: "topics", p: "publish", r: "retained", a: "access", l: "log" };
+const letters = { o: "overview", f: "find", c: "clients", s: "subscriptions", t: "topics", p: "publish", r: "retained", b: "bridges", a: "access", l: "log" };
+const groups = {
+  monitor: ["overview", "clients", "subscriptions", "bridges"],
+  messages: ["topics", "retained", "publish"],
+  diagnose: ["find", "log"],
+  manage: ["access"],
+};
 const above = { client: "clients", node: "overview" };
 
 const main = document.getElementById("main");
+const content = document.getElementById("view");
 const menu = document.getElementById("menu");
 const search = document.getElementById("search");
 const skip = document.querySelector(".skip");
 let current = new AbortController();
 let shown;
-
-// A click is lost if what it is for is made anew between press and release.
-let pressed = -Infinity;
-addEventListener("pointerdown", () => (pressed = performance.now()));
-addEventListener("pointerup", () => (pressed = -Infinity));
 
 function place() {
   const [name, query] = location.hash.slice(1).split("?");
@@ -49,25 +55,10 @@ function surroundings(signal) {
       if (new URL(to, location).hash === location.hash) open();
       else location.hash = to;
     },
-    /** Asks again and again while the page is seen. Large clusters are asked less often, as an answer costs them more. */
-    async repeat(seconds, body) {
-      let before = 0;
-      while (!signal.aborted) {
-        const begin = performance.now();
-        if (!document.hidden && begin - pressed > 1000) {
-          try {
-            await body();
-          } catch (error) {
-            if (!signal.aborted) toast(error.message);
-          }
-        }
-        // One slow answer says nothing about the cluster's size.
-        const taken = performance.now() - begin;
-        const pause = Math.max(seconds * 1000, 20 * Math.min(before, taken));
-        before = taken;
-        await new Promise((done) => setTimeout(done, pause));
-      }
-    },
+    repeat: (seconds, body) => poll(seconds, body, { signal }),
+    onStale: (listener) => onStale(listener, signal),
+    onAlerts: (listener) => onAlerts(listener, signal),
+    setStale: problemReporter(signal),
   };
 }
 
@@ -84,22 +75,31 @@ async function open() {
   const { signal } = current;
   const { name, parameters } = place();
   const chosen = above[name] ?? name;
-  fill(
-    menu,
-    Object.keys(views)
-      .filter((view) => !(view in above))
-      .map((view) => h("a", { href: link(view), "aria-current": view === chosen && "page" }, words.views[view]))
-  );
+  const entry = (view) => h("a", { href: link(view), "aria-current": view === chosen && "page" }, icon(view), words.views[view]);
+  fill(menu, Object.entries(groups).map(([group, names]) => [h("span", {}, words.groups[group]), names.map(entry)]));
   // A view that is opened again stays until it is replaced, so that its form keeps the focus.
-  if (name !== shown) fill(main, h("p", { class: "weak" }, words.loading));
+  if (name !== shown) fill(content, h("p", { class: "weak" }, words.loading));
   shown = name;
   document.title = `${words.views[chosen]} – Dunlin`;
+  let module;
   try {
-    const { show } = await views[name]();
-    if (!signal.aborted) await show(main, parameters, surroundings(signal));
+    module = await views[name]();
+    if (!signal.aborted) await module.show(content, parameters, surroundings(signal));
   } catch (error) {
-    if (!signal.aborted) fill(main, h("p", { class: "note bad" }, error.message));
+    if (signal.aborted) return;
+    // Browsers cache a failed import until the page is reloaded.
+    const retry = module ? open : () => location.reload();
+    fill(content, h("p", { class: "note bad" }, error.message), h("button", { onclick: retry }, words.retry));
+    if (!module || [0, 502, 504].includes(error.status)) retryOnRecovery(retry, signal);
   }
+}
+
+function retryOnRecovery(retry, signal) {
+  let wasStale = false;
+  onStale((isStale) => {
+    if (wasStale && !isStale) retry();
+    wasStale = isStale;
+  }, signal);
 }
 
 // MARK: Logins
@@ -134,7 +134,7 @@ function showLogin() {
     h("p", {}, h("button", { class: "main" }, texts.submit)),
     h("p", { class: "weak" }, texts.orLink, " ", h("code", {}, "node console"))
   );
-  const dialog = h("dialog", { onclose: () => dialog.remove() }, form);
+  const dialog = h("dialog", { class: "login", onclose: () => dialog.remove() }, form);
   document.body.append(dialog);
   dialog.showModal();
 }
@@ -150,10 +150,11 @@ async function begin() {
   login.hidden = !hasLogin();
   try {
     await ask("session");
+    monitor();
     open();
   } catch (error) {
     if (error.status !== 401) {
-      fill(main, h("p", { class: "note bad" }, error.message));
+      fill(content, h("p", { class: "note bad" }, error.message));
       setTimeout(begin, 2000);
     }
   }
@@ -175,7 +176,7 @@ function showTheme() {
   const chosen = localStorage.getItem("dunlin-theme") ?? "auto";
   if (chosen === "auto") delete document.documentElement.dataset.theme;
   else document.documentElement.dataset.theme = chosen;
-  theme.textContent = { auto: "◐", light: "☀", dark: "☾" }[chosen];
+  fill(theme, icon(chosen));
   theme.title = words.theme.label + words.theme[chosen];
   theme.setAttribute("aria-label", theme.title);
 }
@@ -209,7 +210,7 @@ function move(step) {
 
 let isGoing = false;
 addEventListener("keydown", (event) => {
-  if (event.ctrlKey || event.metaKey || event.altKey || document.querySelector("dialog[open]")) return;
+  if (event.defaultPrevented || event.ctrlKey || event.metaKey || event.altKey || document.querySelector("dialog[open]")) return;
   const isWriting = event.target.closest("input, textarea, select");
   if (event.key === "Escape") {
     if (isWriting) isWriting.blur();
@@ -244,7 +245,7 @@ skip.addEventListener("click", (event) => {
 });
 
 addEventListener("hashchange", () => {
-  const isInForm = place().name === shown && document.activeElement.closest("main form, .tree");
+  const isInForm = place().name === shown && document.activeElement.closest("main form, [role=tree], .tabs, .segmented, th");
   open();
   if (isInForm) return;
   main.focus({ preventScroll: true });
@@ -256,5 +257,6 @@ document.documentElement.lang = words.language;
 skip.textContent = words.frame.skip;
 menu.setAttribute("aria-label", words.frame.menu);
 for (const name of ["aria-label", "placeholder"]) search.elements.text.setAttribute(name, words.frame.search);
+search.prepend(icon("find"));
 showTheme();
 begin();

@@ -16,7 +16,7 @@ export const svg = (tag, properties, ...children) =>
   make(document.createElementNS("http://www.w3.org/2000/svg", tag), properties, children);
 
 /** By what a control is known again when it is made anew. */
-const keyOf = (control) =>
+export const keyOf = (control) =>
   `${control.tagName} ${control.dataset.key ?? control.getAttribute("name") ?? control.getAttribute("href") ?? control.textContent}`;
 
 /** Replaces what is in an element. The focus goes to the like of what had it, or else to the element. */
@@ -26,7 +26,8 @@ export function fill(element, ...children) {
   element.replaceChildren();
   make(element, {}, children);
   if (!hadFocus) return element;
-  const like = [...element.querySelectorAll(focused.localName)].find((control) => keyOf(control) === keyOf(focused));
+  const candidates = element.contains(focused) ? [focused] : [...element.querySelectorAll(focused.localName)];
+  const like = candidates.find((control) => keyOf(control) === keyOf(focused));
   if (!like) element.tabIndex = -1;
   (like ?? element).focus({ preventScroll: true });
   if (typeof like?.selectionStart === "number") like.setSelectionRange(focused.selectionStart, focused.selectionEnd);

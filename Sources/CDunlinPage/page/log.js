@@ -1,11 +1,25 @@
 // What has happened, and what do the logs of all nodes say?
 
 import { listen } from "./api.js";
-import { choice, entries, field, fill, h, link } from "./dom.js";
+import { choice, entries, field, fill, h, link, save } from "./dom.js";
 import { clock } from "./format.js";
+import { emptyState, icon, pageHeader } from "./ui.js";
 import { words } from "./words.js";
 
-const texts = words.log;
+const texts = {
+  title: "Log",
+  description: "Events and log lines from all nodes, newest last.",
+  events: "events",
+  lines: "log",
+  show: "Show",
+  text: "Containing text",
+  level: "Minimum level",
+  follow: "New entries appear automatically.",
+  paused: "Paused.",
+  download: "Download",
+  empty: ["No entries yet.", "Nodes keep only recent entries. New ones appear here as they happen."],
+  noMatch: ["No matching entries.", "Change the filters, or wait for a new entry that matches."],
+};
 const levels = ["trace", "debug", "info", "notice", "warning", "error", "critical"];
 const linesMax = 2000;
 
@@ -30,14 +44,20 @@ export async function show(main, parameters, view) {
   const pause = h("button", {
     onclick() {
       isPaused = !isPaused;
-      pause.textContent = isPaused ? words.goOn : words.pause;
+      fill(pause, isPaused ? [icon("play"), words.goOn] : [icon("pause"), words.pause]);
       hint.textContent = isPaused ? texts.paused : texts.follow;
       if (!isPaused) for (const item of waiting.splice(0)) add(item);
     },
-  }, words.pause);
+  }, icon("pause"), words.pause);
   const waiting = [];
-  const lines = h("div", { class: "lines", tabindex: "0", role: "log", "aria-live": "off" }, h("p", { class: "empty" }, texts.empty));
-  fill(main, h("h1", {}, texts.title), form, h("p", {}, pause, " ", hint), lines);
+  const empty = emptyState(...(parameters.text || parameters.node ? texts.noMatch : texts.empty), { icon: "log" });
+  const lines = h("div", { class: "lines log-lines", tabindex: "0", role: "log", "aria-label": texts.title, "aria-live": "off" }, empty);
+  function download() {
+    const plain = (line) => `${[...line.children].map((part) => part.title || part.textContent).join(" ")}\n`;
+    save(isLog ? "dunlin-log.txt" : "dunlin-events.txt", [...lines.querySelectorAll(".log-line")].map(plain).join(""));
+  }
+  const actions = [pause, h("button", { onclick: download }, icon("download"), texts.download)];
+  fill(main, pageHeader(texts.title, { description: [texts.description, " ", hint], actions }), form, lines);
 
   const least = levels.indexOf(parameters.level ?? "info");
   const text = parameters.text?.toLowerCase();
@@ -52,7 +72,7 @@ export async function show(main, parameters, view) {
   const fresh = [];
   function draw() {
     const isAtEnd = lines.scrollTop + lines.clientHeight >= lines.scrollHeight - 40;
-    lines.querySelector(".empty")?.remove();
+    empty.remove();
     lines.append(...fresh.splice(0));
     while (lines.childElementCount > linesMax) lines.firstChild.remove();
     if (isAtEnd) lines.scrollTop = lines.scrollHeight;
@@ -60,19 +80,29 @@ export async function show(main, parameters, view) {
   await listen(isLog ? "log" : "events", { node: parameters.node, limit: 500 }, view.signal, (item) => {
     if (!isPaused) add(item);
     else if (waiting.push(item) > linesMax) waiting.shift();
-  });
+  }).catch((error) => fill(lines, h("p", { class: "note bad" }, error.message)));
+}
+
+function entry({ time, node, level, tone = "" }, text) {
+  const parts = [
+    h("span", { class: "weak", title: time }, clock(time)),
+    h("span", { class: "weak" }, node),
+    level && h("span", { class: "log-level" }, level),
+  ];
+  return h("p", { class: `log-line ${tone}` }, parts.map((part) => part && [part, " "]), h("span", { class: "log-text" }, text));
 }
 
 function eventLine(item) {
   const what = item.client ? h("a", { href: link("client", { id: item.client }) }, item.text) : item.text;
-  return h("p", {}, h("span", { class: "weak" }, `${clock(item.time)}  ${item.node}  `), what);
+  return entry({ time: item.time, node: item.node }, what);
 }
 
 /** A line is a time, a level, who says it, and what. */
 function logLine({ node, line }, least) {
   const [time, level] = line.split(" ", 2);
-  if (levels.indexOf(level) >= 0 && levels.indexOf(level) < least) return undefined;
-  const rest = line.slice(time.length + 1);
-  const kind = levels.indexOf(level) >= 5 ? "bad" : level === "warning" ? "warn" : undefined;
-  return h("p", { class: kind }, h("span", { class: "weak" }, `${clock(time)}  ${node}  `), rest);
+  const rank = levels.indexOf(level);
+  if (rank < 0) return entry({ node }, line);
+  if (rank < least) return undefined;
+  const tone = rank >= levels.indexOf("error") ? "bad" : level === "warning" ? "warn" : undefined;
+  return entry({ time, node, level, tone }, line.slice(time.length + level.length + 2));
 }

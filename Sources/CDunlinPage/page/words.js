@@ -1,4 +1,4 @@
-// All words of the page, for other languages.
+// Texts of the frame and texts that several views share.
 
 const nodes = (number) => `${number} ${number === 1 ? "node" : "nodes"}`;
 
@@ -19,12 +19,26 @@ export const words = {
     topics: "Topics",
     retained: "Retained",
     publish: "Publish",
+    bridges: "Bridges",
     access: "Access",
     log: "Log",
   },
+  groups: { monitor: "Monitor", messages: "Messages", diagnose: "Diagnose", manage: "Manage" },
+  health: { none: "No alerts", alerts: ["alert", "alerts"], unknown: "Unknown", partial: "Incomplete" },
+  stale: {
+    title: "Data is out of date.",
+    since: (time) => `Data is out of date (last updated at ${time}).`,
+    age: (duration) => `Updated ${duration} ago`,
+    slow: "The node is taking a long time to respond.",
+    stream: "The connection for live updates was lost. Reconnecting…",
+    login: "Your login has ended. Reload the page to log in again.",
+  },
+  copy: { label: "Copy", done: "Copied", failed: "Could not copy" },
+  noRows: "Nothing to show",
+  retry: "Try again",
   theme: { label: "Theme: ", auto: "system", light: "light", dark: "dark" },
   noAnswer: "The node is not responding. Retrying…",
-  loading: "Loading …",
+  loading: "Loading…",
   binary: "binary:",
   clients: ["client", "clients"],
   more: "Next page",
@@ -64,7 +78,7 @@ export const words = {
     title: "Keyboard shortcuts",
     list: [
       ["/", "search"],
-      ["g, then a letter", "go to a view: o, f, c, s, t, r, p, a, l"],
+      ["g, then a letter", "go to a view: o, f, c, s, t, r, p, b, a, l"],
       ["↑ ↓", "move in a list"],
       ["Enter", "open"],
       ["Esc", "back"],
@@ -253,18 +267,6 @@ export const words = {
     sure: (count) => `Delete ${count} retained ${count === 1 ? "message" : "messages"} from all nodes?`,
     choose: "Select",
     download: "Download",
-  },
-
-  log: {
-    title: "Log",
-    events: "events",
-    lines: "log",
-    show: "Show",
-    text: "Containing text",
-    level: "Minimum level",
-    follow: "New entries appear automatically.",
-    paused: "Paused.",
-    empty: "No entries yet.",
   },
 
   nodePage: {
