@@ -14,11 +14,23 @@ static const unsigned char icon_svg[] = {
 static const unsigned char chart_css[] = {
 #embed "page/chart.css"
 };
+static const unsigned char frame_css[] = {
+#embed "page/frame.css"
+};
+static const unsigned char log_css[] = {
+#embed "page/log.css"
+};
 static const unsigned char overview_css[] = {
 #embed "page/overview.css"
 };
 static const unsigned char style_css[] = {
 #embed "page/style.css"
+};
+static const unsigned char table_css[] = {
+#embed "page/table.css"
+};
+static const unsigned char ui_css[] = {
+#embed "page/ui.css"
 };
 static const unsigned char access_js[] = {
 #embed "page/access.js"
@@ -59,6 +71,9 @@ static const unsigned char find_js[] = {
 static const unsigned char format_js[] = {
 #embed "page/format.js"
 };
+static const unsigned char freshness_js[] = {
+#embed "page/freshness.js"
+};
 static const unsigned char history_js[] = {
 #embed "page/history.js"
 };
@@ -83,14 +98,23 @@ static const unsigned char publish_js[] = {
 static const unsigned char retained_js[] = {
 #embed "page/retained.js"
 };
+static const unsigned char status_js[] = {
+#embed "page/status.js"
+};
 static const unsigned char subscriptions_js[] = {
 #embed "page/subscriptions.js"
+};
+static const unsigned char table_js[] = {
+#embed "page/table.js"
 };
 static const unsigned char topic_js[] = {
 #embed "page/topic.js"
 };
 static const unsigned char topics_js[] = {
 #embed "page/topics.js"
+};
+static const unsigned char ui_js[] = {
+#embed "page/ui.js"
 };
 static const unsigned char words_js[] = {
 #embed "page/words.js"
@@ -103,8 +127,12 @@ static const struct dunlin_page_file files[] = {
     FILE_OF("", "text/html" TEXT, index_html),
     FILE_OF("icon.svg", "image/svg+xml", icon_svg),
     FILE_OF("chart.css", "text/css" TEXT, chart_css),
+    FILE_OF("frame.css", "text/css" TEXT, frame_css),
+    FILE_OF("log.css", "text/css" TEXT, log_css),
     FILE_OF("overview.css", "text/css" TEXT, overview_css),
     FILE_OF("style.css", "text/css" TEXT, style_css),
+    FILE_OF("table.css", "text/css" TEXT, table_css),
+    FILE_OF("ui.css", "text/css" TEXT, ui_css),
     FILE_OF("access.js", "text/javascript" TEXT, access_js),
     FILE_OF("alerts.js", "text/javascript" TEXT, alerts_js),
     FILE_OF("api.js", "text/javascript" TEXT, api_js),
@@ -118,6 +146,7 @@ static const struct dunlin_page_file files[] = {
     FILE_OF("editor.js", "text/javascript" TEXT, editor_js),
     FILE_OF("find.js", "text/javascript" TEXT, find_js),
     FILE_OF("format.js", "text/javascript" TEXT, format_js),
+    FILE_OF("freshness.js", "text/javascript" TEXT, freshness_js),
     FILE_OF("history.js", "text/javascript" TEXT, history_js),
     FILE_OF("log.js", "text/javascript" TEXT, log_js),
     FILE_OF("mqtt.js", "text/javascript" TEXT, mqtt_js),
@@ -126,9 +155,12 @@ static const struct dunlin_page_file files[] = {
     FILE_OF("plot.js", "text/javascript" TEXT, plot_js),
     FILE_OF("publish.js", "text/javascript" TEXT, publish_js),
     FILE_OF("retained.js", "text/javascript" TEXT, retained_js),
+    FILE_OF("status.js", "text/javascript" TEXT, status_js),
     FILE_OF("subscriptions.js", "text/javascript" TEXT, subscriptions_js),
+    FILE_OF("table.js", "text/javascript" TEXT, table_js),
     FILE_OF("topic.js", "text/javascript" TEXT, topic_js),
     FILE_OF("topics.js", "text/javascript" TEXT, topics_js),
+    FILE_OF("ui.js", "text/javascript" TEXT, ui_js),
     FILE_OF("words.js", "text/javascript" TEXT, words_js),
 };
 
