@@ -5,6 +5,8 @@ package struct ClusterStatus: Sendable, Equatable {
     package var tableCount = 0
     package var tableDigest: UInt64 = 0
     package var totals = LinkTotals()
+    /// When the link certificate expires, in seconds since the Unix epoch; nil without one.
+    package var certificateExpirySeconds: Int?
     /// By name.
     package var links: [LinkStatistics] = []
     /// Nil if this node has no backups and keeps no copies.

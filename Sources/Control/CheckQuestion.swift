@@ -48,13 +48,15 @@ package struct CheckQuestion: ControlQuestion {
         /// At most `differencesMax`.
         package var differences: [Difference]
         package var differencesCount: Int
+        /// Does not affect `isEqual`. Earlier releases omit it.
+        package var alerts: [Alert]?
 
         package enum CodingKeys: String, CodingKey {
             case node
             case isEqual = "equal"
             case members, links, tables, retained
             case retainedMessages = "retained_messages"
-            case differences
+            case differences, alerts
             case differencesCount = "differences_count"
         }
     }
@@ -62,7 +64,12 @@ package struct CheckQuestion: ControlQuestion {
     /// How many differences are listed. Beyond that only the number is told.
     package static let differencesMax = 500
 
-    package init() {}
+    /// True if a node without clustering should report its alerts instead of an error.
+    package var standalone: Bool?
+
+    package init(standalone: Bool? = nil) {
+        self.standalone = standalone
+    }
 }
 
 extension CheckQuestion.Answer {
@@ -93,6 +100,16 @@ extension CheckQuestion.Answer {
         self.differencesCount = findings.count
     }
 
+    /// The result for a node without clustering, which cannot differ from any other.
+    package init(standalone status: StatusQuestion.Answer, alerts: [Alert]) {
+        self.init(node: status.node.name, ClusterCheck(), members: [])
+        self.isEqual = true
+        self.members = CheckQuestion.Tally(good: 1, all: 1)
+        self.retained = self.members
+        self.retainedMessages = UInt64(clamping: status.broker.retainedMessages)
+        self.alerts = alerts
+    }
+
     /// Adds differences that were found outside `ClusterCheck`.
     package mutating func add(_ differences: [CheckQuestion.Difference]) {
         self.isEqual = self.isEqual && differences.isEmpty
@@ -102,6 +119,11 @@ extension CheckQuestion.Answer {
 
     /// For people. Parts come from other nodes.
     package var text: String {
+        guard let alerts: [Alert] = self.alerts, !alerts.isEmpty else { return self.comparisonText }
+        return self.comparisonText + "\nAlerts:\n" + alerts.map { $0.text }.joined()
+    }
+
+    private var comparisonText: String {
         let counts = TextTable.render([
             ["members", "\(self.members.text) responded"],
             ["links", "\(self.links.text) are open"],

@@ -42,6 +42,8 @@ extension ClusterNode {
         answers.add(StatusQuestion.self) { _ in try await status.answer() }
         answers.add(ClientsQuestion.self) { try await $0.answer(by: broker) }
         answers.add(ClientQuestion.self) { ClientQuestion.Answer(await broker.details(of: $0.id)) }
+        answers.add(SubscriptionsQuestion.self) { try await $0.answer(by: broker) }
+        answers.add(HistoryQuestion.self) { try await $0.answer(by: broker) }
         answers.add(ReceiversQuestion.self) { await $0.answer(by: broker) }
         answers.add(AccessQuestion.self) { question in
             let access =
@@ -65,7 +67,13 @@ extension ClusterNode {
         }
         answers.add(AccessFilesQuestion.self) { _ in broker.accessFileReport() }
         let directory: DirectoryService = self.directoryService
-        answers.add(CheckQuestion.self) { _ in
+        let monitor: AlertMonitor = self.alertMonitor
+        answers.add(AlertsQuestion.self) { try await monitor.answer($0, on: status) }
+        answers.add(CheckQuestion.self) { question in
+            if status.ring == nil, question.standalone == true {
+                let alerts: [Alert] = try await monitor.answer(AlertsQuestion(), on: status).items
+                return CheckQuestion.Answer(standalone: try await status.answer(), alerts: alerts)
+            }
             guard let ring = status.ring else { throw ControlFailure.isAlone }
             guard let cluster = status.cluster else {
                 throw ControlFailure("cluster links are disabled on this node (--link-port off)")
@@ -92,6 +100,7 @@ extension ClusterNode {
             answer.add(await bridges.differences)
             answer.add(await directories)
             answer.add(try await files)
+            answer.alerts = try await monitor.answer(AlertsQuestion(), on: status).items
             return answer
         }
         answers.add(TraceQuestion.self) { question in

@@ -84,6 +84,11 @@ extension ClusterNode {
         ClusterNodeStatus(answer: try await self.statusCollector.answer())
     }
 
+    /// The alerts that this node can determine without asking its peers.
+    package func localAlerts(_ status: StatusQuestion.Answer) async -> [Alert] {
+        await self.alertMonitor.localAlerts(status, of: self.statusCollector)
+    }
+
     package var statusCollector: StatusCollector {
         StatusCollector(
             identity: IdentityQuestion.Answer(

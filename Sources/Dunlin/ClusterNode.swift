@@ -31,6 +31,7 @@ public final class ClusterNode: Service {
     let memberFeed: MemberFeed
     let bridgeService: BridgeService
     let directoryService: DirectoryService
+    let alertMonitor: AlertMonitor
     let state = Mutex(State())
 
     struct State {
@@ -66,6 +67,7 @@ public final class ClusterNode: Service {
         self.ring = ring
         self.fate = fate
         self.memberFeed = memberFeed
+        self.alertMonitor = AlertMonitor { memberFeed.replacements.withLock { $0 } }
         self.directoryService = DirectoryService(
             broker: broker,
             cluster: cluster,

@@ -4,7 +4,7 @@ package struct DiskSpace: Sendable, Equatable {
     private static let ampleBytes: Int = 4 << 30
 
     package var total: Int
-    var free: Int
+    package var free: Int
     /// The size of the database, including pages that exist only in the write-ahead log (WAL).
     var database: Int = 0
     /// Unused pages within the database.
@@ -24,7 +24,12 @@ package struct DiskSpace: Sendable, Equatable {
     var isWALOversized: Bool { self.walFile > self.walLimit }
 
     /// Whether replicas must be discarded. This happens before the node has to refuse its own messages.
-    package var isTooLowForReplicas: Bool { self.free < max(min(self.total / 20, 512 << 20), self.reserve) }
+    package var isTooLowForReplicas: Bool { self.free < self.replicaMargin }
+
+    /// Whether the operator should be warned. This happens before replicas are discarded.
+    package var isLow: Bool { self.free < 2 * self.replicaMargin }
+
+    private var replicaMargin: Int { max(min(self.total / 20, 512 << 20), self.reserve) }
 
     /// The size limit of the change log. It is 0 when space is low, because deletions must then free space at once.
     var changeLogCapacity: Int {

@@ -15,6 +15,9 @@ package struct LinkTotals: Hashable, Sendable {
 
     package init() {}
 
+    /// Messages that peers did not get, apart from QoS 0 messages that were shed.
+    package var undeliverable: UInt64 { self.sums.sender.lost + self.sums.sender.oversized }
+
     mutating func add(_ link: LinkStatistics) {
         if case .connected = link.state { self.connected += 1 } else { self.missing += 1 }
         if link.isCongested { self.congested += 1 }

@@ -20,12 +20,30 @@ struct NodeMetrics: Sendable {
     var certificateExpiry: [String: Int]
     /// The answers of this port, by the first digit of their status.
     var responses: [String: Int]
+    var alerts: [Alert]
 
     var text: String { self.all.map(\.text).joined() }
 
     var all: [Metric] {
         self.ofProcess + self.ofBroker + self.ofStorage + self.ofGossip + self.ofLinks + self.ofPeers + self.ofReplicas
-            + self.ofBridges
+            + self.ofBridges + self.ofAlerts
+    }
+
+    /// Every kind has a series, so that it returns to 0. Subjects are omitted, because clients choose them.
+    private var ofAlerts: [Metric] {
+        var metric: Metric = Metric(.gauge, "dunlin_alerts", "Active alerts that this node reports.", 0)
+        metric.series = []
+        for kind in Alert.Kind.allCases {
+            for severity in Alert.Severity.allCases {
+                let count: Int = self.alerts.count { $0.kind == kind.rawValue && $0.severity == severity.rawValue }
+                let labels: [Metric.Label] = [
+                    Metric.Label(name: "kind", value: kind.rawValue),
+                    Metric.Label(name: "severity", value: severity.rawValue),
+                ]
+                metric.series.append(Metric.Series(labels: labels, value: "\(count)"))
+            }
+        }
+        return [metric]
     }
 
     private var ofBridges: [Metric] {

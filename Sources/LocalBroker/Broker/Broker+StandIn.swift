@@ -30,9 +30,11 @@ extension Broker {
         let clock = StoredClock(.now, steadyMilliseconds: nowMilliseconds)
         try await storage.write([.put(.setting(clock.setting))], isDurable: false)
         let former = freed.formerNodes(epoch)
-        return try await Broker.make(
+        let promoted: Broker = try await Broker.make(
             configuration: self.standInConfiguration(name, storage, willsHeldSeconds, former, batch: batch, turn: turn)
         )
+        promoted.reportLosses(to: self)
+        return promoted
     }
 
     /// How many wills a stand-in has published: it has only one shard. On the link loop.

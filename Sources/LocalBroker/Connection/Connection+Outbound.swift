@@ -247,6 +247,7 @@ extension Connection {
             }
             self.shard.statistics.droppedTooLarge += 1
             self.noteDropped(.tooLarge)
+            self.session?.drops?.acknowledgedTooLarge += 1
             return false
         }
         self.messagesTaken &+= 1

@@ -1,8 +1,13 @@
 import NIOCore
+import Synchronization
 
 /// How many messages a client has lost lately, by cause. Told once a second, as each message may be lost by many clients.
 struct RecentDrops {
     private var counts: [(cause: DroppedMessages.Cause, count: Int)] = []
+    /// How many of the messages that were too large had QoS 1 or 2.
+    var acknowledgedTooLarge: Int = 0
+
+    var queueFull: Int { self.counts.first { $0.cause == .queueFull }?.count ?? 0 }
 
     mutating func add(_ count: Int, _ cause: DroppedMessages.Cause) {
         if let index = self.counts.firstIndex(where: { $0.cause == cause }) {
@@ -40,8 +45,14 @@ extension Shard {
     private func tellDrops() {
         let sessions = self.droppingSessions
         self.droppingSessions = []
+        let losses: LossLog = self.shared.losses.withLock { $0 }
         for session in sessions {
             let clientID = session.clientID.text
+            if let drops: RecentDrops = session.drops, drops.queueFull + drops.acknowledgedTooLarge > 0 {
+                losses.recent.withLock {
+                    $0.add(queueFull: drops.queueFull, tooLarge: drops.acknowledgedTooLarge, of: clientID, now: .now())
+                }
+            }
             for messages in session.drops.take()?.messages(for: clientID) ?? [] {
                 self.tell(.dropped(messages), of: clientID)
             }

@@ -14,6 +14,14 @@ extension Broker {
         return admission.count >= admission.connectionsMax ? .connections : nil
     }
 
+    /// The free space of the data volume; nil unless it is running low.
+    package var lowDiskBytes: Int? {
+        guard case .directory(let path) = self.shared.configuration.storage,
+            let space: DiskSpace = DiskSpace.volume(at: path), space.isLow
+        else { return nil }
+        return space.free
+    }
+
     /// Those that serve clients.
     package var eventLoops: [any EventLoop] { self.shards.map(\.eventLoop) }
 }

@@ -6,7 +6,7 @@ import NIOCore
 struct CheckCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "check",
-        abstract: "Check that all cluster members have consistent state.",
+        abstract: "Check that all cluster members have consistent state, and show alerts.",
         discussion:
             "Exit status: 0 if the cluster is consistent, 1 if members differ, are dead or do not respond, 2 if the check could not run."
     )
@@ -15,14 +15,18 @@ struct CheckCommand: ParsableCommand {
 
     @OptionGroup var options: NodeCommandOptions
 
+    @Flag(help: "Also exit with status 1 if there is an alert. Works without clustering too.")
+    var strict: Bool = false
+
     func run() throws {
         let answer: CheckQuestion.Answer
         do {
-            answer = try self.options.ask(CheckQuestion(), within: .seconds(20))
+            answer = try self.options.ask(CheckQuestion(standalone: self.strict), within: .seconds(20))
         } catch is ExitCode {
             throw Self.couldNotCheck
         }
         try self.options.show(answer, text: answer.text)
         guard answer.isEqual else { throw ExitCode.failure }
+        if self.strict, answer.alerts?.isEmpty == false { throw ExitCode.failure }
     }
 }

@@ -22,6 +22,7 @@ extension LinkHub {
         status.tableCount = self.ownTable.count
         status.tableDigest = self.ownTable.digest
         status.totals = self.totals
+        status.certificateExpirySeconds = self.credentials.expirySeconds
         let links = self.peers.values.map { peer in
             let statistics = peer.statisticsNow
             return peer.outgoing.roundTripMicroseconds.map { roundTrip in

@@ -1,0 +1,104 @@
+import Support
+
+/// A condition that needs an operator's attention. docs/operations/monitoring.md lists the kinds.
+package struct Alert: Codable, Equatable, Sendable {
+    /// Causes come before their consequences, which is the order in which alerts are shown.
+    package enum Kind: String, CaseIterable, Sendable {
+        case memberDead = "member_dead"
+        case memberUnresponsive = "member_unresponsive"
+        case memberRejected = "member_rejected"
+        case storageFailing = "storage_failing"
+        case storageDamaged = "storage_damaged"
+        case diskPressure = "disk_pressure"
+        case memoryPressure = "memory_pressure"
+        case connectionLimit = "connection_limit"
+        case notAccepting = "not_accepting"
+        case linkDown = "link_down"
+        case linkCongested = "link_congested"
+        case linkBehind = "link_behind"
+        case linkDropped = "link_dropped"
+        case noReplica = "no_replica"
+        case bridgeDown = "bridge_down"
+        case bridgeFailing = "bridge_failing"
+        case bridgeOrphaned = "bridge_orphaned"
+        case bridgeDropped = "bridge_dropped"
+        case messagesDropped = "messages_dropped"
+        case certificateExpiring = "certificate_expiring"
+        case clockSkew = "clock_skew"
+    }
+
+    package enum Severity: String, CaseIterable, Sendable {
+        case critical, warning
+    }
+
+    /// Kind and severity are strings, so that alerts from a later release pass through this node.
+    package var kind: String
+    package var severity: String
+    package var node: String
+    /// The client, bridge, listener or peer concerned; empty if there is none.
+    package var subject: String
+    package var message: String
+    package var advice: String
+
+    package init(
+        _ kind: Kind,
+        _ severity: Severity,
+        node: String,
+        subject: String = "",
+        _ message: String,
+        advice: String
+    ) {
+        self.kind = kind.rawValue
+        self.severity = severity.rawValue
+        self.node = node
+        // Client identifiers can have 64 KiB, and a response to a peer is limited.
+        self.subject = String(subject.unicodeScalars.prefix(1024))
+        self.message = message
+        self.advice = advice
+    }
+
+    var knownKind: Kind? { Kind(rawValue: self.kind) }
+
+    var text: String { "\(self.severity.escaped): \(self.message.escaped)\n  \(self.advice.escaped)\n" }
+
+    func precedes(_ other: Alert) -> Bool {
+        (self.severity, self.rank, self.node, self.subject) < (other.severity, other.rank, other.node, other.subject)
+    }
+
+    private var rank: Int { self.knownKind.flatMap { Kind.allCases.firstIndex(of: $0) } ?? .max }
+}
+
+/// Alerts that arise both from one node's state and from the view of the whole cluster.
+extension Alert {
+    static func dead(_ name: String) -> Alert {
+        Alert(
+            .memberDead,
+            .critical,
+            node: name,
+            "Node \(name) is dead or unreachable.",
+            advice: "Restart it or repair its network. If it is gone for good, remove it with 'node forget'."
+        )
+    }
+
+    static func unresponsive(_ name: String) -> Alert {
+        Alert(
+            .memberUnresponsive,
+            .critical,
+            node: name,
+            "Node \(name) is not responding.",
+            advice: "Check that its process is running, that its host is not overloaded, and that it is reachable."
+        )
+    }
+
+    static func bridgeDown(_ bridge: BridgesQuestion.Item) -> Alert {
+        let reason: String = bridge.error.map { ": \($0)" } ?? ""
+        return Alert(
+            .bridgeDown,
+            .warning,
+            node: bridge.node,
+            subject: bridge.name,
+            "Bridge \(bridge.name) on \(bridge.node) is down\(reason).",
+            advice: "Check the remote broker, the network and the credentials. 'node bridges' shows the backlog."
+        )
+    }
+}

@@ -1,0 +1,54 @@
+/// Asks for the active alerts. `GET /api/v1/alerts` returns the answer.
+package struct AlertsQuestion: ControlQuestion {
+    package static let command: String = "alerts"
+    static let itemsMax: Int = 500
+
+    package struct Answer: Codable, Equatable, Sendable {
+        package var items: [Alert]
+        /// The nodes whose alerts are unknown or incomplete.
+        package var nodes: [BridgeListQuestion.MissingNode]
+    }
+
+    /// True to ask for one node's alerts instead of the cluster's.
+    var local: Bool?
+
+    package init() {}
+}
+
+extension AlertsQuestion.Answer {
+    /// Combines the alerts of all responding nodes, so that each problem appears once.
+    ///
+    /// - Parameter dead: The result of `DeadMembers.find`, which overrides the views of single nodes.
+    /// - Parameter bridges: One item per bridge of the cluster. It reveals bridges that no node runs.
+    init(
+        merging reported: [Alert],
+        dead: [String],
+        missing: [BridgeListQuestion.MissingNode],
+        bridges: [BridgesQuestion.Item]
+    ) {
+        var items: [Alert] = dead.map(Alert.dead)
+        for node in missing where node.answer != "old" && !dead.contains(node.name) {
+            items.append(.unresponsive(node.name))
+        }
+        var skewed: Set<String> = []
+        var down: Set<String> = []
+        for bridge in bridges where bridge.state == .connecting {
+            items.append(.bridgeDown(bridge))
+            down.insert(bridge.name)
+        }
+        for alert in reported.sorted(by: { $0.precedes($1) }) {
+            switch alert.knownKind {
+            case .memberDead, .memberUnresponsive: continue
+            case .linkDown, .linkBehind, .linkCongested: if dead.contains(alert.subject) { continue }
+            case .bridgeDown: if down.contains(alert.subject) { continue }
+            case .clockSkew:
+                if skewed.contains("\(alert.subject) \(alert.node)") { continue }
+                skewed.insert("\(alert.node) \(alert.subject)")
+            default: break
+            }
+            items.append(alert)
+        }
+        items.sort { $0.precedes($1) }
+        self.init(items: Array(items.prefix(AlertsQuestion.itemsMax)), nodes: missing)
+    }
+}

@@ -1,0 +1,282 @@
+import Cluster
+import DunlinClusterCore
+import LocalBroker
+import Support
+
+/// What one node knows without asking its peers, and the alerts that follow from it. A value without IO or clock.
+struct NodeCondition: Sendable {
+    private static let certificateNoticeSeconds: Int = 14 * 86_400
+    /// The time that a link may take to connect, and then to synchronize.
+    private static let linkGraceSeconds: Int = 5
+
+    var status: StatusQuestion.Answer
+    /// Seconds since the Unix epoch.
+    var time: Int
+    var dead: [String] = []
+    var suspect: [String] = []
+    var losses: [RecentLosses.Entry] = []
+    var linkLosses: CounterIncrease?
+    var bridgeRejections: [String: CounterIncrease] = [:]
+    /// The free bytes of the data volume; nil unless they are low.
+    var lowDiskBytes: Int?
+    var isMemoryShort: Bool = false
+    var shortage: Shortage?
+    var linkCertificateExpiry: Int?
+
+    private var name: String { self.status.node.name }
+
+    var alerts: [Alert] {
+        var alerts: [Alert] = self.dead.map(Alert.dead) + self.suspect.map(Alert.unresponsive)
+        let report: Report = { kind, severity, subject, message, advice in
+            alerts.append(Alert(kind, severity, node: self.name, subject: subject, message, advice: advice))
+        }
+        self.checkAdmission(report)
+        self.checkStorage(report)
+        self.checkReplicas(report)
+        self.checkLosses(report)
+        self.checkCertificates(report)
+        for peer in self.status.links?.peers ?? [] { self.check(peer, report) }
+        for bridge in self.status.bridges ?? [] {
+            let isStranded: Bool = bridge.state == .standby && bridge.queuedMessages > 0
+            if bridge.state == .connecting || isStranded { alerts.append(.bridgeDown(bridge)) }
+            self.check(bridge, report)
+        }
+        return alerts
+    }
+
+    private typealias Report = (Alert.Kind, Alert.Severity, _ subject: String, _ message: String, _ advice: String) ->
+        Void
+
+    private func checkAdmission(_ report: Report) {
+        if self.status.node.isRejected == true {
+            report(
+                .memberRejected,
+                .critical,
+                "",
+                "Node \(self.name) cannot join its cluster because its key or link certificate does not match.",
+                "Compare --cluster-key-file, --cluster-secret and --link-tls-ca with those of the other nodes."
+            )
+        }
+        if self.status.node.acceptsClients == false {
+            report(
+                .notAccepting,
+                .warning,
+                "",
+                "Node \(self.name) is starting or stopping and does not accept clients.",
+                "This is expected during a restart. If it persists, see the node's log."
+            )
+        }
+        if self.shortage == .connections {
+            report(
+                .connectionLimit,
+                .critical,
+                "",
+                "Node \(self.name) has reached its connection limit and refuses new clients.",
+                "Raise --max-connections and the open file limit, or add a node."
+            )
+        }
+        let refuses: Bool = self.shortage == .memory
+        guard refuses || self.isMemoryShort else { return }
+        let state: String =
+            refuses
+            ? "has exceeded its memory high-water mark and refuses new clients"
+            : "uses more than 75% of its memory high-water mark"
+        report(
+            .memoryPressure,
+            refuses ? .critical : .warning,
+            "",
+            "Node \(self.name) \(state).",
+            "Look for clients with long queues, or give the node more memory and raise --memory-mark."
+        )
+    }
+
+    private func checkStorage(_ report: Report) {
+        if self.status.storage?.failing == true {
+            report(
+                .storageFailing,
+                .critical,
+                "",
+                "Node \(self.name) cannot write to its storage.",
+                "Free space on its data volume, or see its log for the error."
+            )
+        }
+        if let damage: StorageSection.Damage = self.status.storage?.damage {
+            report(
+                .storageDamaged,
+                .warning,
+                "",
+                "Node \(self.name) found a corrupt database at startup and recovered \(damage.kept) records.",
+                "Check the disk, and restore a backup if data is missing. A restart clears this alert."
+            )
+        }
+        if let free: Int = self.lowDiskBytes {
+            report(
+                .diskPressure,
+                .warning,
+                "",
+                "Node \(self.name) has only \(StatusText.bytes(free)) free on its data volume.",
+                "Free space or enlarge the volume before the node has to refuse messages."
+            )
+        }
+    }
+
+    private func checkReplicas(_ report: Report) {
+        guard let replicas: ReplicasSection = self.status.replicas else { return }
+        let inSync: Int = replicas.backups.count(where: { $0.inStep })
+        let advice: String = "Restart missing nodes or add one, and check that the other nodes have free disk space."
+        if inSync < replicas.wanted {
+            let amount: String = inSync == 0 ? "no in-sync replica" : "only \(inSync) of \(replicas.wanted) replicas"
+            report(.noReplica, .warning, "", "The sessions on \(self.name) have \(amount).", advice)
+        }
+        if let backlog: Int = replicas.unsafeBacklog, backlog > 0 {
+            report(
+                .noReplica,
+                .warning,
+                "",
+                "Node \(self.name) holds \(Self.messages(backlog)) for unreachable nodes only in memory.",
+                "Bring the unreachable nodes back before you restart this one."
+            )
+        }
+    }
+
+    private func checkLosses(_ report: Report) {
+        for loss in self.losses {
+            let dropped: String = "Node \(self.name) dropped \(Self.messages(loss.queueFull + loss.tooLarge))"
+            if let bridge = self.status.bridges?.first(where: { "$bridge/\($0.name)" == loss.clientID }) {
+                report(
+                    .bridgeDropped,
+                    .critical,
+                    bridge.name,
+                    "\(dropped) queued for bridge \(bridge.name).",
+                    "Restore the connection or enlarge the bridge's queue. The node's log has the reason."
+                )
+                continue
+            }
+            var reasons: [String] = []
+            var advice: [String] = []
+            if loss.queueFull > 0 {
+                reasons.append("the queue was full")
+                advice.append("Reconnect or speed up the client, or end its session if it is no longer used.")
+                advice.append("For longer queues, raise --max-queued-messages and --max-queued-bytes.")
+            }
+            if loss.tooLarge > 0 {
+                reasons.append("the client's maximum packet size was exceeded")
+                advice.append("Raise the client's Maximum Packet Size, or publish smaller messages.")
+            }
+            let client: String = loss.clientID.isEmpty ? "other clients" : "client \(loss.clientID.logged)"
+            report(
+                .messagesDropped,
+                .critical,
+                loss.clientID,
+                "\(dropped) with QoS 1 or 2 for \(client): \(reasons.joined(separator: ", and ")).",
+                advice.joined(separator: " ")
+            )
+        }
+        if let lost: CounterIncrease = self.linkLosses, lost.amount > 0 {
+            report(
+                .linkDropped,
+                .critical,
+                "",
+                "Node \(self.name) dropped \(Self.messages(lost)) on links to other nodes.",
+                "Look for unreachable or overloaded nodes, and give all nodes the same --max-packet-size."
+            )
+        }
+    }
+
+    private func checkCertificates(_ report: Report) {
+        var expiries: [String: Int] = self.status.node.certificateExpiry ?? [:]
+        expiries["link"] = self.linkCertificateExpiry
+        for (listener, expiry) in expiries where expiry < self.time + Self.certificateNoticeSeconds {
+            let isExpired: Bool = expiry <= self.time
+            let state: String =
+                isExpired ? "has expired" : "expires in \(StatusText.duration(seconds: expiry - self.time))"
+            report(
+                .certificateExpiring,
+                isExpired ? .critical : .warning,
+                listener,
+                "The certificate of the \(listener) listener on \(self.name) \(state).",
+                "Replace the certificate and key files, then send SIGHUP to the node."
+            )
+        }
+    }
+
+    private func check(_ peer: LinksSection.Peer, _ report: Report) {
+        let other: String = peer.name.nodeDisplayName
+        let isSettled: Bool = peer.ageSeconds >= Self.linkGraceSeconds
+        if peer.state == .unlinked || (peer.state == .connecting && isSettled) {
+            let reason: String = peer.reason.map { ": \($0)" } ?? ""
+            report(
+                .linkDown,
+                .critical,
+                peer.name,
+                "Node \(self.name) has no link to \(other)\(reason).",
+                "Check that the link port is reachable, and that keys and certificates match."
+            )
+        } else if peer.state == .connected, !peer.inStep, isSettled {
+            report(
+                .linkBehind,
+                .warning,
+                peer.name,
+                "Node \(self.name) is not in sync with \(other).",
+                "If this persists, run 'node check' and see the logs of both nodes."
+            )
+        }
+        if peer.isCongested {
+            report(
+                .linkCongested,
+                .warning,
+                peer.name,
+                "The link from \(self.name) to \(other) is congested, which slows publishers down.",
+                "Check the load on the receiving node and the bandwidth between the two."
+            )
+        }
+        // A promoted replica has the clock of its host, which is a peer too.
+        if let lead: Int64 = peer.clockAheadMilliseconds, lead.magnitude > ClockReading.differenceMax,
+            other == peer.name
+        {
+            report(
+                .clockSkew,
+                .warning,
+                peer.name,
+                "The clock of \(other) is \(PeerClock.words(lead: lead)), compared with \(self.name).",
+                "Check time synchronization (NTP) on both nodes."
+            )
+        }
+    }
+
+    private func check(_ bridge: BridgesQuestion.Item, _ report: Report) {
+        let title: String = "Bridge \(bridge.name) on \(self.name)"
+        if bridge.state == .orphaned {
+            report(
+                .bridgeOrphaned,
+                .warning,
+                bridge.name,
+                "\(title) is no longer configured, but still has a queue.",
+                "Configure the bridge again, or end the session $bridge/\(bridge.name) to discard the queue."
+            )
+        } else if bridge.state == .connected, let error: String = bridge.error {
+            report(
+                .bridgeFailing,
+                .warning,
+                bridge.name,
+                "\(title) is connected but reports an error: \(error).",
+                "Check the bridge's topics and its permissions on the remote broker."
+            )
+        }
+        if let rejected: CounterIncrease = self.bridgeRejections[bridge.name], rejected.amount > 0 {
+            report(
+                .bridgeDropped,
+                .critical,
+                bridge.name,
+                "\(title) dropped \(Self.messages(rejected)) that a broker rejected.",
+                "Check the permissions and size limits of both brokers. The node's log has the reason."
+            )
+        }
+    }
+
+    private static func messages(_ count: Int) -> String { count == 1 ? "1 message" : "\(count) messages" }
+
+    private static func messages(_ increase: CounterIncrease) -> String {
+        "\(Self.messages(Int(clamping: increase.amount))) in the last \(StatusText.duration(seconds: increase.seconds))"
+    }
+}
