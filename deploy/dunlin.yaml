@@ -352,3 +352,6 @@
 
 # Seconds between $SYS topic updates; 0 disables them.
 #sys-interval: 10
+
+# Publish client connect and disconnect events under $SYS/clients.
+#client-events: false

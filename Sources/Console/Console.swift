@@ -42,6 +42,7 @@ public final class Console: Service {
     private let configuration: ConsoleConfiguration
     private let state: Mutex<State>
     private let logins: ConsoleLogins
+    private let publisher: MessagePublisher = MessagePublisher()
     private let streams: StreamLimit = StreamLimit()
     private let watch = LoopWatch()
     private let startedAt = Date()
@@ -371,6 +372,9 @@ public final class Console: Service {
         let parameters = try RouteParameters(request, of: route, method)
         if route == .session { return method == .get ? Self.tell(visitor) : await self.logOut(request) }
         guard let node else { throw ConsoleProblem(.starting, "Try again in a moment.") }
+        if route == .message, method == .post {
+            return try await self.publisher.respond(to: request, by: visitor, node) { self.log($0, visitor, request) }
+        }
         return try await self.inTurn { () throws(ConsoleProblem) in
             let api = ConsoleAPI(node)
             guard method != .get else {

@@ -5,6 +5,8 @@ import Support
 enum Route: String, CaseIterable, Sendable {
     case nodes, status, settings, members, check, drain, bridges
     case clients, client, access, subscriptions
+    case subscriptionList = "subscription-list"
+    case history
     case topics, retained, message
     case events, log, trace
     case users, user, roles, role, bans, ban
@@ -37,6 +39,7 @@ enum Route: String, CaseIterable, Sendable {
         switch (self, method) {
         case (.retained, .get), (.message, .get), (.trace, .get): .operate
         case (.client, .delete), (.message, .delete), (.members, .delete), (.drain, .post): .operate
+        case (.message, .post): .operate
         case (.user, _), (.role, _), (.ban, _): method == .get ? nil : .operate
         // Anybody may log in, and out.
         case (.session, _): .metrics
@@ -52,13 +55,15 @@ enum Route: String, CaseIterable, Sendable {
         case .nodes, .check, .bridges, .session, .openAPI: []
         case .members: method == .get ? [] : ["name"]
         case .status, .settings, .drain: ["node"]
-        case .clients: ["search", "state", "sort", "node", "limit", "after"]
+        case .clients: ["search", "user", "address", "any", "state", "sort", "node", "limit", "after"]
         case .client: method == .get ? ["id"] : ["id", "keep-out", "session"]
         case .access: ["id", "publish", "subscribe"]
         case .subscriptions: ["topic", "filter"]
+        case .subscriptionList: ["search", "node", "limit", "after"]
+        case .history: ["range", "node"]
         case .topics: ["under", "limit", "after"]
         case .retained: ["filter", "limit", "after"]
-        case .message: ["topic"]
+        case .message: method == .post ? [] : ["topic"]
         case .events: ["client", "node", "limit", "after"]
         case .log: ["search", "node", "limit", "after"]
         case .trace: ["id", "after"]

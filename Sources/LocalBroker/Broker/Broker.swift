@@ -22,6 +22,7 @@ public final class Broker: Sendable {
     private let shardIndices: [ObjectIdentifier: Int]
     private let listeners = NIOLockedValueBox<[BoundListener]>([])
     let periodicWork = PeriodicWork()
+    let statusRecorder: StatusRecorder = StatusRecorder()
     private let isAccepting = Atomic(false)
     /// The work of `stop`, once it has been called.
     private let ending = BrokerEnding()
@@ -47,6 +48,7 @@ public final class Broker: Sendable {
     ) {
         self.shared = shared
         self.identity = identity
+        shared.clientEvents.nodeName.withLock { $0 = identity.name }
         self.storage = storage.map { storage in
             (
                 storage,
@@ -317,6 +319,14 @@ public final class Broker: Sendable {
         await self.closeListeners()
         for shard in self.shards {
             await self.onLoop(shard) { $0.closeClients() }
+        }
+        guard self.shared.configuration.publishesClientEvents, let first = self.shards.first else { return }
+        // The disconnect events must be published before the links and the storage close.
+        await self.onLoop(first) { shard in
+            shard.shared.clientEvents.reportMissed(shard.shared)
+            shard.delivery.publishLocal()
+            shard.delivery.deliverFanOuts(until: .distantFuture)
+            shard.handInJournal()
         }
     }
 

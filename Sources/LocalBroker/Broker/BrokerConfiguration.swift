@@ -113,6 +113,8 @@ public struct BrokerConfiguration: Sendable {
     public var allowsPublicAddresses = false
     /// How many seconds pass between two publications of the topics under `$SYS`; 0 for none at all.
     public var systemIntervalSeconds = 10
+    /// Whether connect and disconnect events are published under `$SYS/clients`.
+    package var publishesClientEvents: Bool = false
     /// The broker's log.
     public var logger = Logger(label: "dunlin.broker")
 

@@ -60,11 +60,13 @@ final class BrokerShared: Sendable {
     /// Whether new clients are let in.
     let takesClients = Atomic(true)
     let events = EventReaders()
+    let clientEvents: ClientEventPublisher = ClientEventPublisher()
     let questions = OpenQuestions()
     /// Nil if clients may connect as often as they like.
     let flapping: Mutex<FlapDetector?>
     let keptOut = Mutex(KeptOutClients())
     let traces = ClientTraces()
+    let losses: Mutex<LossLog> = Mutex(LossLog())
     /// The memory limit in bytes, 0 for none; and how often it was exceeded.
     let memoryMarkBytes = Atomic<Int>(0)
     let memoryAlarms = Atomic<UInt64>(0)

@@ -6,6 +6,7 @@ extension Connection {
     func noteConnected() {
         self.isAnnounced = true
         self.shard.tell(.connected, of: self.clientID)
+        self.publishEvent(ending: nil)
         guard self.shard.notes([.connected, .disconnected]) else { return }
         // Now all of its CONNECT is still known. The same object tells of its end.
         let info = self.clientInfo()
@@ -16,8 +17,14 @@ extension Connection {
     func noteDisconnected() {
         guard self.isAnnounced else { return }
         self.shard.tell(.disconnected(self.ending), of: self.clientID)
+        self.publishEvent(ending: self.ending)
         guard self.shard.notes(.disconnected) else { return }
         self.shard.note(.disconnected(self.clientInfo(), self.ending))
+    }
+
+    private func publishEvent(ending: ConnectionEnding?) {
+        guard self.shard.shared.configuration.publishesClientEvents, !self.isBridgeLink else { return }
+        self.shard.shared.clientEvents.publish(for: self, ending: ending)
     }
 
     /// The client is not let in. Not told of one whose CONNECT cannot be read.

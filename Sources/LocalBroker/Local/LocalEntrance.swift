@@ -88,12 +88,27 @@ final class LocalEntrance: Sendable {
     private static func take(_ batch: LocalBatch, _ state: inout State, _ mailbox: ShardMailbox) -> Bool? {
         guard !state.isClosed else { return false }
         guard state.waiting.isEmpty, state.bytes < Self.bytesMax else { return nil }
+        Self.enqueue(batch, &state, mailbox)
+        return true
+    }
+
+    /// Hands in a batch of the broker's own without waiting, even after `close`. Must be called on a shard's loop.
+    ///
+    /// - Returns: false if at least `bytesMax` bytes are waiting.
+    func offer(_ batch: LocalBatch, bytesMax: Int, _ mailbox: ShardMailbox) -> Bool {
+        self.state.withLock { state in
+            guard state.bytes < bytesMax else { return false }
+            Self.enqueue(batch, &state, mailbox)
+            return true
+        }
+    }
+
+    private static func enqueue(_ batch: LocalBatch, _ state: inout State, _ mailbox: ShardMailbox) {
         state.append(batch)
         if !state.isArmed {
             state.isArmed = true
             mailbox.post(.command { $0.delivery.publishLocal() })
         }
-        return true
     }
 
     /// Has the shard do something, unless the broker has been stopped.

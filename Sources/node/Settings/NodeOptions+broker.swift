@@ -17,6 +17,7 @@ extension NodeOptions {
         self.access.apply(to: &configuration)
         self.storage.apply(to: &configuration)
         configuration.systemIntervalSeconds = self.output.sysInterval
+        configuration.publishesClientEvents = self.output.clientEvents
         configuration.logger = Logger(label: "dunlin.broker")
         return configuration
     }

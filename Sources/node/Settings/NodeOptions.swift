@@ -278,4 +278,7 @@ struct OutputOptions: ParsableArguments {
         transform: Number.seconds(0...86_400)
     )
     var sysInterval = BrokerConfiguration.standard.systemIntervalSeconds
+
+    @Flag(inversion: .prefixedNo, help: "Publish client connect and disconnect events under $SYS/clients.")
+    var clientEvents: Bool = false
 }
