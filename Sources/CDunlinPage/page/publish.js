@@ -2,12 +2,22 @@
 
 import { check, choice, entries, field, fill, folded, h, query, table } from "./dom.js";
 import { clock } from "./format.js";
-import { account, hex, MQTT, show as showPayload, textOf } from "./mqtt.js";
+import { account, hex, MQTT, textOf } from "./mqtt.js";
+import { preview, printableText } from "./payload.js";
+import { isSparkplug, noteBirth } from "./sparkplug.js";
+import { badge, card, emptyState, pageHeader } from "./ui.js";
 import { words } from "./words.js";
 
-const texts = words.publish;
+const texts = {
+  ...words.publish,
+  description: "An MQTT 5 client for testing: send a message to a device and watch its response.",
+  connection: "Connection",
+  message: "Message",
+  retained: "retained",
+  howToReceive: "Subscribe to a topic filter to see its messages here.",
+};
 const sentKey = "dunlin-sent";
-const [sentMax, cameMax] = [50, 100];
+const [sentMax, cameMax, shownBytesMax] = [50, 100, 4096];
 
 function bytesOf({ payload = "", format }) {
   try {
@@ -47,6 +57,10 @@ function propertyEntries({ utf8, expiry, contentType, responseTopic, correlation
   };
 }
 
+/** The properties of a message as pairs of label and value. */
+export const describeProperties = (properties) =>
+  Object.entries(propertyEntries(properties)).flatMap(([name, value]) => (value === undefined ? [] : [[texts[name], value]]));
+
 function entriesOf({ topic, payload, qos, retain, properties }) {
   const text = textOf(payload);
   // A field would hide or change these characters.
@@ -76,7 +90,7 @@ export function loginFields() {
 function connection(filters, onMessage, view) {
   let client, opening;
   const element = h("div");
-  const state = h("p", { role: "status" });
+  const state = h("p", { role: "status", class: "weak" });
   const form = query(
     () => open().catch(() => {}),
     input("id", { placeholder: "console-…" }),
@@ -94,6 +108,7 @@ function connection(filters, onMessage, view) {
     client?.end(how);
     client = opening = undefined;
     state.textContent = text;
+    state.className = text === texts.offline ? "weak" : "bad";
     if (!element.contains(form)) fill(element, form);
   }
   async function connect() {
@@ -102,6 +117,7 @@ function connection(filters, onMessage, view) {
     client = new MQTT({ onMessage, onEnd: (error) => close(texts.ended(error.message)) });
     const { isResumed } = await client.connect({ id, user, password, clean: Boolean(clean), expiry: kept, will });
     state.textContent = isResumed ? texts.resumed(id) : texts.connected(id);
+    state.className = "good";
     const end = h("button", { "data-key": "connection", onclick: () => close(texts.offline) }, texts.disconnect);
     const die = will && h("button", { onclick: () => close(texts.offline, { withWill: true }) }, texts.withWill);
     fill(element, h("p", { class: "row" }, end, die));
@@ -122,7 +138,7 @@ function messageForm({ topic, payload }, onentries) {
   return query(
     onentries,
     wide(input("topic", { required: true, value: topic })),
-    wide(field(texts.payload, h("textarea", { name: "payload", rows: 2 }, payload))),
+    wide(field(texts.payload, h("textarea", { name: "payload", rows: 5, class: "mono", spellcheck: "false" }, payload))),
     field(texts.format, choice("format", ["text", "json", "hex"].map((name) => [name, texts[name]]))),
     quality("qos", "1"),
     check(texts.retain, "retain"),
@@ -155,26 +171,34 @@ function focusFirst({ topic, payload }, view) {
   view.say(texts.wildcards);
 }
 
+function payloadText({ topic, payload }) {
+  const text = isSparkplug(topic) ? undefined : printableText(payload, shownBytesMax);
+  return text ? text + (payload.length > shownBytesMax ? "…" : "") : preview(topic, payload);
+}
+
 function cameTable(came, send, form) {
-  const properties = (item) =>
-    Object.entries(propertyEntries(item.properties)).map(([name, value]) => value !== undefined && h("div", { class: "weak value" }, `${texts[name]}: ${value}`));
-  const button = (item, text, onclick) => h("button", { onclick, "data-key": `${text} ${item.number}` }, text);
+  if (came.length === 0) return emptyState(texts.nothing, texts.howToReceive, { icon: "subscriptions" });
+  const properties = (item) => describeProperties(item.properties).map(([label, value]) => h("div", { class: "weak small" }, `${label}: ${value}`));
+  const button = (item, text, onclick) => h("button", { class: "small", onclick, "data-key": `${text} ${item.number}` }, text);
   const columns = [
     [words.time, (item) => clock(item.time), "short"],
-    [texts.topic, (item) => item.topic],
-    [texts.payload, (item) => h("div", {}, showPayload(item.payload), properties(item))],
-    [texts.qos, (item) => `${item.qos}${item.retain ? `, ${words.topics.retained}` : ""}`, "number"],
+    [texts.topic, (item) => h("div", {}, item.topic, item.retain && [" ", badge(texts.retained)])],
+    [texts.payload, (item) => h("div", { class: "publish-payload" }, h("span", { class: "mono" }, (item.text ??= payloadText(item))), properties(item))],
+    [texts.qos, (item) => item.qos, "number"],
     ["", (item) => h("div", {}, button(item, texts.again, () => send(item)), " ", button(item, texts.edit, () => put(form, entriesOf(item)))), "number"],
   ];
-  return table(texts.came, columns, came, texts.nothing);
+  return table(texts.came, columns, came);
 }
 
 export async function show(main, parameters, view) {
   view.title(texts.title);
   const [came, filters] = [[], new Map()];
-  const [sent, list, chosen] = [h("div"), h("div"), h("p", { class: "row" })];
+  const [sent, list, chosen] = [h("div"), h("div"), h("div", { class: "topic-fields" })];
   let [number, drawn] = [0, -1];
-  const onMessage = (message) => came.unshift({ ...message, time: Date.now(), number: ++number }) > cameMax && came.pop();
+  function onMessage(message) {
+    noteBirth(message.topic, message.payload);
+    if (came.unshift({ ...message, time: Date.now(), number: ++number }) > cameMax) came.pop();
+  }
   const { elements, open } = connection(filters, onMessage, view);
   const telling = (body) => (argument) => body(argument).catch((error) => view.say(texts.failed(error.message)));
 
@@ -207,16 +231,23 @@ export async function show(main, parameters, view) {
     await (await open()).unsubscribe(filter);
   });
   function showFilters() {
-    fill(chosen, [...filters.keys()].map((filter) => h("button", { onclick: () => stop(filter), title: words.stop }, `${filter} ✕`)));
+    fill(chosen, [...filters.keys()].map((filter) => h("button", { class: "small", onclick: () => stop(filter), title: words.stop }, `${filter} ✕`)));
   }
   function showSent() {
-    const items = remembered().map((item) => h("button", { onclick: () => put(form, item) }, `${item.topic}  ${(item.payload ?? "").slice(0, 40)}`));
+    const items = remembered().map((item) => h("button", { class: "small publish-sent", onclick: () => put(form, item) }, `${item.topic}  ${(item.payload ?? "").slice(0, 40)}`));
     fill(sent, items.length > 0 && folded(texts.sent, items));
   }
-  fill(main, h("h1", {}, texts.title), elements, form, sent, h("h2", {}, texts.came), listen, chosen, list);
+  const cards = [
+    card(texts.message, { class: "publish-message" }, form, sent),
+    card(texts.connection, {}, elements),
+    card(texts.came, { class: "publish-received" }, listen, chosen, list),
+  ];
+  fill(main, pageHeader(texts.title, { description: texts.description }), h("div", { class: "publish-layout" }, cards));
   showSent();
   view.repeat(0.25, () => {
-    if (drawn !== number) fill(list, cameTable(came, telling(send), form));
+    // Replacing a button while it is pressed would lose the click.
+    if (drawn === number || list.matches(":active")) return;
+    fill(list, cameTable(came, telling(send), form));
     drawn = number;
   });
   if (handedOver) put(form, entriesOf(handedOver));

@@ -1,11 +1,77 @@
-// Retained messages: what is their value, and which are to go?
+// Lists, downloads and deletes retained messages.
 
 import { act, ask, download } from "./api.js";
-import { field, fill, h, link, query, save, table } from "./dom.js";
-import { age, bytes, duration, payload } from "./format.js";
+import { field, fill, h, link, query, save } from "./dom.js";
+import { age, bytes, duration, plural } from "./format.js";
+import { preview } from "./payload.js";
+import { dataTable } from "./table.js";
+import { card, emptyState, icon, pageHeader } from "./ui.js";
 import { words } from "./words.js";
 
-const texts = words.retained;
+const texts = {
+  title: "Retained messages",
+  description: "The stored message of each topic, which new subscribers receive first.",
+  filter: "Topic filter",
+  empty: "No matching retained messages.",
+  emptyFiltered: "A filter matches whole levels. End it with /# to include subtopics.",
+  emptyAll: "A message appears here when a client publishes it with the retain flag.",
+  publish: "Publish a message",
+  listed: (number, isPaged) => `${plural(number, ["message", "messages"])}${isPaged ? " on this page" : ""}`,
+  all: "Select all",
+  none: "Select none",
+  first: "First page",
+  next: "Next page",
+  delete: (count) => (count ? `Delete ${count} selected` : "Delete selected"),
+  sure: (count) => `Delete ${plural(count, ["retained message", "retained messages"])} from all nodes?`,
+};
+
+/** The list has only the start of each payload, and none without the permission to read payloads. */
+function valueOf({ topic, payload, payload_base64: base64, payload_size: size }) {
+  if (payload !== undefined) return preview(topic, new TextEncoder().encode(payload), size);
+  return base64 === undefined ? "" : preview(topic, Uint8Array.from(atob(base64), (character) => character.charCodeAt(0)), size);
+}
+
+function columns(boxes, view) {
+  const name = ({ topic }) => h("div", { class: "retained-topic" }, boxes.get(topic), h("a", { href: link("topics", { filter: topic }) }, topic));
+  const size = ({ topic, payload_size }) => {
+    const onclick = () => download("message", { topic }).then((content) => save(topic.replaceAll("/", "-"), content), (error) => view.say(error.message));
+    return h("button", { class: "small quiet", title: "Download", onclick }, bytes(payload_size), icon("download"));
+  };
+  const expiry = ({ expiry_seconds: seconds }) => (seconds === undefined ? "never" : `in ${duration(seconds)}`);
+  return [
+    { heading: "Topic", cell: name, value: (item) => item.topic },
+    { heading: words.value, cell: (item) => h("span", { class: "mono payload-line" }, valueOf(item)), class: "payload-cell retained-value" },
+    { heading: "Size", cell: size, class: "number", value: (item) => item.payload_size },
+    { heading: "Age", cell: (item) => age(item.published), class: "number", value: (item) => -Date.parse(item.published) },
+    { heading: "Expires", cell: expiry, class: "number", value: (item) => item.expiry_seconds ?? Number.MAX_VALUE },
+  ];
+}
+
+function listCard({ items, next }, { filter, after }, view) {
+  const boxes = new Map(items.map(({ topic }) => [topic, h("input", { type: "checkbox", "aria-label": `Select ${topic}`, onchange: showSelection })]));
+  const chosen = () => [...boxes.keys()].filter((topic) => boxes.get(topic).checked);
+  const deleteButton = h("button", { class: "small danger", onclick: () => remove(chosen(), view) });
+  const allButton = h("button", { class: "small", onclick: toggleAll });
+  function showSelection() {
+    const { length } = chosen();
+    deleteButton.disabled = length === 0;
+    deleteButton.textContent = texts.delete(length);
+    allButton.textContent = length < boxes.size ? texts.all : texts.none;
+  }
+  function toggleAll() {
+    const checked = chosen().length < boxes.size;
+    for (const box of boxes.values()) box.checked = checked;
+    showSelection();
+  }
+  showSelection();
+  const list = dataTable(texts.title, columns(boxes, view), {});
+  list.update(items);
+  const pageLink = (text, after) => h("a", { class: "button", href: link("retained", { filter, after }) }, text);
+  return [
+    card(texts.listed(items.length, next || after), { flush: true, actions: [allButton, deleteButton] }, list.element),
+    (next || after) && h("p", { class: "actions" }, after && pageLink(texts.first), next && pageLink(texts.next, next)),
+  ];
+}
 
 export async function show(main, parameters, view) {
   view.title(texts.title);
@@ -15,40 +81,11 @@ export async function show(main, parameters, view) {
     h("button", { class: "main" }, words.search)
   );
   const list = h("div", {}, h("p", { class: "weak" }, words.loading));
-  fill(main, h("h1", {}, texts.title), form, list);
-  const { items, next } = await ask("retained", { ...parameters, limit: 100 }, view.signal);
-  const chosen = new Set();
-  const button = h("button", { disabled: true, onclick: () => remove([...chosen], view) }, texts.delete(0));
-  const box = (item) =>
-    h("input", {
-      type: "checkbox",
-      "aria-label": `${texts.choose} ${item.topic}`,
-      onchange(event) {
-        if (event.target.checked) chosen.add(item.topic);
-        else chosen.delete(item.topic);
-        button.disabled = chosen.size === 0;
-        button.textContent = texts.delete(chosen.size);
-      },
-    });
-  const get = async (topic) => save(topic.replaceAll("/", "-"), await download("message", { topic }));
-  fill(
-    list,
-    table(
-      texts.title,
-      [
-        ["", box],
-        [texts.topic, (item) => h("a", { href: link("find", { topic: item.topic }) }, item.topic)],
-        [words.value, payload],
-        [texts.size, (item) => h("button", { title: texts.download, onclick: () => get(item.topic) }, `↓ ${bytes(item.payload_size)}`), "number"],
-        [texts.published, (item) => age(item.published), "number"],
-        [texts.expires, (item) => (item.expiry_seconds === undefined ? texts.never : texts.after(duration(item.expiry_seconds))), "number"],
-      ],
-      items,
-      texts.empty
-    ),
-    items.length > 0 && h("p", {}, button),
-    next && h("p", {}, h("a", { href: link("retained", { ...parameters, after: next }) }, words.more))
-  );
+  fill(main, pageHeader(texts.title, { description: texts.description }), form, list);
+  const answer = await ask("retained", { ...parameters, limit: 100 }, view.signal);
+  const action = h("a", { class: "button", href: link("publish") }, texts.publish);
+  const empty = emptyState(texts.empty, parameters.filter ? texts.emptyFiltered : texts.emptyAll, { icon: "retained", action });
+  fill(list, answer.items.length > 0 ? listCard(answer, parameters, view) : card(null, {}, empty));
 }
 
 async function remove(topics, view) {
