@@ -29,6 +29,9 @@ static const unsigned char style_css[] = {
 static const unsigned char table_css[] = {
 #embed "page/table.css"
 };
+static const unsigned char topic_css[] = {
+#embed "page/topic.css"
+};
 static const unsigned char ui_css[] = {
 #embed "page/ui.css"
 };
@@ -77,6 +80,9 @@ static const unsigned char freshness_js[] = {
 static const unsigned char history_js[] = {
 #embed "page/history.js"
 };
+static const unsigned char json_js[] = {
+#embed "page/json.js"
+};
 static const unsigned char log_js[] = {
 #embed "page/log.js"
 };
@@ -89,14 +95,26 @@ static const unsigned char node_js[] = {
 static const unsigned char overview_js[] = {
 #embed "page/overview.js"
 };
+static const unsigned char payload_views_js[] = {
+#embed "page/payload-views.js"
+};
+static const unsigned char payload_js[] = {
+#embed "page/payload.js"
+};
 static const unsigned char plot_js[] = {
 #embed "page/plot.js"
+};
+static const unsigned char protobuf_js[] = {
+#embed "page/protobuf.js"
 };
 static const unsigned char publish_js[] = {
 #embed "page/publish.js"
 };
 static const unsigned char retained_js[] = {
 #embed "page/retained.js"
+};
+static const unsigned char sparkplug_js[] = {
+#embed "page/sparkplug.js"
 };
 static const unsigned char status_js[] = {
 #embed "page/status.js"
@@ -106,6 +124,9 @@ static const unsigned char subscriptions_js[] = {
 };
 static const unsigned char table_js[] = {
 #embed "page/table.js"
+};
+static const unsigned char topic_plots_js[] = {
+#embed "page/topic-plots.js"
 };
 static const unsigned char topic_js[] = {
 #embed "page/topic.js"
@@ -132,6 +153,7 @@ static const struct dunlin_page_file files[] = {
     FILE_OF("overview.css", "text/css" TEXT, overview_css),
     FILE_OF("style.css", "text/css" TEXT, style_css),
     FILE_OF("table.css", "text/css" TEXT, table_css),
+    FILE_OF("topic.css", "text/css" TEXT, topic_css),
     FILE_OF("ui.css", "text/css" TEXT, ui_css),
     FILE_OF("access.js", "text/javascript" TEXT, access_js),
     FILE_OF("alerts.js", "text/javascript" TEXT, alerts_js),
@@ -148,16 +170,22 @@ static const struct dunlin_page_file files[] = {
     FILE_OF("format.js", "text/javascript" TEXT, format_js),
     FILE_OF("freshness.js", "text/javascript" TEXT, freshness_js),
     FILE_OF("history.js", "text/javascript" TEXT, history_js),
+    FILE_OF("json.js", "text/javascript" TEXT, json_js),
     FILE_OF("log.js", "text/javascript" TEXT, log_js),
     FILE_OF("mqtt.js", "text/javascript" TEXT, mqtt_js),
     FILE_OF("node.js", "text/javascript" TEXT, node_js),
     FILE_OF("overview.js", "text/javascript" TEXT, overview_js),
+    FILE_OF("payload-views.js", "text/javascript" TEXT, payload_views_js),
+    FILE_OF("payload.js", "text/javascript" TEXT, payload_js),
     FILE_OF("plot.js", "text/javascript" TEXT, plot_js),
+    FILE_OF("protobuf.js", "text/javascript" TEXT, protobuf_js),
     FILE_OF("publish.js", "text/javascript" TEXT, publish_js),
     FILE_OF("retained.js", "text/javascript" TEXT, retained_js),
+    FILE_OF("sparkplug.js", "text/javascript" TEXT, sparkplug_js),
     FILE_OF("status.js", "text/javascript" TEXT, status_js),
     FILE_OF("subscriptions.js", "text/javascript" TEXT, subscriptions_js),
     FILE_OF("table.js", "text/javascript" TEXT, table_js),
+    FILE_OF("topic-plots.js", "text/javascript" TEXT, topic_plots_js),
     FILE_OF("topic.js", "text/javascript" TEXT, topic_js),
     FILE_OF("topics.js", "text/javascript" TEXT, topics_js),
     FILE_OF("ui.js", "text/javascript" TEXT, ui_js),
