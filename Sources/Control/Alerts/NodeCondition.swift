@@ -79,7 +79,7 @@ struct NodeCondition: Sendable {
         guard refuses || self.isMemoryShort else { return }
         let state: String =
             refuses
-            ? "has exceeded its memory high-water mark and refuses new clients"
+            ? "is at its memory high-water mark and refuses new clients"
             : "uses more than 75% of its memory high-water mark"
         report(
             .memoryPressure,
