@@ -9,6 +9,7 @@ import { words } from "./words.js";
 
 const views = {
   overview: () => import("./overview.js"),
+  alerts: () => import("./alerts.js"),
   find: () => import("./find.js"),
   clients: () => import("./clients.js"),
   client: () => import("./client.js"),
@@ -28,7 +29,7 @@ const groups = {
   diagnose: ["find", "log"],
   manage: ["access"],
 };
-const above = { client: "clients", node: "overview" };
+const above = { alerts: "overview", client: "clients", node: "overview" };
 
 const main = document.getElementById("main");
 const content = document.getElementById("view");
