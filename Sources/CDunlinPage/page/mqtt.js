@@ -4,7 +4,7 @@ import { token } from "./api.js";
 import { words } from "./words.js";
 
 const encoder = new TextEncoder();
-const decoder = new TextDecoder();
+const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
 /** Lengths of the properties' values, by their identifiers; "text", "pair" and "number" say theirs themselves. */
 const kinds = {
@@ -20,7 +20,8 @@ export const account = {};
 
 function failure(code) {
   const text = code === undefined ? words.mqtt.lost : (words.mqtt.reasons[code] ?? words.mqtt.other(code.toString(16)));
-  return Object.assign(new Error(text), { needsLogin: code === 0x86 || code === 0x87 });
+  const isTemporary = [undefined, 0x88, 0x89, 0x8b, 0x8d, 0x9c].includes(code);
+  return Object.assign(new Error(text), { needsLogin: code === 0x86 || code === 0x87, isTemporary });
 }
 
 function join(parts) {
@@ -127,7 +128,7 @@ export class MQTT {
   #received = new Set();
   #timer;
 
-  /** onMessage gets { topic, payload, qos, retain, properties }, onEnd an error, unless the client has ended it itself. */
+  /** onMessage gets { topic, payload, qos, retain, properties, packetSize }, onEnd an error, unless the client has ended it itself. */
   constructor({ onMessage, onEnd }) {
     this.onMessage = onMessage;
     this.onEnd = onEnd;
@@ -182,9 +183,9 @@ export class MQTT {
     socket.close();
   }
 
-  /** Fulfilled when the broker has granted it. */
-  subscribe(filter, qos = 0) {
-    return this.#ask((number) => packet(0x82, short(number), [0], text(filter), [qos]));
+  /** Fulfilled when the broker has granted it. `retained` asks for the matching retained messages. */
+  subscribe(filter, qos = 0, { retained = true } = {}) {
+    return this.#ask((number) => packet(0x82, short(number), [0], text(filter), [qos | (retained ? 0 : 0x20)]));
   }
 
   unsubscribe(filter) {
@@ -259,7 +260,8 @@ export class MQTT {
       if (this.#received.has(number)) return;
       this.#received.add(number);
     }
-    this.onMessage({ topic, payload: reader.bytes.slice(reader.place), qos, retain: (flags & 1) === 1, properties });
+    const payload = reader.bytes.slice(reader.place);
+    this.onMessage({ topic, payload, qos, retain: (flags & 1) === 1, properties, packetSize: reader.bytes.length });
   }
 }
 
