@@ -32,6 +32,9 @@ static const unsigned char table_css[] = {
 static const unsigned char topic_css[] = {
 #embed "page/topic.css"
 };
+static const unsigned char topics_css[] = {
+#embed "page/topics.css"
+};
 static const unsigned char ui_css[] = {
 #embed "page/ui.css"
 };
@@ -67,6 +70,9 @@ static const unsigned char dom_js[] = {
 };
 static const unsigned char editor_js[] = {
 #embed "page/editor.js"
+};
+static const unsigned char feed_js[] = {
+#embed "page/feed.js"
 };
 static const unsigned char find_js[] = {
 #embed "page/find.js"
@@ -134,6 +140,12 @@ static const unsigned char topic_js[] = {
 static const unsigned char topics_js[] = {
 #embed "page/topics.js"
 };
+static const unsigned char tree_js[] = {
+#embed "page/tree.js"
+};
+static const unsigned char treeview_js[] = {
+#embed "page/treeview.js"
+};
 static const unsigned char ui_js[] = {
 #embed "page/ui.js"
 };
@@ -154,6 +166,7 @@ static const struct dunlin_page_file files[] = {
     FILE_OF("style.css", "text/css" TEXT, style_css),
     FILE_OF("table.css", "text/css" TEXT, table_css),
     FILE_OF("topic.css", "text/css" TEXT, topic_css),
+    FILE_OF("topics.css", "text/css" TEXT, topics_css),
     FILE_OF("ui.css", "text/css" TEXT, ui_css),
     FILE_OF("access.js", "text/javascript" TEXT, access_js),
     FILE_OF("alerts.js", "text/javascript" TEXT, alerts_js),
@@ -166,6 +179,7 @@ static const struct dunlin_page_file files[] = {
     FILE_OF("cluster.js", "text/javascript" TEXT, cluster_js),
     FILE_OF("dom.js", "text/javascript" TEXT, dom_js),
     FILE_OF("editor.js", "text/javascript" TEXT, editor_js),
+    FILE_OF("feed.js", "text/javascript" TEXT, feed_js),
     FILE_OF("find.js", "text/javascript" TEXT, find_js),
     FILE_OF("format.js", "text/javascript" TEXT, format_js),
     FILE_OF("freshness.js", "text/javascript" TEXT, freshness_js),
@@ -188,6 +202,8 @@ static const struct dunlin_page_file files[] = {
     FILE_OF("topic-plots.js", "text/javascript" TEXT, topic_plots_js),
     FILE_OF("topic.js", "text/javascript" TEXT, topic_js),
     FILE_OF("topics.js", "text/javascript" TEXT, topics_js),
+    FILE_OF("tree.js", "text/javascript" TEXT, tree_js),
+    FILE_OF("treeview.js", "text/javascript" TEXT, treeview_js),
     FILE_OF("ui.js", "text/javascript" TEXT, ui_js),
     FILE_OF("words.js", "text/javascript" TEXT, words_js),
 };
