@@ -467,7 +467,8 @@ public final class Console: Service {
             isReady: await self.obstacles(.ready, isStrict: false, node).isEmpty,
             loopDelaySeconds: Double(delay.nanoseconds) / 1_000_000_000,
             certificateExpiry: node.broker.certificateExpirySeconds,
-            responses: self.state.withLock(\.responses)
+            responses: self.state.withLock(\.responses),
+            alerts: await node.localAlerts(status)
         )
     }
 }

@@ -28,6 +28,10 @@ package struct ClientsQuestion: ControlQuestion {
 
     /// A part of the client identifier; with `*` or `?` a pattern for the whole.
     package var search: String?
+    /// Like `search`, for the user name, the address, and any of the three. Earlier releases ignore these.
+    package var user: String?
+    package var address: String?
+    package var anyField: String?
     package var state: State?
     /// The most clients to list.
     package var limit: Int?
@@ -54,6 +58,8 @@ package struct ClientsQuestion: ControlQuestion {
         package var items: [Item]
         /// `after` for the next question; nil if there are no more clients.
         package var next: String?
+        /// True if `user`, `address` or `anyField` was applied, and nil otherwise.
+        package var searched: Bool?
     }
 
     /// What a client sends and gets: each second of late, but for the messages that it has not got since it connected.
@@ -84,9 +90,12 @@ package struct ClientsQuestion: ControlQuestion {
         package var queuedMessages: Int
         /// Only where it was asked for, and while the client is connected.
         package var traffic: Traffic?
+        /// Earlier releases omit the number of subscriptions, and whether the session outlives its connection.
+        package var subscriptions: Int?
+        package var persistent: Bool?
 
         package enum CodingKeys: String, CodingKey {
-            case id, user, address, listener, version, state, traffic
+            case id, user, address, listener, version, state, traffic, subscriptions, persistent
             case connectedSince = "connected_since"
             case disconnectedSince = "disconnected_since"
             case queuedMessages = "queued_messages"
@@ -95,13 +104,20 @@ package struct ClientsQuestion: ControlQuestion {
 }
 
 extension ClientsQuestion {
+    /// Whether the node that responded applied all search criteria.
+    package func isHonored(by answer: Answer) -> Bool { self.clientSearch == nil || answer.searched == true }
+
+    private var clientSearch: ClientSearch? {
+        ClientSearch(user: self.user, address: self.address, anyField: self.anyField)
+    }
+
     /// - Throws: `ControlFailure` if the limit or the cursor is invalid.
     package func answer(by broker: Broker) async throws -> Answer {
         let limit = self.limit ?? Self.limitDefault
         guard Self.limits.contains(limit) else {
             throw ControlFailure("limit must be between \(Self.limits.lowerBound) and \(Self.limits.upperBound)")
         }
-        let query = ClientQuery(
+        var query = ClientQuery(
             pattern: self.search.map { IdentifierPattern($0) },
             isConnected: self.state.map { $0 == .connected },
             after: try self.after.map { cursor in
@@ -110,13 +126,19 @@ extension ClientsQuestion {
             },
             countMax: limit
         )
+        query.search = self.clientSearch
+        let searched: Bool? = query.search == nil ? nil : true
         if let sort = self.sort, let ranking = ClientRanking(rawValue: sort.rawValue) {
-            return Answer(items: try await broker.busiest(ranking, query).map { Item($0.client, $0.traffic) })
+            return Answer(
+                items: try await broker.busiest(ranking, query).map { Item($0.client, $0.traffic) },
+                searched: searched
+            )
         }
         let page = try await broker.clients(query)
         return Answer(
             items: page.clients.map { Item($0) },
-            next: page.hasMore ? page.clients.last.map { Self.cursor(behind: $0.id) } : nil
+            next: page.hasMore ? page.clients.last.map { Self.cursor(behind: $0.id) } : nil,
+            searched: searched
         )
     }
 
@@ -136,13 +158,15 @@ extension ClientsQuestion.Item {
         let connected = client.connected
         self.id = client.id
         self.user = client.userName
-        self.address = connected?.address.flatMap(Self.text)
+        self.address = ClientSearch.text(of: connected?.address)
         self.listener = connected?.listener
         self.version = connected?.versionNumber
         self.state = connected == nil ? .disconnected : .connected
         self.connectedSince = connected == nil ? nil : since
         self.disconnectedSince = connected == nil ? since : nil
         self.queuedMessages = client.queuedMessages
+        self.subscriptions = client.subscriptionCount
+        self.persistent = client.isPersistent
         self.traffic = traffic.map { ClientsQuestion.Traffic($0) }
     }
 
@@ -154,13 +178,6 @@ extension ClientsQuestion.Item {
         case .queued: Double(self.queuedMessages)
         case .dropped: Double(self.traffic?.droppedMessages ?? 0)
         }
-    }
-
-    /// The address as in the log. A listener on all addresses sees IPv4 addresses in their IPv6 form.
-    private static func text(_ address: SocketAddress) -> String? {
-        guard let host = address.ipAddress, let port = address.port else { return nil }
-        let mapped = "::ffff:"
-        return HostPortText.of(host.hasPrefix(mapped) && host.contains(".") ? String(host.dropFirst(7)) : host, port)
     }
 
     package func encode(to encoder: any Encoder) throws {
@@ -175,6 +192,8 @@ extension ClientsQuestion.Item {
         try container.encode(self.disconnectedSince, forKey: .disconnectedSince)
         try container.encode(self.queuedMessages, forKey: .queuedMessages)
         try container.encodeIfPresent(self.traffic, forKey: .traffic)
+        try container.encodeIfPresent(self.subscriptions, forKey: .subscriptions)
+        try container.encodeIfPresent(self.persistent, forKey: .persistent)
     }
 }
 

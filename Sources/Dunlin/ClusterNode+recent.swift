@@ -27,6 +27,7 @@ extension ClusterNode {
         }
         guard isFirst else { return }
         self.answerOtherNodes()
+        self.broker.keepStatusHistory()
         let events = history.events
         self.broker.onClientChange { events.note(.change($1), of: $0) }
         let clients = self.broker.events([.refused])

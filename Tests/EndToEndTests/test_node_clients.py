@@ -16,6 +16,7 @@ from wire import Raw, connect
 
 FIELDS = [
     "id", "user", "address", "listener", "version", "state", "connected_since", "disconnected_since", "queued_messages",
+    "subscriptions", "persistent",
 ]  # fmt: skip
 
 

@@ -31,6 +31,9 @@ struct ClientPages: Sendable {
     static let limitDefault = 50
 
     var search: String?
+    var user: String?
+    var address: String?
+    var anyField: String?
     var state: ClientsQuestion.State?
     var limit = Self.limitDefault
     var after: PageCursor?
@@ -42,31 +45,26 @@ struct ClientPages: Sendable {
         of names: [String],
         ask: (ClientsQuestion, String) async throws(ConsoleProblem) -> ClientsQuestion.Answer
     ) async throws(ConsoleProblem) -> Page {
-        var page = Page(nodes: [])
-        for name in names where name >= self.after?.node ?? "" {
-            let after = name == self.after?.node ? self.after?.after : nil
-            // A full page goes on if another node has one more.
-            let space = self.limit - page.items.count
-            let question = ClientsQuestion(search: self.search, state: self.state, limit: max(space, 1), after: after)
-            let answer: ClientsQuestion.Answer
-            do {
-                answer = try await ask(question, name)
-            } catch {
-                guard let missing = error.missing else { throw error }
-                page.nodes?.append(missing)
-                continue
-            }
-            if space == 0 {
-                guard !answer.items.isEmpty else { continue }
-                page.next = PageCursor(node: name).text
-                return page
-            }
-            page.items += answer.items.map { NodeItem(node: name, body: $0) }
-            if let next = answer.next {
-                page.next = PageCursor(node: name, after: next).text
-                return page
-            }
+        let pages: NodePages = NodePages(limit: self.limit, after: self.after)
+        return try await pages.page(of: names) { name, limit, after throws(ConsoleProblem) in
+            let question: ClientsQuestion = self.question(limit: limit, after: after)
+            let answer: ClientsQuestion.Answer = try await ask(question, name)
+            guard question.isHonored(by: answer) else { throw ConsoleProblem(NodeNote(name: name, answer: .old)) }
+            return ItemPage(items: answer.items, next: answer.next)
         }
-        return page
+    }
+
+    func question(limit: Int, after: String? = nil, sort: ClientsQuestion.Sort? = nil) -> ClientsQuestion {
+        var question: ClientsQuestion = ClientsQuestion(
+            search: self.search,
+            state: self.state,
+            limit: limit,
+            after: after,
+            sort: sort
+        )
+        question.user = self.user
+        question.address = self.address
+        question.anyField = self.anyField
+        return question
     }
 }

@@ -13,10 +13,18 @@ import Foundation
 struct ClusterQuestions: Sendable {
     let node: ClusterNode
     let answers: ControlAnswers
+    private var reportsOldPeers: Bool = false
 
     init(_ node: ClusterNode) {
         self.node = node
         self.answers = node.answers
+    }
+
+    /// A copy that reports a peer as `old`, instead of as having failed, if it does not know the request.
+    var reportingOldPeers: ClusterQuestions {
+        var questions: ClusterQuestions = self
+        questions.reportsOldPeers = true
+        return questions
     }
 
     /// This node and all that should answer, in the order of their names.
@@ -35,6 +43,8 @@ struct ClusterQuestions: Sendable {
         }
         let answer = await self.node.cluster?.ask(ByteBuffer(bytes: self.line(question)), of: name).first
         switch answer?.outcome {
+        case .answer(let line) where self.isUnsupported(Question.command, line):
+            throw ConsoleProblem(NodeNote(name: name, answer: .old))
         case .answer(let line): return try self.body(of: line, question)
         case .silent: throw ConsoleProblem(NodeNote(name: name, answer: .silent))
         case .unlinked: throw ConsoleProblem(NodeNote(name: name, answer: .unlinked))
@@ -78,7 +88,8 @@ struct ClusterQuestions: Sendable {
                 if let answer = try? self.body(of: line, question) {
                     answers.append((peer.name, answer))
                 } else {
-                    missing.append(NodeNote(name: peer.name, answer: .failed))
+                    let isOld: Bool = self.isUnsupported(Question.command, line)
+                    missing.append(NodeNote(name: peer.name, answer: isOld ? .old : .failed))
                 }
             case .silent: missing.append(NodeNote(name: peer.name, answer: .silent))
             case .unlinked: missing.append(NodeNote(name: peer.name, answer: .unlinked))
@@ -86,6 +97,14 @@ struct ClusterQuestions: Sendable {
             }
         }
         return (answers, missing)
+    }
+
+    /// The control protocol has no error codes, so this matches the part of the message that all releases share.
+    private func isUnsupported(_ command: String, _ line: ByteBuffer) -> Bool {
+        guard self.reportsOldPeers else { return false }
+        typealias Failure = ControlMessage.Answer<[String: String]>
+        let failure: Failure? = try? JSONDecoder().decode(Failure.self, from: Data(line.readableBytesView))
+        return failure?.error?.hasSuffix(" the command '\(command)'") ?? false
     }
 
     private func line<Question: ControlQuestion>(_ question: Question) -> [UInt8] {

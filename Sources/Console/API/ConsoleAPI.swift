@@ -35,11 +35,14 @@ struct ConsoleAPI: Sendable {
         case .members: return ConsoleResponse(json: try await self.questions.ask(MembersQuestion()))
         case .check: return ConsoleResponse(json: try await self.questions.ask(CheckQuestion()))
         case .bridges: return ConsoleResponse(json: try await self.questions.ask(BridgeListQuestion()))
+        case .alerts: return ConsoleResponse(json: try await self.questions.ask(AlertsQuestion()))
         case .drain: return ConsoleResponse(json: try await self.drainVerdict(parameters["node"]))
         case .clients: return ConsoleResponse(json: try await self.clients(parameters))
         case .client: return ConsoleResponse(json: try await self.client(parameters))
         case .access: return ConsoleResponse(json: try await self.access(parameters))
         case .subscriptions: return ConsoleResponse(json: try await self.receivers(parameters))
+        case .subscriptionList: return ConsoleResponse(json: try await self.subscriptionList(parameters))
+        case .history: return ConsoleResponse(json: try await self.history(parameters))
         case .topics: return ConsoleResponse(json: try await self.topics(parameters))
         case .retained: return ConsoleResponse(json: try await self.retained(parameters))
         case .message: return try await self.message(parameters)
@@ -60,6 +63,9 @@ struct ConsoleAPI: Sendable {
     ) async throws(ConsoleProblem) -> ItemPage<NodeItem<ClientsQuestion.Item>> {
         var pages = ClientPages()
         pages.search = parameters["search"]
+        pages.user = try parameters.pattern("user")
+        pages.address = try parameters.pattern("address")
+        pages.anyField = try parameters.pattern("any")
         pages.state = try parameters.choice("state")
         pages.limit = try parameters.number("limit", in: ClientPages.limits) ?? ClientPages.limitDefault
         pages.after = try parameters.value("after", "the 'next' value from the previous page") { PageCursor($0) }
@@ -69,15 +75,17 @@ struct ConsoleAPI: Sendable {
                 try await self.questions.ask(question, of: name)
             }
         }
-        let question = ClientsQuestion(search: pages.search, state: pages.state, limit: pages.limit, sort: sort)
-        let (answers, missing) = try await self.questions.askEach(question, names)
+        let question: ClientsQuestion = pages.question(limit: pages.limit, sort: sort)
+        var (answers, missing) = try await self.questions.askEach(question, names)
+        missing += answers.filter { !question.isHonored(by: $0.body) }.map { NodeNote(name: $0.node, answer: .old) }
+        answers.removeAll { !question.isHonored(by: $0.body) }
         let items = answers.flatMap { answer in answer.body.items.map { NodeItem(node: answer.node, body: $0) } }
         let sorted = items.sorted { ($1.body.amount(sort), $0.body.id) < ($0.body.amount(sort), $1.body.id) }
         return ItemPage(items: Array(sorted.prefix(pages.limit)), nodes: missing)
     }
 
     /// All nodes, or the one that is wanted.
-    private func names(_ wanted: String?) async throws(ConsoleProblem) -> [String] {
+    func names(_ wanted: String?) async throws(ConsoleProblem) -> [String] {
         let names = await self.questions.names()
         guard let wanted else { return names }
         guard names.contains(wanted) else {

@@ -41,10 +41,14 @@ extension Broker {
         let publisher = try await loop.submit {
             NIOLoopBound(SystemTopicPublisher(shard: first.value), eventLoop: loop)
         }.get()
+        let recorder: StatusRecorder = self.statusRecorder
         let publish: @Sendable () -> EventLoopFuture<Void> = {
             Self.status(shards: shards, shared: shared, on: loop)
                 .and(Self.otherTopics(shared, on: loop))
-                .map { publisher.value.publish($0, $1) }
+                .map { status, topics in
+                    recorder.record(status)
+                    publisher.value.publish(status, topics)
+                }
         }
         try await publish().get()
         self.periodicWork.add(every: .seconds(interval)) {

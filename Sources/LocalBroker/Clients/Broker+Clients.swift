@@ -146,10 +146,16 @@ extension Shard {
     func describe(_ session: Session, _ filter: ClientSelection.Filter) -> ClientStatus? {
         let connection = session.connection
         guard filter.wants(session.clientID, isConnected: connection != nil) else { return nil }
+        let isMatch: Bool? = filter.search?.matches(
+            id: session.clientID.text,
+            user: session.state.userName?.text,
+            address: connection?.remoteAddress
+        )
+        if isMatch == false { return nil }
         // This session is being fetched for one that is here already.
         if session.crossing?.side == .arriving { return nil }
         guard connection != nil || session.phase != .departing || self.goesOn(session) else { return nil }
-        return ClientStatus(
+        var client: ClientStatus = ClientStatus(
             id: session.clientID.text,
             userName: session.state.userName?.text,
             connected: connection.map { connection in
@@ -162,6 +168,9 @@ extension Shard {
             since: session.since,
             queuedMessages: session.state.log.waitingCount + session.state.log.unfinishedCount
         )
+        client.subscriptionCount = session.state.subscriptions.count
+        client.isPersistent = session.state.expirySeconds > 0
+        return client
     }
 
     /// Describes the client whose session this shard has or is about to get.

@@ -14,6 +14,7 @@ struct ClientSelection: Sendable {
     /// Selects clients that may still be on the page.
     struct Filter: Sendable {
         var pattern: IdentifierPattern?
+        var search: ClientSearch?
         var prefix: ClientID?
         var isConnected: Bool?
         var after: ClientID?
@@ -37,6 +38,7 @@ struct ClientSelection: Sendable {
     init(_ query: ClientQuery) {
         self.filter = Filter(
             pattern: query.pattern,
+            search: query.search,
             prefix: query.prefix.isEmpty ? nil : ClientID(text: query.prefix),
             isConnected: query.isConnected,
             after: query.after.map { ClientID(text: $0) }

@@ -39,6 +39,10 @@ public struct ClientStatus: Sendable, Equatable {
     public var since: UInt64
     /// QoS 1 and 2 messages that wait for the client or its acknowledgement.
     public var queuedMessages: Int
+    /// Nil unless a broker created this value.
+    package var subscriptionCount: Int?
+    /// Whether the session outlives its connection. Nil unless a broker created this value.
+    package var isPersistent: Bool?
 
     /// A client. Public for tests.
     public init(id: String, userName: String?, connected: Connected?, since: UInt64, queuedMessages: Int) {
@@ -48,12 +52,19 @@ public struct ClientStatus: Sendable, Equatable {
         self.since = since
         self.queuedMessages = queuedMessages
     }
+
+    /// Compares the public properties.
+    public static func == (left: ClientStatus, right: ClientStatus) -> Bool {
+        left.id == right.id && left.userName == right.userName && left.connected == right.connected
+            && left.since == right.since && left.queuedMessages == right.queuedMessages
+    }
 }
 
 /// Which clients to list, and how many at a time.
 package struct ClientQuery: Sendable {
     /// The pattern that identifiers must match; nil for all.
     package var pattern: IdentifierPattern?
+    package var search: ClientSearch?
     /// What identifiers must begin with.
     var prefix = ""
     /// Whether to list only connected clients (true) or only absent ones (false); nil for both.

@@ -1,0 +1,39 @@
+/// Pages through a list that is spread over several nodes, one node after the other.
+struct NodePages: Sendable {
+    var limit: Int
+    var after: PageCursor?
+
+    /// - Parameters:
+    ///   - names: The nodes, in order.
+    ///   - ask: Fetches a page from one node.
+    func page<Item>(
+        of names: [String],
+        ask: (_ name: String, _ limit: Int, _ after: String?) async throws(ConsoleProblem) -> ItemPage<Item>
+    ) async throws(ConsoleProblem) -> ItemPage<NodeItem<Item>> {
+        var page: ItemPage<NodeItem<Item>> = ItemPage(nodes: [])
+        for name in names where name >= self.after?.node ?? "" {
+            let after = name == self.after?.node ? self.after?.after : nil
+            // A full page goes on if another node has one more.
+            let space = self.limit - page.items.count
+            let answer: ItemPage<Item>
+            do {
+                answer = try await ask(name, max(space, 1), after)
+            } catch {
+                guard let missing = error.missing else { throw error }
+                page.nodes?.append(missing)
+                continue
+            }
+            if space == 0 {
+                guard !answer.items.isEmpty else { continue }
+                page.next = PageCursor(node: name).text
+                return page
+            }
+            page.items += answer.items.map { NodeItem(node: name, body: $0) }
+            if let next = answer.next {
+                page.next = PageCursor(node: name, after: next).text
+                return page
+            }
+        }
+        return page
+    }
+}

@@ -1,0 +1,33 @@
+package import LocalBroker
+
+/// Requests one node's statistics over the last hour or day.
+package struct HistoryQuestion: ControlQuestion {
+    package static let command: String = "history"
+
+    package struct Answer: Codable, Sendable {
+        /// Oldest first. Each holds the time integrals of the values of `StatusHistory`, followed by the number of seconds
+        /// recorded, or is empty.
+        package var points: [[Double]]
+        /// The current values.
+        package var totals: [String: Int]
+    }
+
+    private var range: String
+    /// How long ago the last point ended. It is relative, so that the nodes' clocks need not agree.
+    private var ageSeconds: Double
+
+    package init(_ range: HistoryRange, ageSeconds: Double) {
+        self.range = range.rawValue
+        self.ageSeconds = ageSeconds
+    }
+
+    package func answer(by broker: Broker) async throws -> Answer {
+        guard let range: HistoryRange = HistoryRange(rawValue: self.range) else {
+            throw ControlFailure("range must be hour or day")
+        }
+        let (status, points) = try await broker.statusHistory(range, ageSeconds: self.ageSeconds)
+        var totals: [String: Int] = ["sessions": status.clientsDisconnected]
+        for (name, value) in zip(StatusHistory.gaugeNames, StatusHistory.gauges(of: status)) { totals[name] = value }
+        return Answer(points: points, totals: totals)
+    }
+}

@@ -1,0 +1,55 @@
+/// How far back a history reaches.
+package enum HistoryRange: String, CaseIterable, Sendable {
+    case hour, day
+
+    package var intervalSeconds: Int { self == .hour ? 10 : 300 }
+    package var pointCount: Int { self == .hour ? 360 : 288 }
+}
+
+/// A broker's main statistics over the last hour and day. Times are seconds on a monotonic clock.
+package struct StatusHistory: Sendable {
+    /// The values of a point are the rates followed by the gauges. Peers rely on their order and number.
+    package static let rateNames: [String] = ["received", "sent", "dropped"]
+    package static let gaugeNames: [String] = ["connections", "subscriptions", "queued", "retained"]
+    /// A longer time between two samples means that the node was not running, and becomes a gap.
+    private static let gapSeconds: Double = 30
+
+    private var hour: TimeSeries = TimeSeries(.hour)
+    private var day: TimeSeries = TimeSeries(.day)
+    private var previous: (time: Double, counters: [UInt64])?
+
+    /// The values for `gaugeNames`.
+    package static func gauges(of status: BrokerStatus) -> [Int] {
+        [
+            status.clientsConnected, status.subscriptions + status.sharedSubscriptions, status.queuedMessages,
+            status.retainedMessages,
+        ]
+    }
+
+    mutating func record(_ status: BrokerStatus, at time: Double) {
+        let dropped: UInt64 = status.dropped.reduce(0) { $0 &+ $1.count }
+        let counters: [UInt64] = [status.publishesReceived, status.publishesSent, dropped]
+        self.record(counters: counters, gauges: Self.gauges(of: status), at: time)
+    }
+
+    mutating func record(counters: [UInt64], gauges: [Int], at time: Double) {
+        guard let previous = self.previous else {
+            self.previous = (time, counters)
+            return
+        }
+        let seconds: Double = time - previous.time
+        // Samples that are taken concurrently can arrive out of order.
+        guard seconds > 0, counters.indices.allSatisfy({ counters[$0] >= previous.counters[$0] }) else { return }
+        self.previous = (time, counters)
+        guard seconds <= Self.gapSeconds else { return }
+        let rates: [Double] = counters.indices.map { Double(counters[$0] - previous.counters[$0]) / seconds }
+        let values: [Double] = rates + gauges.map { Double($0) }
+        self.hour.add(values, from: previous.time, to: time)
+        self.day.add(values, from: previous.time, to: time)
+    }
+
+    /// See `TimeSeries.points(until:)`.
+    func points(_ range: HistoryRange, until end: Double) -> [[Double]] {
+        (range == .hour ? self.hour : self.day).points(until: end)
+    }
+}
