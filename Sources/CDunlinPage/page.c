@@ -107,9 +107,6 @@ static const unsigned char payload_views_js[] = {
 static const unsigned char payload_js[] = {
 #embed "page/payload.js"
 };
-static const unsigned char plot_js[] = {
-#embed "page/plot.js"
-};
 static const unsigned char protobuf_js[] = {
 #embed "page/protobuf.js"
 };
@@ -191,7 +188,6 @@ static const struct dunlin_page_file files[] = {
     FILE_OF("overview.js", "text/javascript" TEXT, overview_js),
     FILE_OF("payload-views.js", "text/javascript" TEXT, payload_views_js),
     FILE_OF("payload.js", "text/javascript" TEXT, payload_js),
-    FILE_OF("plot.js", "text/javascript" TEXT, plot_js),
     FILE_OF("protobuf.js", "text/javascript" TEXT, protobuf_js),
     FILE_OF("publish.js", "text/javascript" TEXT, publish_js),
     FILE_OF("retained.js", "text/javascript" TEXT, retained_js),
