@@ -147,7 +147,7 @@ async function begin() {
     history.replaceState(null, "", link("overview"));
     await logIn({ key }).catch((error) => toast(error.message));
   }
-  login.textContent = words.login.out;
+  fill(login, icon("logout"), words.login.out);
   login.hidden = !hasLogin();
   try {
     await ask("session");

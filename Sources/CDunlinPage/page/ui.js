@@ -33,6 +33,7 @@ const icons = {
   "chevron-down": "M6 9l6 6 6-6",
   "chevron-left": "M15 6l-6 6 6 6",
   empty: "M3 13l3-8h12l3 8v6H3zM3 13h5l1 2h6l1-2h5",
+  logout: "M10 4H4v16h6M10 12h11M17 8l4 4-4 4",
   auto: `${circle(12, 12, 8)}M12 4v16M14 5v14M16 6v12M18 8v8`,
   light: `${circle(12, 12, 4)}M12 2v2M12 20v2M2 12h2M20 12h2M5 5l1 1M18 18l1 1M5 19l1-1M18 6l1-1`,
   dark: "M20 14A8.3 8.3 0 1 1 10 4a7.5 7.5 0 0 0 10 10",
