@@ -49,6 +49,17 @@ struct ClientPagesTests {
         #expect(page.nodes == [NodeNote(name: "b2", answer: .unlinked)])
     }
 
+    @Test("a node that ignores the search by user is reported as old")
+    func oldNode() async throws {
+        let page = try await ClientPages(user: "ann").page(of: ["a", "c"]) { question, name throws(ConsoleProblem) in
+            var answer = try self.answer(question, name)
+            if name == "c" { answer.searched = true }
+            return answer
+        }
+        #expect(page.items.map(\.body.id) == ["c4"])
+        #expect(page.nodes == [NodeNote(name: "a", answer: .old)])
+    }
+
     @Test("a cursor goes through an address, whatever a node is called; others' texts are none")
     func cursors() {
         for cursor in [PageCursor(node: "n1.local:é", after: "YWJj"), PageCursor(node: "n1")] {

@@ -1,0 +1,41 @@
+import LocalBroker
+import Testing
+
+@testable import DunlinConsole
+@testable import DunlinControl
+
+@Suite("Cluster history")
+struct ClusterHistoryTests {
+    private func point(_ value: Double, seconds: Double = 10) -> [Double] {
+        Array(repeating: value * seconds, count: 7) + [seconds]
+    }
+
+    private func combine(_ nodes: [[Double]]..., missing: [NodeNote] = []) -> ClusterHistory {
+        let answers = nodes.map { HistoryQuestion.Answer(points: $0, totals: ["queued": 2, "retained": 5]) }
+        return ClusterHistory(.hour, end: 0, answers: answers, missing: missing)
+    }
+
+    @Test("everything but retained messages is added up, and gaps remain")
+    func sums() throws {
+        let history = self.combine([[], self.point(1), self.point(2)], [[], [], self.point(3)])
+        let sent = try #require(history.series["sent"])
+        let retained = try #require(history.series["retained"])
+        #expect(Array(sent.prefix(3)) == [nil, 1, 5])
+        #expect(Array(retained.prefix(3)) == [nil, 1, 3])
+        #expect(history.partial == [1])
+        #expect(history.totals == ["queued": 4, "retained": 5])
+    }
+
+    @Test("clients that move to a new node are counted once")
+    func migration() throws {
+        let history = self.combine([self.point(90)], [self.point(100, seconds: 1)])
+        let connections = try #require(history.series["connections"])
+        #expect(connections[0] == 100)
+    }
+
+    @Test("a missing node or a malformed point makes the total partial")
+    func partial() {
+        #expect(self.combine([self.point(1)], missing: [NodeNote(name: "b", answer: .old)]).partial == [0])
+        #expect(self.combine([self.point(1)], [[1, 2]]).partial == [0])
+    }
+}
