@@ -195,7 +195,7 @@ struct NodeCondition: Sendable {
                 isExpired ? .critical : .warning,
                 listener,
                 "The certificate of the \(listener) listener on \(self.name) \(state).",
-                "Replace the certificate and key files, then send SIGHUP to the node."
+                "Replace the certificate and key files. The node reloads them automatically."
             )
         }
     }
