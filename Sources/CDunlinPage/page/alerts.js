@@ -46,7 +46,8 @@ function targetOf({ kind, node, subject }) {
   return kind.startsWith("bridge_") ? link("bridges") : link("node", { name: node });
 }
 
-const withCode = (text) => text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? h("code", {}, part) : part));
+/** Formats the flags and commands in a text as code. */
+const withCode = (text) => text.split(/(--[a-z-]+|'node [a-z]+')/).map((part, index) => (index % 2 ? h("code", {}, part) : part));
 
 export function alertList(alerts) {
   const row = (alert) => {

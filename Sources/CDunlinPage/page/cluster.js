@@ -37,7 +37,9 @@ export const nodeLink = (name) => h("a", { href: link("node", { name }) }, words
 export function nodeState({ name, status, membership }, alerts) {
   if (!status && membership === "left") return { text: texts.left };
   const own = alerts.items.filter(({ node }) => node === name);
-  if (!status) return { text: membership === "dead" || own.some(({ kind }) => kind === "member_dead") ? texts.dead : texts.silent, tone: "bad" };
+  const has = (kind) => own.some((alert) => alert.kind === kind);
+  if (membership === "dead" || has("member_dead")) return { text: texts.dead, tone: "bad" };
+  if (!status || has("member_unresponsive")) return { text: texts.silent, tone: "bad" };
   if (own.length > 0) return { text: plural(own.length, texts.alerts), tone: toneOf(own) };
   const isKnown = alerts.isCurrent && !alerts.nodes.some((missing) => missing.name === name);
   return isKnown ? { text: texts.healthy, tone: "good" } : { text: texts.unknown };

@@ -29,6 +29,7 @@ export const texts = {
   waiting: "waiting or in flight",
   perTopic: "one per topic",
   empty: "Waiting for the first sample",
+  missing: (names) => `No totals or history are available from ${names.join(", ")}.`,
   since: (time) => `Recorded since ${time}.`,
   partial: (time) => `Some values up to ${time} do not include every node.`,
 };
@@ -70,7 +71,8 @@ export function historyPanel(view, { node, range: initialRange, onrange }) {
     const line = (name, tone) => ({ name: texts[name], tone, points: series[name].map((value, index) => ({ time: timeOf(index), value })) });
     const first = series.connections.findIndex(Number.isFinite);
     const span = { from: timeOf(Math.min(first, last - pointsMin)), to: timeOf(last) };
-    traffic.draw([line("received"), line("sent"), line("dropped", "bad")], span);
+    const drops = series.dropped.some((value) => value > 0) ? [line("dropped", "bad")] : [];
+    traffic.draw([line("received"), line("sent"), ...drops], span);
     gauges.forEach((name, index) => levels[index].draw([line(name)], span));
     fill(
       note,
@@ -84,7 +86,10 @@ export function historyPanel(view, { node, range: initialRange, onrange }) {
     const load = (name) => ask("history", { range: name, node }, view.signal);
     // The current rates always come from the finer series.
     const [hour, day] = await Promise.all([load("hour"), requested === "day" && load("day")]);
-    fill(totals, tiles(hour, node));
+    const hasData = hour.totals.connections !== undefined;
+    const missing = hour.nodes.map(({ name }) => words.nodeName(name));
+    fill(totals, hasData && tiles(hour, node), missing.length > 0 && h("p", { class: "history-note weak small" }, texts.missing(missing)));
+    charts.hidden = !hasData;
     if (requested === range) draw(day || hour);
   }
 
