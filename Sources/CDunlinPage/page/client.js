@@ -1,73 +1,188 @@
-// One client: why does it keep dropping out, and what does it send?
+// One client: its connection, session, subscriptions and events, with tools to inspect and disconnect it.
 
 import { act, ask, listen } from "./api.js";
-import { missingNotes } from "./clients.js";
-import { choice, entries, facts, field, fill, h, link, save, table } from "./dom.js";
+import { choice, entries, facts, field, fill, h, link, save } from "./dom.js";
 import { addBan, outcome } from "./editor.js";
-import { age, bytes, bytesASecond, count, duration, payload } from "./format.js";
+import { age, amount, bytes, bytesASecond, count, duration, payload } from "./format.js";
+import { filterLink, stateBadge } from "./listing.js";
 import { showEvents } from "./overview.js";
+import { dataTable } from "./table.js";
+import { card, missingNotes, pageHeader, stat, stats } from "./ui.js";
 import { words } from "./words.js";
 
-const texts = words.client;
+const texts = {
+  connected: (node, time) => `Connected to ${node} for ${time}`,
+  away: (node, time) => `Offline for ${time}; session stored on ${node}`,
+  unknown: "This client has no connection or session on any node. Its recent events are listed below.",
+  version: "MQTT",
+  listener: "Listener",
+  keepAlive: "Keep alive",
+  forever: "never",
+  flight: "In flight",
+  subscriptions: "Subscriptions",
+  shown: (shown, all) => `Showing the first ${shown} of ${all}.`,
+  noSubscriptions: "No subscriptions.",
+  filter: "Filter",
+  qos: "QoS",
+  send: "Send a message",
+  may: "Check permissions",
+  what: "Action",
+  publish: "publish to",
+  subscribe: "subscribe to",
+  ask: "Check",
+  access: {
+    allowed: "Allowed.",
+    denied: "Denied: an ACL rule denies it, or no rule allows it.",
+    undecided: "The embedding application decides on each request.",
+  },
+  disconnect: "Disconnect",
+  keepOut: "Ban duration",
+  times: [["", "no ban"], ["60", "1 minute"], ["300", "5 minutes"], ["3600", "1 hour"], ["86400", "1 day"]],
+  endSession: "Also delete the session",
+  disconnected: "Client disconnected.",
+  partlyBanned: (names) => `Client disconnected, but the ban is missing on ${names.map(words.nodeName).join(", ")}.`,
+  ban: "Ban",
+  past: "Recent events",
+  noPast: "No recent events.",
+  trace: "Trace",
+  traceText: "Shows every packet to and from the client while the trace is running.",
+  start: "Start",
+  retain: "retain",
+  dup: "dup",
+  maybeUnknown: "This client was not found on the nodes that responded.",
+  details: "Connection and session",
+  address: "Address",
+  user: "User",
+  anonymous: "anonymous",
+  off: "off",
+  session: "Session",
+  persistent: "persistent",
+  clean: "clean",
+  expiry: "Session expiry",
+  onDisconnect: "on disconnect",
+  afterDisconnect: (time) => `${time} after disconnect`,
+  will: "Will topic",
+  sendRate: "Send rate",
+  messageRate: (rate) => `${rate} messages/s`,
+  receiveRate: "Receive rate",
+  queued: "Queued",
+  unacknowledged: "not yet acknowledged",
+  dropped: "Dropped",
+  sinceConnecting: "since it connected",
+  topic: "Topic",
+  disconnectTitle: "Disconnect this client",
+  deleteSession: (id) => `Delete the session of ${id}, with its subscriptions and queued messages?`,
+};
 
-export async function show(main, { id }, view) {
+export async function show(main, { id = "" }, view) {
   view.title(id);
-  const [state, past] = [h("div"), h("div")];
-  const tools = h("div", {}, trace(id, view), permission(id));
-  const actions = disconnect(id, view);
-  let client;
-  const ban = h("p", {}, h("button", { onclick: () => banClient(id, client, view) }, texts.ban));
-  fill(main, h("h1", {}, id), state, actions, ban, h("div", { class: "grid" }, h("section", {}, h("h2", {}, texts.past), past), tools));
+  const mayOperate = (await ask("session", {}, view.signal)).right === "operate";
+  const [badges, summary, notes, tiles, properties] = [h("span"), h("span"), h("div"), h("div"), h("div")];
+  const events = h("div", { class: "client-events", tabindex: "0" });
+  const subscriptions = subscriptionTable(mayOperate);
+  const truncated = h("p", { class: "weak", hidden: true });
+  const session = h(
+    "div",
+    { class: "grid", hidden: true },
+    card(texts.details, {}, properties),
+    card(texts.subscriptions, { flush: true, class: "client-subscriptions" }, subscriptions.element, truncated)
+  );
+  const removal = card(texts.disconnectTitle, {}, disconnect(id, view));
+  removal.hidden = true;
+  let lastSeen;
+  const ban = mayOperate && h("button", { class: "danger", onclick: () => banClient(id, lastSeen, view) }, texts.ban);
+  fill(
+    main,
+    pageHeader(id || '""', { back: [words.views.clients, link("clients")], badges, description: summary, actions: ban }),
+    notes,
+    tiles,
+    session,
+    mayOperate && trace(id, view),
+    h("div", { class: "grid" }, card(texts.past, {}, events), h("div", { class: "stack" }, permission(id), mayOperate && removal))
+  );
   view.repeat(3, async () => {
-    const found = await findClient(id, view.signal);
-    fill(state, found?.client ? describe(found) : h("p", { class: "note" }, texts.unknown), missingNotes(found?.nodes));
-    client = found?.client ?? client;
-    if (found?.client) actions.hidden = false;
-    const { items } = await ask("events", { client: id, limit: 30 }, view.signal);
-    fill(past, items.length ? showEvents(items.slice(-30).reverse(), id) : h("p", { class: "empty" }, texts.noPast));
+    const [{ client, details, nodes, problem }, { items }] = await Promise.all([
+      findClient(id, view.signal),
+      ask("events", { client: id, limit: 30 }, view.signal),
+    ]);
+    fill(notes, !client && h("p", { class: "note" }, problem ?? (nodes?.length ? texts.maybeUnknown : texts.unknown)), missingNotes(nodes));
+    fill(badges, client && stateBadge(client.state === "connected"));
+    fill(summary, client && whereabouts(client));
+    fill(tiles, client && counters(client, details));
+    replaceIfChanged(events, items.length ? showEvents(items.slice(-30).reverse(), id) : h("p", { class: "empty" }, texts.noPast));
+    session.hidden = !client;
+    if (!client) return;
+    lastSeen = client;
+    removal.hidden = false;
+    replaceIfChanged(properties, describe(client, details));
+    subscriptions.update(details?.subscriptions ?? []);
+    truncated.hidden = !(details?.subscription_count > details?.subscriptions.length);
+    truncated.textContent = texts.shown(count(details?.subscriptions.length), count(details?.subscription_count));
   });
 }
 
-/** Undefined if no node knows it: that is no error here. */
-export function findClient(id, signal) {
-  return ask("client", { id }, signal).catch((error) => (error.status === 404 ? undefined : Promise.reject(error)));
+/** Keeps the text selection and scroll position of unchanged content. */
+function replaceIfChanged(element, content) {
+  if (!content.isEqualNode(element.firstChild)) fill(element, content);
 }
 
-function describe({ client, details }) {
-  const isConnected = client.state === "connected";
-  const time = age(isConnected ? client.connected_since : client.disconnected_since);
-  const kept = details?.session_expiry_seconds ?? 0;
-  return [
-    h("p", {}, isConnected ? texts.connected(client.node, time) : texts.away(client.node, time)),
-    facts(
-      isConnected && [words.clientList.address, client.address],
-      client.user && [words.clientList.user, client.user],
-      isConnected && [texts.version, client.version],
-      isConnected && [texts.listener, client.listener],
-      isConnected && details && [texts.keepAlive, `${details.keep_alive_seconds ?? 0} ${words.units.second}`],
-      details && [texts.kept, kept === 0 ? texts.notKept : kept === 4294967295 ? texts.forever : duration(kept)],
-      [texts.waiting, count(client.queued_messages), details && ` (${bytes(details.queued_bytes)})`],
-      details && [texts.flight, count(details.unacknowledged_messages)],
-      client.traffic && [words.clientList.in, bytesASecond(client.traffic.received_bytes)],
-      client.traffic && [words.clientList.out, bytesASecond(client.traffic.sent_bytes)],
-      client.traffic && [words.clientList.lost, count(client.traffic.dropped_messages)],
-      details?.will && [texts.will, details.will]
-    ),
-    h("h2", {}, texts.subscriptions),
-    table(
-      texts.subscriptions,
-      [
-        [texts.filter, (item) => h("a", { href: link("subscriptions", { filter: item.filter }), "data-key": item.filter }, item.filter)],
-        [texts.qos, (item) => item.qos, "number"],
-        ["", sendLink, "number"],
-      ],
-      details?.subscriptions ?? [],
-      texts.noSubscriptions
-    ),
-    details && details.subscription_count > details.subscriptions.length &&
-      h("p", { class: "weak" }, texts.shown(count(details.subscriptions.length), count(details.subscription_count))),
-  ];
+/** The result has no `client` if no node knows it, and a `problem` if the ID is invalid. */
+export function findClient(id, signal) {
+  return ask("client", { id }, signal).catch((error) => {
+    if (error.status === 404) return {};
+    if (error.status === 400) return { problem: error.message };
+    throw error;
+  });
 }
+
+function whereabouts(client) {
+  const node = words.nodeName(client.node);
+  return client.state === "connected" ? texts.connected(node, age(client.connected_since)) : texts.away(node, age(client.disconnected_since));
+}
+
+const counters = ({ traffic, queued_messages: queued }, details) =>
+  stats(
+    traffic && stat(texts.sendRate, bytesASecond(traffic.received_bytes), { detail: texts.messageRate(amount(traffic.received_messages)) }),
+    traffic && stat(texts.receiveRate, bytesASecond(traffic.sent_bytes)),
+    stat(texts.queued, count(queued), { detail: details && bytes(details.queued_bytes) }),
+    details && stat(texts.flight, count(details.unacknowledged_messages), { detail: texts.unacknowledged }),
+    traffic && stat(texts.dropped, count(traffic.dropped_messages), { detail: texts.sinceConnecting, tone: traffic.dropped_messages > 0 && "bad" })
+  );
+
+/** The API omits the interval of a session that never expires, such as a persistent MQTT 3.1.1 session. */
+function expiry(seconds) {
+  if (seconds === undefined || seconds === null) return texts.forever;
+  if (seconds === 0) return texts.onDisconnect;
+  // `duration` rounds down to one unit, which would show 90 minutes as one hour.
+  const parts = [[86400, Infinity], [3600, 86400], [60, 3600], [1, 60]].map(([unit, larger]) => (seconds % larger) - (seconds % unit));
+  return texts.afterDisconnect(parts.filter(Boolean).map((part) => duration(part)).join(" "));
+}
+
+function describe(client, details) {
+  const isConnected = client.state === "connected";
+  return facts(
+    client.user && [texts.user, h("a", { href: link("clients", { search: client.user, in: "user" }) }, client.user)],
+    !client.user && isConnected && [texts.user, h("span", { class: "weak" }, texts.anonymous)],
+    client.address && [texts.address, h("span", { class: "mono" }, client.address)],
+    isConnected && [texts.version, client.version],
+    isConnected && [texts.listener, client.listener],
+    details && [texts.session, details.session_expiry_seconds === 0 ? texts.clean : texts.persistent],
+    details && [texts.expiry, expiry(details.session_expiry_seconds)],
+    isConnected && details && [texts.keepAlive, details.keep_alive_seconds ? `${details.keep_alive_seconds} ${words.units.second}` : texts.off],
+    details?.will && [texts.will, h("span", { class: "mono" }, details.will)]
+  );
+}
+
+const subscriptionTable = (mayOperate) =>
+  dataTable(
+    texts.subscriptions,
+    [
+      { heading: texts.filter, cell: (item) => filterLink(item.filter), value: (item) => item.filter },
+      { heading: texts.qos, cell: (item) => item.qos, value: (item) => item.qos, class: "number" },
+      ...(mayOperate ? [{ heading: "", cell: sendLink, class: "number" }] : []),
+    ],
+    { empty: texts.noSubscriptions }
+  );
 
 /** MQTT reaches a client only by a topic that it has subscribed to. */
 function sendLink({ filter }) {
@@ -86,24 +201,24 @@ function disconnect(id, view) {
   const form = h(
     "form",
     {
-      class: "row apart",
-      hidden: true,
+      class: "row",
       async onsubmit(event) {
         event.preventDefault();
+        if (form.elements.session.checked && !confirm(texts.deleteSession(id))) return;
         const answer = await act("DELETE", "client", { id, ...entries(form) }).catch((error) => error);
         if (answer instanceof Error) view.say(answer.message);
         else view.say(answer.pending?.length ? texts.partlyBanned(answer.pending) : texts.disconnected);
       },
     },
-    h("button", {}, texts.disconnect),
     field(texts.keepOut, choice("keep-out", texts.times, "")),
-    h("label", { class: "check" }, h("input", { type: "checkbox", name: "session", value: "end" }), texts.endSession)
+    h("label", { class: "check" }, h("input", { type: "checkbox", name: "session", value: "end" }), texts.endSession),
+    h("button", { class: "danger" }, texts.disconnect)
   );
   return form;
 }
 
 function permission(id) {
-  const answer = h("p", { role: "status" });
+  const answer = h("p", { role: "status", class: "client-result" });
   const form = h(
     "form",
     {
@@ -112,14 +227,15 @@ function permission(id) {
         event.preventDefault();
         const { kind, topic } = entries(form);
         const found = await ask("access", { id, [kind]: topic }).catch((error) => error);
-        answer.textContent = found instanceof Error ? found.message : (texts.access[found.access] ?? found.access);
+        const text = found instanceof Error ? found.message : (texts.access[found.access] ?? found.access);
+        fill(answer, h("span", { class: { allowed: "good", denied: "bad" }[found.access] }, text));
       },
     },
     field(texts.what, choice("kind", [["publish", texts.publish], ["subscribe", texts.subscribe]])),
-    h("div", { class: "wide" }, field(words.publish.topic, h("input", { name: "topic", required: true }))),
+    h("div", { class: "wide" }, field(texts.topic, h("input", { name: "topic", required: true }))),
     h("button", {}, texts.ask)
   );
-  return h("section", {}, h("h2", {}, texts.may), form, answer);
+  return card(texts.may, {}, form, answer);
 }
 
 function trace(id, view) {
@@ -148,7 +264,7 @@ function trace(id, view) {
       view.say(error.message);
     });
   }
-  return h("section", {}, h("h2", {}, texts.trace), h("p", { class: "weak" }, texts.traceText), button, " ", keep, lines);
+  return card(texts.trace, { actions: [keep, button] }, lines, h("p", { class: "weak client-hint" }, texts.traceText));
 }
 
 function describePacket(packet) {

@@ -1,78 +1,106 @@
-// Who is connected, and who sends or gets most?
+// The list of all connections and offline sessions.
 
 import { ask } from "./api.js";
-import { choice, entries, field, fill, h, link, table } from "./dom.js";
-import { age, bytesASecond, count } from "./format.js";
+import { choice, field, fill, h, link } from "./dom.js";
+import { age, bytesASecond, count, plural } from "./format.js";
+import { clearLink, clientLink, liveList, nodeField, pager, pageSize, searchField, stateBadge, toolbar } from "./listing.js";
+import { dataTable } from "./table.js";
+import { emptyState, pageHeader } from "./ui.js";
 import { words } from "./words.js";
 
-const texts = words.clientList;
+const texts = {
+  title: "Clients",
+  description: "Connections and offline sessions on all nodes.",
+  search: "Client ID, user or address",
+  searchHint: "Any part, or a pattern such as press-*",
+  scope: "Search in",
+  scopes: [["", "all fields"], ["id", "ID"], ["user", "user"], ["address", "address"]],
+  states: [["", "all"], ["connected", "connected"], ["disconnected", "offline"]],
+  sort: "Sort by",
+  orders: [["", "node"], ["received", "send rate"], ["sent", "receive rate"], ["queued", "queued messages"], ["dropped", "dropped messages"]],
+  id: "Client",
+  since: "For",
+  user: "User",
+  address: "Address",
+  version: "MQTT",
+  session: "Session",
+  persistent: "persistent",
+  clean: "clean",
+  subscriptions: "Subscriptions",
+  queued: "Queued",
+  dropped: "Dropped",
+  received: "Send rate",
+  sent: "Receive rate",
+  none: "No clients yet.",
+  noneText: "A client appears here when it connects to any node.",
+  test: "Connect a test client",
+  noMatch: "No matching clients.",
+  gone: (text) => `The client may have disconnected. Search recent events for “${text}”`,
+  onePage: (rows) => `${count(rows)} on this page. “Queued” and “Sort by” rank all clients; other columns sort only this page.`,
+  top: `The top ${pageSize} clients.`,
+};
 
-export const missingNotes = (missing = []) =>
-  missing.map(({ name, answer }) => h("p", { class: "note" }, words.incomplete(name, answer)));
+/** The API parameter that searches each field. */
+const searchParameters = new Map([["id", "search"], ["user", "user"], ["address", "address"]]);
 
-export async function show(main, parameters, view) {
-  view.title(texts.title);
-  const orders = [["", texts.byName], ...["received", "sent", "queued", "dropped"].map((name) => [name, texts[name]])];
-  const states = [["", words.all], ["connected", texts.connected], ["disconnected", texts.disconnected]];
-  const search = (event) => {
-    event.preventDefault();
-    view.go("clients", entries(form));
+export function show(main, parameters, view) {
+  const { search, state, sort, node, after } = parameters;
+  const form = toolbar(
+    (asked) => view.go("clients", asked),
+    searchField(texts.search, search, texts.searchHint),
+    field(texts.scope, choice("in", texts.scopes, parameters.in)),
+    field(words.state, choice("state", texts.states, state)),
+    nodeField(node, view),
+    field(texts.sort, choice("sort", texts.orders, sort))
+  );
+  const table = dataTable(texts.title, columns(Boolean(sort)), {
+    empty: empty(parameters),
+    sort: sort ? { key: sort, descending: true } : undefined,
+    onsort({ key }) {
+      if (texts.orders.some(([order]) => order === key)) view.go("clients", { ...parameters, sort: key, after: undefined });
+    },
+  });
+  const request = { [searchParameters.get(parameters.in) ?? "any"]: search, state, sort, node, after, limit: pageSize };
+  const footer = ({ items, next }) => {
+    if (after || next) return pager(texts.onePage(items.length), { after, next, addressOf: (after) => link("clients", { ...parameters, after }) });
+    return items.length > 0 && pager(sort && items.length === pageSize ? texts.top : plural(items.length, words.clients));
   };
-  const form = h(
-    "form",
-    { class: "row", onsubmit: search, onchange: (event) => event.target.matches("select") && search(event) },
-    h("div", { class: "wide" }, field(texts.search, h("input", { type: "search", name: "search", value: parameters.search }))),
-    field(words.state, choice("state", states, parameters.state)),
-    field(texts.sort, choice("sort", orders, parameters.sort)),
-    field(words.node, choice("node", [["", words.all], parameters.node && [parameters.node, parameters.node]].filter(Boolean), parameters.node)),
-    h("button", { class: "main" }, words.search)
-  );
-  const list = h("div", {}, h("p", { class: "weak" }, words.loading));
-  fill(main, h("h1", {}, texts.title), form, list);
-  ask("nodes", {}, view.signal)
-    .then(({ items }) => {
-      const names = items.map(({ node }) => [node.name, node.name]);
-      fill(form.elements.node, [...choice("node", [["", words.all], ...names]).options]).value = parameters.node ?? "";
-    })
-    .catch(() => {});
-  if (parameters.sort) view.repeat(2, () => load(list, parameters, view));
-  else await load(list, parameters, view);
+  const list = liveList(view, sort ? 2 : 5, table, () => ask("clients", request, view.signal), footer);
+  fill(main, pageHeader(texts.title, { description: texts.description }), form, list);
 }
 
-async function load(list, { search, ...others }, view) {
-  // What people type is a part of the identifier.
-  const pattern = search && !search.includes("*") ? `*${search}*` : search;
-  const answer = await ask("clients", { ...others, search: pattern, limit: 50 }, view.signal);
-  fill(
-    list,
-    missingNotes(answer.nodes),
-    clientTable(answer.items, others.sort),
-    // A device that keeps dropping out is not there just when one looks for it.
-    search && answer.items.length === 0 && h("p", {}, h("a", { href: link("log", { text: search.replaceAll("*", "") }) }, texts.gone(search))),
-    h(
-      "p",
-      {},
-      others.after && [h("a", { href: link("clients", { ...others, search, after: undefined }) }, words.first), " "],
-      answer.next && h("a", { href: link("clients", { ...others, search, after: answer.next }) }, words.more)
-    )
-  );
+function empty({ search, state, sort, node, after }) {
+  if (!(search || state || sort || node || after)) {
+    return emptyState(texts.none, texts.noneText, { icon: "clients", action: h("a", { class: "button", href: link("publish") }, texts.test) });
+  }
+  const events = search ? h("a", { href: link("log", { text: search.replaceAll("*", "") }) }, texts.gone(search)) : undefined;
+  return emptyState(texts.noMatch, events, { icon: "find", action: clearLink("clients") });
 }
 
-export function clientTable(items, sort) {
-  const rate = (name) => (item) => (item.traffic ? bytesASecond(item.traffic[name]) : "–");
-  return table(
-    texts.title,
-    [
-      [texts.id, (item) => h("a", { href: link("client", { id: item.id }), "data-key": item.id }, item.id || '""')],
-      [texts.user, (item) => item.user ?? ""],
-      [words.node, (item) => item.node, "short"],
-      [texts.address, (item) => item.address ?? ""],
-      [words.state, (item) => (item.state === "connected" ? texts.connectedFor(age(item.connected_since)) : texts.awayFor(age(item.disconnected_since))), "short"],
-      ...(sort ? [[texts.in, rate("received_bytes"), "number"], [texts.out, rate("sent_bytes"), "number"]] : []),
-      [texts.waiting, (item) => count(item.queued_messages), "number"],
-      ...(sort ? [[texts.lost, (item) => count(item.traffic?.dropped_messages), "number"]] : []),
-    ],
-    items,
-    texts.empty
-  );
+/** Nodes measure traffic only for a ranked list. */
+function columns(isRanked) {
+  const since = (item) => item.connected_since ?? item.disconnected_since;
+  const plain = (heading, value, kind) => ({ heading, cell: value, value, class: kind });
+  const ranked = (key, cell) => ({ heading: texts[key], key, order: "descending", class: "number", cell });
+  const dropped = (number) => h("span", { class: number > 0 && "bad" }, count(number));
+  const traffic = [
+    ranked("received", (item) => item.traffic && bytesASecond(item.traffic.received_bytes)),
+    ranked("sent", (item) => item.traffic && bytesASecond(item.traffic.sent_bytes)),
+    ranked("dropped", (item) => item.traffic && dropped(item.traffic.dropped_messages)),
+  ];
+  const session = [
+    plain(texts.version, (item) => item.version, "short list-minor"),
+    plain(texts.session, (item) => ({ true: texts.persistent, false: texts.clean })[item.persistent], "short list-minor"),
+    plain(texts.subscriptions, (item) => item.subscriptions, "number list-minor"),
+  ];
+  return [
+    { heading: texts.id, cell: (item) => clientLink(item.id), value: (item) => item.id },
+    { heading: words.state, cell: (item) => stateBadge(item.state === "connected"), value: (item) => item.state, class: "short list-state" },
+    { heading: texts.since, cell: (item) => age(since(item)), value: (item) => -Date.parse(since(item)), class: "short list-minor" },
+    plain(texts.user, (item) => item.user, "list-text"),
+    plain(texts.address, (item) => item.address, "mono short"),
+    plain(words.node, (item) => words.nodeName(item.node), "short"),
+    ...(isRanked ? traffic : session),
+    ranked("queued", (item) => count(item.queued_messages)),
+  ];
 }

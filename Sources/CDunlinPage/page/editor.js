@@ -4,7 +4,56 @@ import { act } from "./api.js";
 import { choice, field, h } from "./dom.js";
 import { words } from "./words.js";
 
-const texts = words.access;
+/** Shared with the Access view. */
+export const texts = {
+  users: "Users",
+  roles: "Roles",
+  bans: "Bans",
+  add: { users: "Add user", roles: "Add role", bans: "Add ban" },
+  empty: { users: "No users.", roles: "No roles.", bans: "No bans." },
+  edit: "Edit",
+  enable: "Enable",
+  disable: "Disable",
+  delete: "Delete",
+  lift: "Unban",
+  cancel: "Cancel",
+  enabled: "enabled",
+  disabled: "disabled",
+  existing: "If the name already exists, the fields that you fill in are updated.",
+  password: "Password (empty for certificate or token users)",
+  newPassword: "New password (empty to keep it)",
+  onlyClient: "Required client ID (optional)",
+  perLine: (label) => `${label} (one per line)`,
+  read: "Read",
+  write: "Write",
+  deny: "Deny",
+  patterns: "In these topic filters, %u is the user name and %c the client ID. Deny takes precedence.",
+  kind: "Kind",
+  kinds: { client: "Client ID", user: "User", address: "Address" },
+  duration: "Duration",
+  times: [["", "permanent"], ["300", "5 minutes"], ["3600", "1 hour"], ["86400", "1 day"], ["604800", "1 week"]],
+  remaining: "Time left",
+  permanent: "permanent",
+  reason: "Reason",
+  conflict: "conflict",
+  conflicts: "Entries marked as a conflict were changed on several nodes at once. Only what every version allows is permitted until you set them again.",
+  deleteUser: (name) => `Delete the user ${name} and their sessions on all nodes?`,
+  deleteRole: (name) => `Delete the role ${name} on all nodes?`,
+  liftBan: (value) => `Lift the ban on ${value}?`,
+  applied: "Applied on all nodes.",
+  pending: (names) => `Saved, but still pending on ${names.map(words.nodeName).join(", ")}.`,
+  description: "Users, roles and bans apply to every node of the cluster.",
+  search: "User, role or ban",
+  searchHint: "Any part of a name, topic filter or reason",
+  emptyText: {
+    users: "Add a user for each device or application, and give it a role.",
+    roles: "A role lists the topics that its users may read and write.",
+    bans: "A ban disconnects and refuses a client ID, a user or an address range.",
+  },
+  noMatch: "No matches.",
+  moreToSearch: "The search continues on the next page.",
+  unavailable: "Not enabled on this node",
+};
 
 export const outcome = ({ pending }) => (pending.length ? texts.pending(pending) : texts.applied);
 
@@ -27,11 +76,12 @@ const nameInput = (record, autocomplete = "off") =>
  * To resolve a conflict, every editable field counts as edited.
  */
 function edit(title, fields, submit, view, isConflict = false) {
-  const { promise, resolve } = Promise.withResolvers();
+  let resolve;
+  const promise = new Promise((settle) => (resolve = settle));
   const problem = h("p", { class: "bad", role: "alert" });
   const save = h("button", { class: "main" }, words.save);
   const cancel = h("button", { type: "button", onclick: () => dialog.close() }, texts.cancel);
-  const form = h("form", { onsubmit }, h("h1", {}, title), fields, problem, h("p", {}, save, " ", cancel));
+  const form = h("form", { onsubmit }, h("h1", {}, title), fields, problem, h("p", { class: "actions editor-buttons" }, cancel, save));
   const dialog = h("dialog", { class: "editor", "aria-label": title, onclose }, form);
   const initial = new FormData(form);
 

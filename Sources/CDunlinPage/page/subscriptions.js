@@ -1,38 +1,94 @@
-// Who gets a message to a topic, or has subscribed to a filter?
+// The list of all subscriptions, and the subscribers of one topic or filter.
 
 import { ask } from "./api.js";
-import { missingNotes } from "./clients.js";
-import { field, fill, h, link, query, table } from "./dom.js";
-import { count } from "./format.js";
+import { choice, field, fill, h, link } from "./dom.js";
+import { count, plural } from "./format.js";
+import { clearLink, clientLink, filterLink, liveList, nodeField, onePage, pager, pageSize, searchField, stateBadge, toolbar } from "./listing.js";
+import { dataTable } from "./table.js";
+import { emptyState, pageHeader } from "./ui.js";
 import { words } from "./words.js";
 
-const texts = words.subscriptions;
+const texts = {
+  title: "Subscriptions",
+  description: "Topic filters of connected clients and offline sessions on all nodes.",
+  unit: ["subscription", "subscriptions"],
+  mode: "Match",
+  modes: [["search", "containing text"], ["topic", "receiving a topic"], ["filter", "exact filter"]],
+  labels: { search: "Filter or client ID", topic: "Topic", filter: "Topic filter" },
+  hints: { search: "Any part of either", topic: words.examples.topic, filter: words.examples.filter },
+  filter: "Filter",
+  filters: "Filters",
+  client: "Client",
+  group: "Shared group",
+  qos: "QoS",
+  queued: "Queued",
+  none: "No subscriptions yet.",
+  noneText: "A subscription appears here when a client subscribes on any node.",
+  noMatch: "No matching subscriptions.",
+  capped: "Each node lists at most 1,000 subscribers, so there may be more.",
+};
 
-export async function show(main, { topic, filter }, view) {
-  view.title(texts.title);
-  const form = query(
-    ({ topic, filter }) => view.go("subscriptions", topic ? { topic } : { filter }),
-    h("div", { class: "wide" }, field(texts.topic, h("input", { name: "topic", value: topic, placeholder: words.examples.topic }))),
-    h("div", { class: "wide" }, field(texts.filter, h("input", { name: "filter", value: filter, placeholder: words.examples.filter }))),
-    h("button", { class: "main" }, words.find.look)
+const receiversPerNodeMax = 1000;
+const nodeColumn = { heading: words.node, cell: (item) => words.nodeName(item.node), value: (item) => item.node, class: "short" };
+const stateColumn = (isConnected) => ({
+  heading: words.state,
+  cell: (item) => stateBadge(isConnected(item)),
+  value: (item) => Number(!isConnected(item)),
+  class: "short list-state",
+});
+const noMatch = () => emptyState(texts.noMatch, undefined, { icon: "find", action: clearLink("subscriptions") });
+
+export function show(main, parameters, view) {
+  const mode = ["topic", "filter"].find((name) => parameters[name] || parameters.mode === name) ?? "search";
+  const form = toolbar(
+    (asked) => view.go("subscriptions", { [asked.mode]: asked.search, mode: asked.search ? undefined : asked.mode, node: asked.node }),
+    searchField(texts.labels[mode], parameters[mode], texts.hints[mode]),
+    field(texts.mode, choice("mode", texts.modes, mode)),
+    nodeField(parameters.node, view)
   );
-  const list = h("div");
-  fill(main, h("h1", {}, texts.title), form, list);
-  if (!topic && !filter) return form.elements.topic.focus();
-  const answer = await ask("subscriptions", topic ? { topic } : { filter }, view.signal);
-  fill(list, missingNotes(answer.nodes), receiverTable(answer.items));
+  const list = mode !== "search" && parameters[mode] ? receivers({ [mode]: parameters[mode] }, parameters.node, view) : all(parameters, view);
+  fill(main, pageHeader(texts.title, { description: texts.description }), form, list);
 }
 
-export const receiverTable = (items) =>
-  table(
+function all({ search, node, after }, view) {
+  const group = (item) => item.filter.match(/^\$share\/([^/]+)\//)?.[1];
+  const columns = [
+    { heading: texts.filter, cell: (item) => filterLink(item.filter), value: (item) => item.filter },
+    { heading: texts.client, cell: (item) => clientLink(item.client), value: (item) => item.client, class: "list-text" },
+    stateColumn((item) => item.connected),
+    nodeColumn,
+    { heading: texts.group, cell: group, value: group, class: "list-minor" },
+    { heading: texts.qos, cell: (item) => item.qos, value: (item) => item.qos, class: "number" },
+  ];
+  const empty = search || node || after ? noMatch() : emptyState(texts.none, texts.noneText, { icon: "subscriptions" });
+  const footer = ({ items, next }) => {
+    if (after || next) return pager(onePage(items.length), { after, next, addressOf: (after) => link("subscriptions", { search, node, after }) });
+    return items.length > 0 && pager(plural(items.length, texts.unit));
+  };
+  const load = () => ask("subscription-list", { search, node, after, limit: pageSize }, view.signal);
+  return liveList(view, 5, dataTable(texts.title, columns, { empty }), load, footer);
+}
+
+function receivers(request, node, view) {
+  async function load() {
+    const answer = await ask("subscriptions", request, view.signal);
+    return { ...answer, items: answer.items.filter((item) => !node || item.node === node) };
+  }
+  return liveList(view, 5, receiverTable(), load, receiverFooter);
+}
+
+export const receiverFooter = ({ items }) =>
+  items.length > 0 && pager([plural(items.length, words.clients), items.length >= receiversPerNodeMax && `. ${texts.capped}`]);
+
+export const receiverTable = () =>
+  dataTable(
     texts.title,
     [
-      [words.clientList.id, ({ client }) => h("a", { href: link("client", { id: client.id }) }, client.id || '""')],
-      [texts.by, (item) => item.filters.join(", ")],
-      [words.node, (item) => item.node, "short"],
-      [words.state, ({ client }) => (client.state === "connected" ? words.clientList.connected : texts.away)],
-      [words.clientList.waiting, ({ client }) => count(client.queued_messages), "number"],
+      { heading: texts.client, cell: ({ client }) => clientLink(client.id), value: ({ client }) => client.id },
+      stateColumn(({ client }) => client.state === "connected"),
+      { heading: texts.filters, cell: ({ filters }) => h("div", {}, filters.map((filter) => h("div", {}, filterLink(filter)))), value: ({ filters }) => filters[0] },
+      nodeColumn,
+      { heading: texts.queued, cell: ({ client }) => count(client.queued_messages), value: ({ client }) => client.queued_messages, class: "number" },
     ],
-    items,
-    texts.nobody
+    { empty: noMatch() }
   );
