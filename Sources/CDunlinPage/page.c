@@ -29,6 +29,9 @@ static const unsigned char style_css[] = {
 static const unsigned char table_css[] = {
 #embed "page/table.css"
 };
+static const unsigned char tables_css[] = {
+#embed "page/tables.css"
+};
 static const unsigned char topic_css[] = {
 #embed "page/topic.css"
 };
@@ -88,6 +91,9 @@ static const unsigned char history_js[] = {
 };
 static const unsigned char json_js[] = {
 #embed "page/json.js"
+};
+static const unsigned char listing_js[] = {
+#embed "page/listing.js"
 };
 static const unsigned char log_js[] = {
 #embed "page/log.js"
@@ -162,6 +168,7 @@ static const struct dunlin_page_file files[] = {
     FILE_OF("overview.css", "text/css" TEXT, overview_css),
     FILE_OF("style.css", "text/css" TEXT, style_css),
     FILE_OF("table.css", "text/css" TEXT, table_css),
+    FILE_OF("tables.css", "text/css" TEXT, tables_css),
     FILE_OF("topic.css", "text/css" TEXT, topic_css),
     FILE_OF("topics.css", "text/css" TEXT, topics_css),
     FILE_OF("ui.css", "text/css" TEXT, ui_css),
@@ -182,6 +189,7 @@ static const struct dunlin_page_file files[] = {
     FILE_OF("freshness.js", "text/javascript" TEXT, freshness_js),
     FILE_OF("history.js", "text/javascript" TEXT, history_js),
     FILE_OF("json.js", "text/javascript" TEXT, json_js),
+    FILE_OF("listing.js", "text/javascript" TEXT, listing_js),
     FILE_OF("log.js", "text/javascript" TEXT, log_js),
     FILE_OF("mqtt.js", "text/javascript" TEXT, mqtt_js),
     FILE_OF("node.js", "text/javascript" TEXT, node_js),
