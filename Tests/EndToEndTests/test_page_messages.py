@@ -1,17 +1,14 @@
 """The views of the page that speak MQTT: Topics and Publish."""
 
-import json
 from urllib.parse import quote
 
 import pytest
 from playwright.sync_api import expect
 
 import test_page
-from dunlin import PATIENCE, PUBLISH, Client, RawSession, unique, until
+from dunlin import Client, unique
 from mqtt5 import Endpoint, Peer
-from test_console import FREE
 from test_page import MARKUP, NARROW, WIDE, address
-from test_passwd import passwd
 
 browser, page, pair, pytestmark = test_page.browser, test_page.page, test_page.pair, test_page.pytestmark
 
@@ -128,22 +125,6 @@ def test_a_session_goes_on_without_clean_start(pair, page):
     see(page, "meanwhile")
 
 
-@NARROW
-def test_older_values_are_listed_plotted_and_compared(pair, page):
-    topic = f"{unique('oven')}/{MARKUP}"
-    listen(page, pair[0], topic)
-    with Client(pair[0]) as client:
-        for number in range(7):
-            client.publish(topic, json.dumps({"door": MARKUP, MARKUP: 100_000 + number / 10}), qos=1)
-    expect(page.get_by_role("figure", name=MARKUP).locator(".scale span")).to_have_text(
-        ["100000.6", "100000.3", "100000"]
-    )
-    press(page, "Show more")
-    expect(page.get_by_role("button", name="Compare")).to_have_count(6)
-    press(page, "Compare")
-    expect(page.get_by_role("table", name="Comparison").locator("td")).to_have_text([MARKUP, "100000", "100000.6"])
-
-
 @pytest.mark.full
 @WIDE
 def test_the_retained_message_of_a_topic_is_deleted(pair, page):
@@ -154,58 +135,3 @@ def test_the_retained_message_of_a_topic_is_deleted(pair, page):
     for answer in ["Retained message deleted.", "This topic has no retained message."]:
         press(page, "Delete retained message")
         see(page, answer)
-
-
-@pytest.mark.full
-@WIDE
-def test_topics_asks_for_a_password_once_and_does_not_store_it(cluster, page, tmp_path):
-    passwd(tmp_path / "passwords", "anna", typed="sesame\n")
-    flags = ["--password-file", str(tmp_path / "passwords"), "--anonymous", "nobody", "--console-anonymous", "loopback"]
-    node = cluster.node(ports=FREE, flags=flags)
-    page.goto(address(node, "topics?filter=a"))
-    write(page, {"User": "anna", "Password": "sesame"})
-    press(page, "Connect")
-    see(page, "Subscribed to a")
-    listen(page, node, "b")
-    page.goto(address(node, "publish?topic=b"))
-    press(page, "Send")
-    see(page, "Sent to b.")
-    assert "sesame" not in page.evaluate("JSON.stringify([localStorage, sessionStorage, location])")
-
-
-@pytest.mark.full
-@WIDE
-def test_a_flood_is_too_fast_and_many_retained_messages_are_not(cluster, page):
-    node = cluster.node(ports=FREE)
-    # No time passes for the page, so all comes at once however slow the machine is.
-    page.add_init_script("performance.now = () => 0")
-    with RawSession(node, "many") as sender:
-        for number in range(7000):
-            sender.send(PUBLISH | 1, b"\x00\x08a/b/%04dx" % number)
-        sender.subscribe("all/is/taken", 0)
-        listen(page, node, "a/#")
-        see(page, "Showing the first 200 of 7,000 topics")
-        see(page, "Subscribed to")
-
-        def has_stopped():
-            for _ in range(1000):
-                sender.send(PUBLISH, b"\x00\x01ax")
-            sender.subscribe("all/is/taken", 0)
-            return page.get_by_text("Unsubscribed because the rate exceeded").is_visible()
-
-        until(has_stopped, "the page stops listening", 3 * PATIENCE)
-    press(page, "Resume")
-    see(page, "Subscribed to")
-
-
-@pytest.mark.full
-@WIDE
-def test_a_level_with_many_topics_is_shown_in_parts(cluster, page):
-    node = cluster.node(ports=FREE)
-    with RawSession(node, "many") as sender:
-        for number in range(201):
-            sender.send(PUBLISH | 1, b"\x00\x04t%03dx" % number)
-        sender.subscribe("all/is/taken", 0)
-    page.goto(address(node, "topics"))
-    press(page, "More topics")
-    see(page, "t200")

@@ -10,6 +10,8 @@ const texts = {
   value: "Value",
   empty: "The payload is empty.",
   partial: "The payload is too large to show in full. Download it to see the rest.",
+  truncated: "Only the start of this payload was kept, because it arrived before the topic was selected.",
+  notComparable: "These messages cannot be compared, because one of them was not kept in full.",
   dumped: (size) => `Showing the first ${count(dumpBytesMax)} of ${count(size)} bytes.`,
   notSparkplug: "This is a Sparkplug B topic, but the payload is not valid Sparkplug B.",
   largeSparkplug: "The payload is too large to decode as Sparkplug B.",
@@ -25,6 +27,10 @@ const texts = {
 };
 
 export const hint = (text) => h("p", { class: "weak small payload-hint" }, text);
+
+export const isTruncated = ({ payload, size }) => size > payload.length;
+
+export const truncationHint = (message) => isTruncated(message) && hint(texts.truncated);
 
 export const fieldLabel = (path) => path || texts.value;
 
@@ -68,7 +74,7 @@ function sparkplugView({ metrics, time, sequence, uuid, body, birthTime }) {
   };
   const value = ({ value, unit }) => h("span", { class: "mono" }, shorten(String(value), cellMax), unit && h("span", { class: "weak" }, ` ${shorten(unit, 40)}`));
   const columns = [
-    ["Metric", (metric) => h("div", {}, metric.name, notes(metric))],
+    ["Metric", (metric) => h("div", {}, metric.name, " ", notes(metric))],
     [texts.value, value],
     ["Type", ({ type }) => type ?? "–", "short"],
     metrics.some(({ alias }) => alias !== undefined) && ["Alias", ({ alias }) => String(alias ?? "–"), "number"],
@@ -81,7 +87,8 @@ function sparkplugView({ metrics, time, sequence, uuid, body, birthTime }) {
 }
 
 /** The payload in its own format. JSON values that differ from the `previous` message are marked. */
-export function valueView({ topic, payload }, decoded, previous, width) {
+export function valueView(message, decoded, previous, width) {
+  const { topic, payload } = message;
   const { format, text, isPartial } = decoded;
   if (format === "empty") return hint(texts.empty);
   const views = {
@@ -90,6 +97,7 @@ export function valueView({ topic, payload }, decoded, previous, width) {
     binary: () => hexDump(payload, width),
     text: () => h("pre", { class: `payload-code${text.length <= 24 ? " payload-scalar" : ""}` }, shorten(text, textMax)),
   };
+  if (isTruncated(message)) return [hint(texts.truncated), views[format]()];
   return [
     format !== "sparkplug" && isSparkplug(topic) && hint(payload.length > sparkplugBytesMax ? texts.largeSparkplug : texts.notSparkplug),
     (format === "text" ? text.length > textMax : isPartial) && hint(texts.partial),
@@ -117,6 +125,7 @@ function byteDifference(before, after, changed, width) {
 
 /** What changed from the `older` to the `newer` message: field by field, or byte by byte for binary data. */
 export function differenceView(older, newer, width) {
+  if (isTruncated(older) || isTruncated(newer)) return hint(texts.notComparable);
   let changedBytes = 0;
   for (let index = Math.max(older.payload.length, newer.payload.length); index-- > 0; ) {
     if (older.payload[index] !== newer.payload[index]) changedBytes += 1;

@@ -44,10 +44,11 @@ export function preview(topic, payload, size = payload.length) {
  * Returns { format, fields, isPartial } and, depending on the format, `text`, `lines` or `sparkplug`.
  * `fields` maps each path to { text, number, unit }; a plain value has the path "". Binary data has no fields.
  */
-export function decode({ topic, payload, properties }) {
+export function decode({ topic, payload, properties, size = payload.length }) {
   const fields = new Map();
   if (payload.length === 0) return { format: "empty", fields };
-  const sparkplug = decodeSparkplug(topic, payload, metricsMax);
+  const isWhole = size === payload.length;
+  const sparkplug = isWhole && decodeSparkplug(topic, payload, metricsMax);
   if (sparkplug) {
     for (const { name, value, unit, notes } of sparkplug.metrics) {
       // Plots use the time of arrival, which would misplace a historical value.
@@ -57,9 +58,9 @@ export function decode({ topic, payload, properties }) {
     return { format: "sparkplug", fields, sparkplug, isPartial: sparkplug.isPartial };
   }
   const isDeclaredBinary = properties?.contentType && /octet-stream|protobuf|cbor|msgpack/i.test(textOf(properties.contentType));
-  const text = isDeclaredBinary ? undefined : printableText(payload, textBytesMax);
+  const text = isDeclaredBinary ? undefined : printableText(payload, isWhole ? textBytesMax : payload.length - 1);
   if (text === undefined) return { format: "binary", fields };
-  const isCut = payload.length > textBytesMax;
+  const isCut = !isWhole || payload.length > textBytesMax;
   if (!isCut && /^\s*[{["]/.test(text) && isJSON(text)) {
     const { lines, isPartial } = jsonLines(text, linesMax);
     for (const { path, token, type } of lines) {

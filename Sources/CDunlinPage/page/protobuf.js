@@ -55,8 +55,8 @@ export class Protobuf {
   double(number) {
     return this.#last(number, 1, (bytes) => dataView(bytes).getFloat64(0, true));
   }
-  string(number) {
-    return this.#last(number, 2, (bytes) => decoder.decode(bytes));
+  string(number, limit) {
+    return this.#last(number, 2, (bytes) => decoder.decode(bytes.subarray(0, limit)));
   }
   message(number) {
     return this.#last(number, 2, (bytes) => new Protobuf(bytes));
@@ -64,8 +64,8 @@ export class Protobuf {
   bytes(number) {
     return this.#all(number, 2).at(-1);
   }
-  strings(number) {
-    return this.#all(number, 2).map((bytes) => decoder.decode(bytes));
+  strings(number, limit) {
+    return this.#all(number, 2).map((bytes) => decoder.decode(bytes.subarray(0, limit)));
   }
   /** Repeated integers below 128, packed or not. */
   codes(number) {

@@ -84,12 +84,12 @@ function propertyPairs(set, depth = 0) {
 }
 
 function* dataSetRows(dataSet, name) {
-  const [columns, codes] = [dataSet.strings(2), dataSet.codes(3)];
+  const [columns, codes] = [dataSet.strings(2, nameMax), dataSet.codes(3)];
   let index = 0;
   for (const row of dataSet.messages(4)) {
     for (const [column, cell] of [...row.messages(1)].entries()) {
       const type = types[codes[column]];
-      yield { name: `${name}[${index}].${columns[column]?.slice(0, nameMax) ?? column}`, type, value: scalar(cell, 1, type) };
+      yield { name: `${name}[${index}].${columns[column] ?? column}`, type, value: scalar(cell, 1, type) };
     }
     index += 1;
   }
@@ -106,9 +106,9 @@ function* templateRows(template, name, definitions, depth) {
 /** One row for each metric, template member and data set cell. `definitions` are keyed by alias and by name. */
 function* metricRows(parent, definitions, prefix = "", depth = 0) {
   for (const metric of parent.messages(2)) {
-    const [ownName, alias, time, metadata] = [metric.string(1), metric.integer(2), metric.integer(3), metric.message(8)];
+    const [ownName, alias, time, metadata] = [metric.string(1, nameMax), metric.integer(2), metric.integer(3), metric.message(8)];
     const known = definitions?.get(ownName ? prefix + ownName : alias);
-    const name = known?.name ?? prefix + (ownName?.slice(0, nameMax) || (alias === undefined ? "unnamed" : `alias ${alias}`));
+    const name = known?.name ?? prefix + (ownName || (alias === undefined ? "unnamed" : `alias ${alias}`));
     const type = types[metric.number(4)] ?? known?.type;
     const [bytes, dataSet, template] = [metric.bytes(16), metric.message(17), metric.message(18)];
     const properties = propertyPairs(metric.message(9));
@@ -162,6 +162,12 @@ export function decodeSparkplug(topic, payload, limit) {
   } catch {
     return undefined;
   }
+}
+
+/** Changes whenever a birth gives the aliases on a topic a new meaning. */
+export function birthVersion(topic) {
+  const [, group, kind, source] = topic.match(topicPattern) ?? [];
+  return kind && kind !== "BIRTH" ? births.get(`${group}/${source}`)?.since : undefined;
 }
 
 function forgetBirth(key) {

@@ -4,6 +4,7 @@ import { chart } from "./chart.js";
 import { fill, h } from "./dom.js";
 import { decode, shorten } from "./payload.js";
 import { fieldLabel, hint } from "./payload-views.js";
+import { birthVersion } from "./sparkplug.js";
 
 const [plotsMax, buttonsMax, fieldsMax, topicsMax] = [6, 12, 2000, 100];
 const texts = {
@@ -29,12 +30,14 @@ export function topicPlots(topic) {
   const element = h("div", { class: "topic-plots", hidden: true }, h("h3", {}, texts.title), picker, figures);
   let [history, chosen, samples] = [[], choices.get(topic) ?? [], new WeakMap()];
   let isPickerOutdated = true;
+  let birth;
 
   /** Keeps only the chosen numbers of a message, because decoded payloads are much larger than their bytes. */
   function sample(message) {
     if (samples.has(message)) return samples.get(message);
     const decoded = decode(message);
-    for (const [path, { number, text, unit }] of decoded.fields) {
+    const precedesBirth = birth && decoded.sparkplug && !decoded.sparkplug.birthTime;
+    for (const [path, { number, text, unit }] of precedesBirth ? [] : decoded.fields) {
       if (number === undefined || fields.has(path) || fields.size >= fieldsMax) continue;
       fields.set(path, shorten(unit ?? "", 20));
       isPickerOutdated = true;
@@ -76,6 +79,15 @@ export function topicPlots(topic) {
 
   function draw(messages) {
     history = messages;
+    // A Sparkplug birth renames the fields, so they are collected again.
+    const latestBirth = birthVersion(topic);
+    if (latestBirth !== birth) {
+      [birth, chosen, samples] = [latestBirth, choices.get(topic) ?? [], new WeakMap()];
+      fields.clear();
+      charts.clear();
+    }
+    // The latest message decides the order of the fields and the default plots.
+    sample(history.at(-1));
     // Some values of a binary counter happen to be ASCII digits.
     const hasBinary = history.map(sample).some(({ isBinary }) => isBinary);
     element.hidden = fields.size === 0 || (hasBinary && fields.size === 1 && fields.has(""));

@@ -5,7 +5,7 @@ import { fill, h, link, save, table } from "./dom.js";
 import { bytes, count, plural } from "./format.js";
 import { hex, textOf } from "./mqtt.js";
 import { decode, preview } from "./payload.js";
-import { details, differenceView, hexDump, hint, valueView } from "./payload-views.js";
+import { details, differenceView, hexDump, hint, isTruncated, truncationHint, valueView } from "./payload-views.js";
 import { describeProperties, publishAgain } from "./publish.js";
 import { topicPlots } from "./topic-plots.js";
 import { badge, copyButton, emptyState, icon, tabs } from "./ui.js";
@@ -77,18 +77,18 @@ class TopicPanel {
   #content = h("div", { class: "topic-content", role: "tabpanel", tabindex: "0" });
   #waiting = emptyState(...texts.waiting, { icon: "topics" });
   #body;
+  #payloadActions;
 
   constructor(topic, view) {
     this.#plots = topicPlots(topic);
     const copied = () => (decode(this.#shown).text !== undefined && textOf(this.#shown.payload)) || hex(this.#shown.payload);
     const remove = () => removeRetained(topic).then(view.say, (error) => view.say(error.message));
-    const actions = [
-      this.#hold,
+    this.#payloadActions = [
       button(texts.again, () => publishAgain(this.#shown, view)),
       button(texts.download, () => save(topic.replaceAll("/", "-"), this.#shown.payload, "application/octet-stream")),
       copyButton(copied, texts.copy),
-      this.#heldBadge,
     ];
+    const actions = [this.#hold, this.#payloadActions, this.#heldBadge];
     this.#body = h("div", { hidden: true }, this.#summary, h("div", { class: "topic-actions" }, actions), this.#tabs, this.#content, this.#plots.element);
     const footer = [h("a", { href: link("subscriptions", { topic }) }, texts.subscribers), button(texts.remove, remove, { class: "small danger" })];
     this.element = h(
@@ -101,7 +101,7 @@ class TopicPanel {
   }
 
   add = (message) => {
-    this.#history.push({ properties: {}, ...message, number: ++this.#received });
+    this.#history.push({ ...message, properties: message.properties ?? {}, number: ++this.#received });
     this.#historyBytes += sizeOf(message);
     while (this.#history.length > historyMax || (this.#historyBytes > historyBytesMax && this.#history.length > 2)) {
       this.#historyBytes -= sizeOf(this.#history.shift());
@@ -156,10 +156,11 @@ class TopicPanel {
       value: () => [valueView(message, decoded, previous, width), details(describeProperties(message.properties))],
       difference: () => (baseline ? [hint(texts.compared(baseline)), differenceView(...inOrder(), width)] : hint(texts.noPrevious)),
       history: () => this.#historyView(),
-      hex: () => hexDump(message.payload, width),
+      hex: () => [truncationHint(message), hexDump(message.payload, width)],
     };
     const arrival = message.retain ? badge(texts.retained) : h("span", {}, texts.received(timeOf(message)));
-    fill(this.#summary, badge(texts.formats[decoded.format]), h("span", {}, bytes(message.payload.length)), arrival);
+    fill(this.#summary, badge(texts.formats[decoded.format]), h("span", {}, bytes(message.size ?? message.payload.length)), arrival);
+    for (const action of this.#payloadActions) action.disabled = isTruncated(message);
     this.#content.setAttribute("aria-label", texts.tabs[this.#tab]);
     fill(this.#content, views[this.#tab]());
     this.#content.tabIndex = 0;
@@ -183,7 +184,7 @@ class TopicPanel {
     const action = (text, body, message) => button(text, () => body(message), { class: "small quiet", "data-key": `${text} ${message.number}` });
     const columns = [
       [words.time, timeOf, "short"],
-      [words.value, (message) => h("span", { class: "mono payload-line" }, (message.preview ??= preview(message.topic, message.payload))), "payload-cell"],
+      [words.value, (message) => h("span", { class: "mono payload-line" }, (message.preview ??= preview(message.topic, message.payload, message.size))), "payload-cell"],
       ["", (message) => h("div", {}, message !== this.#shown && action(texts.compare, compare, message), action(texts.open, open, message)), "number"],
     ];
     return [
