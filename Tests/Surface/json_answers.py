@@ -76,7 +76,9 @@ class Answers:
             self._add(f"{path}.*", f"{match[1]}?", scope, surface)
         elif match := re.fullmatch(r"\[(.+)\]", kind):
             surface[path] = ("list", *promises)
-            if match[1] not in KINDS and not WHOLE_NUMBER.fullmatch(match[1]):
+            if match[1].startswith("["):
+                self._add(f"{path}[]", match[1], scope, surface)
+            elif match[1] not in KINDS and not WHOLE_NUMBER.fullmatch(match[1]):
                 self._add_fields(f"{path}[].", self._resolve(match[1], scope), surface)
         elif kind in KINDS or WHOLE_NUMBER.fullmatch(kind):
             surface[path] = (KINDS.get(kind, "whole number"), *promises)
