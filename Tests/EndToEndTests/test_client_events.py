@@ -81,7 +81,7 @@ def test_the_acl_decides_who_reads_events(cluster, tmp_path):
 
 def test_only_nodes_with_the_flag_publish_events_even_while_they_stop(cluster):
     plain = cluster.node()
-    stopping = cluster.node(flags=FLAGS, join=[plain])
+    stopping = cluster.node(flags=[*FLAGS, "--drain-time", "0"], join=[plain])
     clients = [f"press-{number}" for number in range(8)]
     with Client(plain) as watcher, ExitStack() as stack:
         watch(watcher, ["unreported", *clients], [stopping])
