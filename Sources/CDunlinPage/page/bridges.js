@@ -29,7 +29,6 @@ export const texts = {
 };
 
 function stateBadge({ state, error }) {
-  if (state === "connecting") return badge(texts.states[state], "bad");
   return badge(texts.states[state] ?? state, state === "connected" && !error ? "good" : "warn");
 }
 
@@ -52,7 +51,7 @@ function tiles(bridges) {
   const sum = (name) => bridges.reduce((total, bridge) => total + bridge[name], 0);
   const connected = bridges.filter(({ state }) => state === "connected").length;
   return stats(
-    stat(texts.connected, texts.share(connected, bridges.length), { tone: connected < bridges.length ? "bad" : undefined }),
+    stat(texts.connected, texts.share(connected, bridges.length), { tone: connected < bridges.length ? "warn" : undefined }),
     stat(texts.backlog, count(sum("queued_messages")), { detail: bytes(sum("queued_bytes")) }),
     stat(texts.sent, count(sum("sent"))),
     stat(texts.received, count(sum("received")))

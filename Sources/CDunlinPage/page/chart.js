@@ -79,7 +79,7 @@ function drawAxes({ from, to, ticks, labels, left, right, bottom, x, y }) {
       svg("line", { class: "chart-grid", x1: left, x2: right, y1: y(tick), y2: y(tick) }),
       svg("text", { class: "chart-y", x: left - 8, y: y(tick) + 4 }, labels[index]),
     ]),
-    timeTicks(from, to, Math.max(2, (right - left) / 72)).map(({ time, text }) => [
+    timeTicks(from, to, Math.max(2, (right - left) / 82)).map(({ time, text }) => [
       svg("line", { class: "chart-grid", x1: x(time), x2: x(time), y1: bottom, y2: bottom + 4 }),
       svg("text", { class: "chart-x", x: Math.min(x(time), right + 6 - (characterWidth * text.length) / 2), y: bottom + 17 }, text),
     ]),

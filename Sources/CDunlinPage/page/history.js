@@ -36,7 +36,7 @@ export const texts = {
 
 const gauges = ["connections", "subscriptions", "queued", "retained"];
 /** A short history is stretched, but the time axis covers at least this many points. */
-const pointsMin = 12;
+const pointsMin = 6;
 const timeOfDay = new Intl.DateTimeFormat(words.language, { timeStyle: "short" });
 
 /** Keeps two significant digits of small rates, so that a single dropped message does not show as 0. */
