@@ -33,15 +33,15 @@ CLIENTS, RATE, RETAINED = 10_000, 2000, 1000
 MESSAGES = ["pair", "-p", "20", "-q", "1", "-r", str(RATE)]
 # Of each view its address, and an element that is there only with what the node has said.
 VIEWS = {
-    "Overview": ("#overview", ".map"),
+    "Overview": ("#overview", "td"),
     "Find": ("#find?topic=plant/1&client=sensor", ".steps"),
     "Clients": ("#clients?sort=received", "td"),
     "a client": ("#client?id=sensor", "td"),
     "Subscriptions": ("#subscriptions?topic=plant/1", "td"),
-    # It listens to all messages of the load, which is the most that it takes.
-    "Topics": ("#topics?filter=bench/%23", "td"),
+    # It listens to all messages of the load.
+    "Topics": ("#topics?filter=bench/%23", "[role=treeitem]"),
     "Retained": ("#retained", "td"),
-    "Topics of one sender": ("#topics?filter=bench/pr/1/%23", "td"),
+    "Topics of one sender": ("#topics?filter=bench/pr/1/%23", "[role=treeitem]"),
     "Log": ("#log", ".lines a"),
     "a node": ("#node?name=n1", "dl"),
     "Publish": ("#publish", "textarea"),
@@ -149,7 +149,7 @@ def measure_latency(node: Any, page: Page, rounds: int, report: Report) -> None:
             if case != "closed":
                 page.goto(f"http://{node.ready['console']}/{VIEWS[case][0]}")
                 # Topics has no rows before the load begins.
-                page.locator(f"main {VIEWS[case][1]}, main [role=status] button").first.wait_for()
+                page.locator(f"main {VIEWS[case][1]}, main .topics-status .good").first.wait_for()
             results[case].append(latency(node, page))
     quiet = statistics.median(results.pop("closed"))
     for view, values in results.items():

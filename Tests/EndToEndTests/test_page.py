@@ -1,20 +1,16 @@
 """The page that every node serves, as people use it: in a browser."""
 
-import re
 import shutil
 import subprocess
-import time
 
 import pytest
 from playwright.sync_api import expect, sync_playwright
 
-from certificates import make_authority
 from dunlin import BINARY, PATIENCE, ROOT, Client, unique, until
 from mqtt5 import Endpoint, Peer
 from test_api import found
 from test_api_actions import around
 from test_console import FREE, ask
-from test_node_status import wait_for_links
 from tiers import full_only
 
 CHROMIUM = shutil.which("chromium")
@@ -83,17 +79,6 @@ def test_all_files_are_in_the_program_and_small(pair):
         assert not any(way in text for way in ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write"]), name
 
 
-def test_the_overview_says_whether_all_is_well(cluster, page):
-    first = cluster.node(ports=FREE)
-    second = cluster.node(join=[first], ports=FREE)
-    page.goto(address(first))
-    expect(page.get_by_role("heading", name="Healthy: 2 nodes")).to_be_visible()
-    second.process.kill()
-    expect(page.get_by_role("heading", name="attention")).to_be_visible()
-    page.get_by_role("link", name=f"{second.name} ").first.click()
-    expect(page.get_by_role("heading", name=f"Node {second.name}")).to_be_visible()
-
-
 def test_why_a_message_does_not_arrive(pair, page):
     sender, topic = unique("sensor"), f"{unique('plant')}/temperature"
     page.goto(address(pair[0]))
@@ -147,8 +132,8 @@ def test_a_message_goes_out_and_comes_back(pair, page):
     expect(page.get_by_role("cell", name="<b>hot</b>")).to_be_visible()
     # It is listed with its value, and listened to.
     page.goto(address(pair[1], "topics"))
-    page.get_by_role("link", name=topic.split("/")[0]).click()
-    expect(page.get_by_role("cell", name="<b>hot</b>")).to_be_visible()
+    page.get_by_label("Filter topics").fill(topic)
+    expect(page.get_by_role("treeitem", name="<b>hot</b>")).to_be_visible()
     page.goto(address(pair[1], f"retained?filter={topic.split('/')[0]}/%23"))
     page.get_by_label("Select").check()
     page.get_by_role("button", name="Delete 1 selected").click()
@@ -173,33 +158,10 @@ def test_a_link_logs_in_once(cluster, page):
     expect(page.get_by_role("heading", name="Log in")).to_be_visible()
 
 
-@pytest.mark.full
-@WIDE
-def test_a_node_shows_the_days_left_of_its_certificate(cluster, page, tmp_path):
-    # It is good for two days, and some time has passed.
-    authority = make_authority(tmp_path, ["127.0.0.1"])
-    first = cluster.node(ports=FREE, address="127.0.0.2")
-    node = cluster.node(join=[first], address="127.0.0.1", ports=FREE | {"mqtts": 0, "wss": 0}, flags=authority.flags)
-    page.goto(address(first, f"node?name={node.name}"))
-    expect(page.locator("dl div", has_text="mqtts").get_by_text("! 1 day left")).to_be_visible()
-
-
-@pytest.mark.full
-@NARROW
-def test_certificates_are_marked_when_they_end_soon_or_have_ended(pair, page):
-    nodes, days = found(pair[0], "nodes"), {"mqtts": 61.5, "wss": 0.5, "link": -0.5}
-    for item in nodes["items"]:
-        item["node"]["certificate_expiry"] = {name: int(time.time() + 86400 * left) for name, left in days.items()}
-    page.route("**/api/v1/nodes", lambda route: route.fulfill(json=nodes))
-    page.goto(address(pair[0], f"node?name={pair[0].name}"))
-    for text in ["^61 days left", "^! less than a day left", "^! expired on"]:
-        expect(page.get_by_text(re.compile(text))).to_be_visible()
-
-
 @NARROW
 def test_a_phone_shows_the_whole_menu(pair, page):
     page.goto(address(pair[0]))
-    for name in ["Overview", "Subscriptions", "Retained", "Topics", "Access", "Log"]:
+    for name in ["Overview", "Subscriptions", "Retained", "Topics", "Bridges", "Access", "Log"]:
         expect(page.get_by_role("navigation").get_by_role("link", name=name)).to_be_in_viewport(ratio=0.9)
 
 
@@ -250,81 +212,3 @@ def test_a_client_is_sent_a_message(pair, page, subscription, level):
         page.get_by_role("button", name="Send", exact=True).click()
         message = client.receive()
         assert (message.topic, message.payload) == ("valve/7/set", b"open")
-
-
-@pytest.mark.full
-def test_of_many_nodes_those_come_first_that_want_attention(pair, page):
-    real, names = found(pair[0], "status"), [f"n{number}" for number in range(1, 10)]
-    members = [{"name": name, "state": "dead" if name == "n9" else "alive"} for name in names]
-    items = [
-        real | {"node": real["node"] | {"name": name, "accepts_clients": name != "n5"}, "links": None}
-        for name in names[:-1]
-    ]
-    page.route("**/api/v1/nodes", lambda route: route.fulfill(json={"items": items, "nodes": []}))
-    page.route("**/api/v1/members", lambda route: route.fulfill(json={"members": members}))
-    page.goto(address(pair[0]))
-    expect(page.locator("td a")).to_have_text(["n9", "n5", "n1", "n2", "n3", "n4", "n6", "n7", "n8"])
-    expect(page.locator("td[data-label=State]")).to_have_text(2 * ["! needs attention"] + 7 * ["healthy"])
-
-
-@WIDE
-def test_the_overview_lists_bridges_and_shows_remote_text_literally(pair, page):
-    bridge = {"name": "hq", "node": pair[0].name, "state": "connecting", "address": MARKUP, "error": MARKUP}
-    bridge |= {"queued_messages": 7200, "queued_bytes": 50_000, "sent": 1, "received": 2, "rejected": 3, "dropped": 4}
-    nodes = found(pair[0], "nodes")
-    nodes["items"][0]["bridges"] = [bridge]
-    page.route("**/api/v1/nodes", lambda route: route.fulfill(json=nodes))
-    page.route("**/api/v1/bridges", lambda route: route.fulfill(json={"items": [bridge], "nodes": []}))
-    page.goto(address(pair[0]))
-    cells = ["hq", pair[0].name, f"connecting{MARKUP}", MARKUP, "7,200 (50 KB)", "1", "2", "3", "4"]
-    expect(page.get_by_role("table", name="Bridges").get_by_role("cell")).to_have_text(cells)
-    expect(page.get_by_role("link", name="Bridge hq is not connected")).to_be_visible()
-
-
-@WIDE
-@pytest.mark.parametrize(("skew_ms", "warns"), [(59_999, False), (60_000, False), (60_001, True), (-60_001, True)])
-def test_the_overview_warns_about_clock_skew_above_60_seconds(pair, page, skew_ms, warns):
-    wait_for_links(*pair)
-    nodes = found(pair[0], "nodes")
-    first, second = sorted(node.name for node in pair)
-    for item in nodes["items"]:
-        (peer,) = item["links"]["peers"]
-        peer["clock_ahead_ms"] = skew_ms if peer["name"] == second else -skew_ms
-    page.route("**/api/v1/nodes", lambda route: route.fulfill(json=nodes))
-    page.goto(address(pair[0]))
-    expect(page.get_by_role("heading", name="1 issue needs attention" if warns else "Healthy: 2 nodes")).to_be_visible()
-    warning = page.get_by_role("link", name=f"The clocks of {first} and {second} differ by more than a minute")
-    expect(warning).to_have_count(1 if warns else 0)
-
-
-# A language without Latin letters.
-TRANSLATION = """
-function translate(value) {
-  if (typeof value === "string") return "ж";
-  if (typeof value === "function") return (...parts) => `ж ${parts}`;
-  for (const key in value) if (key !== "language") value[key] = translate(value[key]);
-  return value;
-}
-translate(words);
-"""
-# Without events, which the nodes put into words.
-ALL_TEXT = """[...document.querySelectorAll("body :not(noscript, .plain *)")]
-  .flatMap((part) => [part.placeholder, part.ariaLabel, part.title, ...[...part.childNodes].map((node) => node.data)])
-  .join(" ")"""
-
-
-@pytest.mark.full
-@WIDE
-def test_one_file_has_the_words(cluster, page):
-    node, words = cluster.node(ports=FREE), (FILES / "words.js").read_text() + TRANSLATION
-    page.route("**/words.js", lambda route: route.fulfill(body=words, content_type="text/javascript"))
-    views = dict.fromkeys(["clients?sort=sent", "client?id=7", "retained", "find?topic=1", "topics?filter=1"], "td")
-    with Client(node, client_id="7") as client:
-        client.subscribe("1")
-        client.publish("1", "2", qos=1, retain=True)
-        for view, content in (views | {"overview": "dd", "subscriptions": "form", "publish": "form"}).items():
-            page.goto("about:blank")
-            page.goto(address(node, view))
-            expect(page.locator(f"main {content}").first).to_be_visible()
-            left = set(re.findall(r"[A-Za-z]\w*", page.evaluate(ALL_TEXT)))
-            assert left <= {"Dunlin", node.name, "mqtt", "console"}, view

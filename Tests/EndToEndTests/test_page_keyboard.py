@@ -91,7 +91,7 @@ def keys(nodes, proxy, page):
 @NARROW
 def test_what_is_wrong_with_the_cluster(keys, nodes):
     nodes[1].kill()
-    keys.use("link", "n2 has failed", "ArrowDown")
+    keys.use("link", "Node n2 is dead", "ArrowDown")
     keys.see("Node n2")
     keys.press("Escape")
     keys.see("attention")
@@ -128,7 +128,7 @@ def test_who_floods_is_kept_out(keys, nodes):
         keys.use("link", "flood", "ArrowDown")
         keys.reach("combobox", "Ban duration")
         keys.press("ArrowDown")
-        keys.use("button", "Disconnect", "Shift+Tab")
+        keys.use("button", "Disconnect")
         keys.see("Client disconnected.")
         assert flood.ended.wait(PATIENCE)
     with Client(nodes[0], "flood") as again:
@@ -175,8 +175,10 @@ def test_what_a_device_sends_and_whether_it_hears(keys, nodes):
     with Client(nodes[0], unique("oven")) as device:
         device.publish("oven/door", "open", qos=1, retain=True)
         keys.use("link", "Topics")
-        keys.use("link", re.compile("^oven$"), "ArrowDown")
-        keys.use("link", "oven/door", "ArrowDown")
+        expect(keys.page.get_by_role("treeitem", name="door")).to_be_visible()
+        keys.reach("tree", "Topics")
+        keys.press("ArrowDown")
+        keys.press("Enter")
         keys.use("button", "Republish")
         expect(keys.page.get_by_label("Payload")).to_be_focused()
         device.subscribe("oven/door")
@@ -190,7 +192,7 @@ def test_what_a_device_sends_and_whether_it_hears(keys, nodes):
 @WIDE
 def test_the_skip_link_and_a_form_keep_ones_place(keys):
     keys.page.keyboard.type("gc")
-    keys.see("No matching clients")
+    keys.see("No clients yet")
     keys.use("link", "Skip to the content", "Shift+Tab")
     keys.press("Tab")
     expect(keys.page.get_by_label("Client ID")).to_be_focused()

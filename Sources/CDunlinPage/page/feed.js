@@ -7,6 +7,9 @@ export const rateMax = 5000;
 /** A busy browser receives the messages of several seconds at once. */
 const burstMax = 2 * rateMax;
 const [retryMin, retryMax] = [1000, 8000];
+/** Sparkplug B births are exempt from sampling, because later messages need their metric names. */
+const births = ["spBv1.0/+/NBIRTH/+", "spBv1.0/+/DBIRTH/+/+"];
+const birthTopic = /^spBv1\.0\/[^/]*\/[ND]BIRTH\//;
 
 /** A leaky bucket that closes when it overflows and opens when it has drained. */
 class Budget {
@@ -63,7 +66,7 @@ export class Feed {
   /** The filters whose retained messages need not be sent again. */
   #replayed = new Set();
   #all = new Budget(() => this.#update());
-  #one = new Budget(() => this.#update());
+  #exempt = new Budget(() => this.#update());
   #listened = 0;
   #since;
   /** The number of unacknowledged UNSUBSCRIBE packets. Messages that precede the acknowledgement belong to the sample. */
@@ -87,7 +90,7 @@ export class Feed {
   }
 
   get isSamplingSelected() {
-    return this.#one.isSampling;
+    return this.#exempt.isSampling;
   }
 
   async start(login = account) {
@@ -128,30 +131,36 @@ export class Feed {
     this.#replayed.delete(this.#selected);
     if (!needsRetained) this.#replayed.add(topic);
     this.#selected = topic;
-    this.#one = new Budget(() => this.#update());
+    this.#exempt = new Budget(() => this.#update());
     this.#update();
   }
 
   #receive(message) {
     if (this.isPaused) return;
     message.time = Date.now();
-    const isSelected = message.topic === this.#selected;
-    const isInSample = !isSelected || this.#since !== undefined || this.#closing > 0;
+    const isExempt = message.topic === this.#selected || birthTopic.test(message.topic);
+    const isInSample = !isExempt || this.#since !== undefined || this.#closing > 0;
     this.onMessage(message, isInSample ? this.seconds : undefined);
     // Retained messages arrive in one burst, and only once.
-    if (!message.retain) (isSelected ? this.#one : this.#all).spend(message.packetSize);
+    if (!message.retain) (isExempt ? this.#exempt : this.#all).spend(message.packetSize);
   }
 
   /** Makes the subscriptions match the state. */
   #update() {
     const client = this.#client;
-    const isActive = this.#isConnected && !this.isPaused && this.#one.isOpen;
+    const isActive = this.#isConnected && !this.isPaused && this.#exempt.isOpen;
     const isListening = isActive && this.#all.isOpen;
-    this.hasSampled ||= !this.#all.isOpen || !this.#one.isOpen;
+    this.hasSampled ||= !this.#all.isOpen || !this.#exempt.isOpen;
     this.#listened = this.seconds * 1000;
     this.#since = isListening ? performance.now() : undefined;
     const wanted = new Set(isListening ? this.#filters : []);
     if (isActive && this.#selected) wanted.add(this.#selected);
+    if (isActive && !isListening && ["#", "spBv1.0/#"].includes(this.#filters[0])) {
+      for (const filter of births) {
+        wanted.add(filter);
+        this.#replayed.add(filter);
+      }
+    }
     for (const filter of wanted) if (!this.#subscribed.has(filter)) this.#subscribe(client, filter);
     for (const filter of this.#subscribed) {
       if (wanted.has(filter)) continue;

@@ -97,7 +97,7 @@ class TopicsPage {
   empty = slot(h("div", { class: "topics-empty" }), (text) => text && emptyState(...text));
   status = slot(h("span", { class: "topics-status", role: "status" }), (state) => [
     badge(...badges[state]),
-    ["live", "sampling"].includes(state) && h("span", {}, texts.subscribed(this.filter)),
+    ["live", "sampling", "stale"].includes(state) && h("span", {}, texts.subscribed(this.filter)),
   ]);
 
   constructor(parameters, view) {
@@ -208,9 +208,13 @@ class TopicsPage {
     const { state, problem } = this.feed;
     this.view.setStale(state === "retrying" ? texts.lost(problem) : undefined);
     if (state === "login" && !this.tree.root.children) this.loadNames(this.tree.root);
-    // The MQTT user may not be allowed to read all the topics that the API has listed.
-    if (state === "live" && this.tree.root.messages === 0) this.tree.clear();
+    if (state === "live") this.dropNames();
     this.draw();
+  }
+
+  /** Removes what `loadNames` has listed, because the subscription may cover other topics. */
+  dropNames() {
+    if (this.tree.root.messages === 0) this.tree.clear();
   }
 
   /** Lists one level of retained topics through the HTTP API, for users who cannot subscribe. */
@@ -237,6 +241,7 @@ class TopicsPage {
     const { topic, payload } = message;
     const [isSelected, isFirst] = [topic === this.rows.selected, this.tree.root.messages === 0];
     const isAwaited = isSelected && !this.tree.find(topic)?.last;
+    this.dropNames();
     noteBirth(topic, payload);
     const isNew = this.tree.add(message, seconds, isSelected);
     if (isSelected) {
@@ -287,7 +292,7 @@ class TopicsPage {
     this.status.update(state);
     this.problem.update(feed.state, feed.problem);
     const selected = !rows.selected ? "" : feed.isSamplingSelected ? texts.selectedSampled : texts.selectedComplete;
-    this.notes.update(state === "sampling" ? `${texts.sampling} ${selected}` : feed.hasSampled && texts.sampled, tree.isFull && texts.full);
+    this.notes.update(feed.isSampling ? `${texts.sampling} ${selected}` : feed.hasSampled && texts.sampled, tree.isFull && texts.full);
     const reason = hasTopics ? texts.noMatch : feed.state === "live" ? texts.noTopics : texts.noNames;
     this.empty.update(rows.rows.length === 0 && state !== "connecting" && reason);
     this.pause.disabled = feed.state !== "live";
