@@ -34,7 +34,7 @@ MESSAGES = ["pair", "-p", "20", "-q", "1", "-r", str(RATE)]
 # Of each view its address, and an element that is there only with what the node has said.
 VIEWS = {
     "Overview": ("#overview", "td"),
-    "Find": ("#find?topic=plant/1&client=sensor", ".steps"),
+    "Find": ("#find?topic=plant/1&client=sensor", ".find-steps"),
     "Clients": ("#clients?sort=received", "td"),
     "a client": ("#client?id=sensor", "td"),
     "Subscriptions": ("#subscriptions?topic=plant/1", "td"),
