@@ -87,3 +87,9 @@ def test_a_bridge_outage_is_not_hidden_by_another_gateway(tmp_path, values, aler
 def test_a_bridge_that_discards_messages_raises_an_alert(tmp_path, result, fires):
     series = {f'dunlin_bridge_messages_total{{job="dunlin",bridge="uplink",result="{result}"}}': "0+1x10"}
     expect_alerts(tmp_path, series, ["DunlinBridgeLosingMessages"] if fires else [])
+
+
+def test_a_nodes_alert_fires_unless_another_rule_covers_it(tmp_path):
+    values = {"disk_pressure": "1+0x10", "bridge_down": "1+0x10", "member_dead": "1+0x10", "clock_skew": "0+0x10"}
+    series = {f'dunlin_alerts{{kind="{kind}",severity="warning"}}': values[kind] for kind in values}
+    expect_alerts(tmp_path, series, ["DunlinAlert"])

@@ -83,3 +83,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} expires within two weeks."
+      # The nodes' own alerts, except those that the rules above fully cover. The severity label comes from the metric.
+      - alert: DunlinAlert
+        expr: >-
+          dunlin_alerts{kind!~"member_(dead|rejected)|not_accepting|connection_limit",
+          kind!~"storage_(failing|damaged)|(link|bridge)_(down|dropped)"} > 0
+        for: 2m
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.kind }}; run node check --strict for details and advice."

@@ -1,0 +1,274 @@
+"""Provokes alerts on real nodes.
+
+Each scenario is a generator that takes the `cluster` fixture and a directory, and yields while the alert is active.
+"""
+
+import contextlib
+import os
+import signal
+import subprocess
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from bridges import Uplink, configure, remote_broker, send_numbers, wait_for_bridge
+from certificates import make_authority
+from dunlin import Client, Node, require, settle, until
+from mqtt5 import Endpoint, Peer
+from test_api import found
+from test_console import FREE, metrics
+from test_full_disk import SmallDisk
+from test_members import command
+from test_node_status import wait_for_links
+from wallclock import DAY, WallClock
+
+CLIENT = '<img src=x onerror="document.title=1">&amp;'
+SHORT_QUEUE = ["--max-queued-messages", "2"]
+
+
+@dataclass
+class Expected:
+    # The node to ask. Its metrics contain the alert too.
+    node: Node
+    kind: str
+    severity: str
+    words: str
+    subject: str = ""
+    repair: Callable[[], object] | None = None
+
+
+def alerts(node):
+    return found(node, "alerts")["items"]
+
+
+def pair(cluster, data=None, flags=(), **options):
+    """Two healthy nodes. With a `data` directory, they replicate each other's sessions."""
+    nodes = []
+    for name in ["n1", "n2"]:
+        storage = ["--data", str(data / name)] if data else []
+        nodes.append(cluster.node(join=nodes[:1], ports=FREE, flags=[*flags, *storage], **(options if nodes else {})))
+    wait_for_links(*nodes)
+    if data:
+        until(lambda: all(metrics(node).get("dunlin_replica_backups") for node in nodes), "replicas are in sync")
+    until(lambda: not alerts(nodes[0]), "the cluster is healthy")
+    return nodes
+
+
+def leave_session(node, client_id=CLIENT):
+    with Client(node, client_id, clean=False, expiry=3600) as client:
+        client.subscribe("plant/a", 1)
+    until(lambda: metrics(node)['dunlin_clients{state="connected"}'] == 0, "the client is offline")
+
+
+def dead_member(cluster, _directory):
+    first, second = pair(cluster)
+    second.kill()
+    yield Expected(first, "member_dead", "critical", "n2 is dead", repair=second.start)
+
+
+def frozen_member(cluster, _directory):
+    first, second = pair(cluster, flags=["--gossip-profile", "wan"])
+    second.pause()
+    yield Expected(
+        first, "member_unresponsive", "critical", "n2", repair=lambda: second.process.send_signal(signal.SIGCONT)
+    )
+
+
+def wrong_secret(cluster, _directory):
+    first = cluster.node(environment={"DUNLIN_CLUSTER_SECRET": "the secret of the cluster"})
+    second = cluster.node(join=[first], ports=FREE, environment={"DUNLIN_CLUSTER_SECRET": "a different long secret"})
+    yield Expected(second, "member_rejected", "critical", "cannot join")
+
+
+def draining(cluster, _directory):
+    first, _ = pair(cluster, flags=["--drain-time", "3600", "--shards", "1"])
+    with Client(first, version=4), Client(first, version=4):
+        first.process.terminate()
+        yield Expected(first, "not_accepting", "warning", "n1")
+
+
+def no_link(cluster, _directory):
+    first = cluster.node(ports={"link": "off"})
+    second = cluster.node(join=[first], ports=FREE)
+    yield Expected(second, "link_down", "critical", "link-port", "n1", first.terminate)
+
+
+def no_replica(cluster, directory):
+    first, second = pair(cluster, directory)
+    second.kill()
+    yield Expected(first, "no_replica", "warning", "no in-sync replica", repair=second.start)
+
+
+def full_queue(cluster, _directory):
+    node = cluster.node(ports=FREE, flags=SHORT_QUEUE)
+    leave_session(node)
+    send_numbers(node, "plant/a", range(5), 1)
+    yield Expected(node, "messages_dropped", "critical", f"3 messages with QoS 1 or 2 for client {CLIENT}", CLIENT)
+
+
+def full_queue_after_failover(cluster, directory):
+    first, second = pair(cluster, directory, SHORT_QUEUE)
+    leave_session(second)
+    second.kill()
+    until(lambda: metrics(first)["dunlin_replica_stand_ins"], "the replica is promoted")
+    send_numbers(first, "plant/a", range(5), 1)
+    yield Expected(first, "messages_dropped", "critical", "queue was full", CLIENT)
+
+
+def too_large_for_a_client(cluster, _directory):
+    node = cluster.node(ports=FREE)
+    with Peer(Endpoint(node), "small", MaximumPacketSize=200) as client:
+        client.subscribe("plant/a", 1)
+        send_numbers(node, "plant/a", range(1), 1, 500)
+        yield Expected(node, "messages_dropped", "critical", "maximum packet size", "small")
+
+
+def lost_with_a_peer(cluster, _directory):
+    first, second = pair(cluster)
+    with Client(second) as client:
+        client.subscribe("plant/a", 1)
+        settle(client, "plant/a", [first])
+        second.pause()
+        send_numbers(first, "plant/a", range(3), 1)
+        second.kill()
+    until(lambda: command("forget", "n2", "--node", "n1", folder=first.control).returncode == 0, "n2 is forgotten")
+    yield Expected(first, "link_dropped", "critical", "on links to other nodes")
+
+
+@contextlib.contextmanager
+def filled_disk(cluster, directory):
+    require(os.geteuid() == 0, "mounts need root")
+    disk = SmallDisk(directory / "disk", "size=16m")
+    try:
+        node = cluster.node(ports=FREE, flags=["--data", disk.data])
+        assert alerts(node) == []
+        disk.fill()
+        yield node, disk
+    finally:
+        disk.unmount()
+
+
+def low_disk(cluster, directory):
+    with filled_disk(cluster, directory) as (node, disk):
+        yield Expected(node, "disk_pressure", "warning", "free on its data volume", repair=disk.free)
+
+
+def full_disk(cluster, directory):
+    with filled_disk(cluster, directory) as (node, disk), Client(node) as client:
+        client.publish("plant/a", bytes(500_000), retain=True)
+        yield Expected(node, "storage_failing", "critical", "cannot write", repair=disk.free)
+
+
+def corrupt_database(cluster, directory):
+    node = cluster.node(ports=FREE, flags=["--data", str(directory / "data")])
+    node.terminate()
+    with (directory / "data/dunlin.db").open("r+b") as file:
+        size = file.seek(0, os.SEEK_END)
+        file.seek(4096)
+        file.write(b"\xff" * (size - 4096))
+    yield Expected(node.start(), "storage_damaged", "warning", "corrupt database")
+
+
+def low_memory(cluster, _directory):
+    node = cluster.node(ports=FREE, flags=["--memory-mark", "16M"])
+    yield Expected(node, "memory_pressure", "critical", "refuses new clients")
+
+
+def connection_limit(cluster, _directory):
+    node = cluster.node(ports=FREE, flags=["--max-connections", "1"])
+    with Client(node) as client:
+        yield Expected(node, "connection_limit", "critical", "connection limit", repair=client.close)
+
+
+@contextlib.contextmanager
+def gateway(cluster, directory, settings=None, remote_flags=()):
+    with remote_broker("dunlin", directory, remote_flags) as remote, Uplink(remote) as uplink:
+        flags = configure(directory / "dunlin.yaml", hq={"to": uplink.url, "out": ["plant/#"]} | (settings or {}))
+        node = cluster.node(ports=FREE, flags=flags)
+        wait_for_bridge(node, state="connected")
+        yield node, uplink
+
+
+def bridge_down(cluster, directory):
+    with gateway(cluster, directory) as (node, uplink):
+        uplink.fail()
+        yield Expected(node, "bridge_down", "warning", "hq on n1 is down", "hq", uplink.restore)
+
+
+def bridge_subscription_refused(cluster, directory):
+    with gateway(cluster, directory, {"in": ["a/#", "b/#"]}, ["--max-subscriptions", "1"]) as (node, _):
+        yield Expected(node, "bridge_failing", "warning", "reports an error", "hq")
+
+
+def bridge_queue_full(cluster, directory):
+    with gateway(cluster, directory, {"queue-size": "1K"}) as (node, uplink):
+        uplink.fail()
+        send_numbers(node, "plant/a", range(20), 1, 300)
+        yield Expected(node, "bridge_dropped", "critical", "queued for bridge hq", "hq")
+
+
+def bridge_message_rejected(cluster, directory):
+    with gateway(cluster, directory, {"max-packet-size": "2K"}) as (node, _):
+        send_numbers(node, "plant/a", range(1), 1, 5000)
+        yield Expected(node, "bridge_dropped", "critical", "rejected", "hq")
+
+
+def bridge_removed(cluster, directory):
+    with gateway(cluster, directory) as (node, uplink):
+        uplink.fail()
+        send_numbers(node, "plant/a", range(1), 1)
+        configure(directory / "dunlin.yaml")
+        node.process.send_signal(signal.SIGHUP)
+        yield Expected(node, "bridge_orphaned", "warning", "no longer configured", "hq")
+
+
+def expiring_certificate(cluster, directory):
+    authority = make_authority(directory, ["127.0.0.1"])
+    node = cluster.node(ports=FREE | {"mqtts": 0, "wss": "off"}, flags=authority.flags)
+    renew = ["openssl", "req", "-x509", "-key", "server.key", "-subj", "/CN=n1", "-days", "90", "-out", "server.pem"]
+    yield Expected(
+        node,
+        "certificate_expiring",
+        "warning",
+        "expires in",
+        "mqtts",
+        lambda: subprocess.run(renew, cwd=directory, check=True),
+    )
+
+
+def expiring_link_certificate(cluster, directory):
+    authority = make_authority(directory, ["127.0.0.1"])
+    flags = [flag.replace("--tls", "--link-tls") for flag in authority.flags]
+    node = cluster.node(ports=FREE, flags=[*flags, "--link-tls-ca", authority.certificate])
+    yield Expected(node, "certificate_expiring", "warning", "expires in", "link")
+
+
+def clock_skew(cluster, directory):
+    clock = WallClock(directory, "n2")
+    first, _ = pair(cluster, environment=clock.environment)
+    clock.set(DAY)
+    yield Expected(first, "clock_skew", "warning", "ahead", "n2", lambda: clock.set(0))
+
+
+QUICK = [full_queue, low_memory, bridge_down]
+SLOW = [
+    dead_member,
+    frozen_member,
+    wrong_secret,
+    draining,
+    no_link,
+    no_replica,
+    full_queue_after_failover,
+    too_large_for_a_client,
+    lost_with_a_peer,
+    low_disk,
+    full_disk,
+    corrupt_database,
+    connection_limit,
+    bridge_subscription_refused,
+    bridge_queue_full,
+    bridge_message_rejected,
+    bridge_removed,
+    expiring_certificate,
+    expiring_link_certificate,
+    clock_skew,
+]
