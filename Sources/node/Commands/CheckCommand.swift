@@ -6,7 +6,7 @@ import NIOCore
 struct CheckCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "check",
-        abstract: "Check that all cluster members have consistent state, and show alerts.",
+        abstract: "Check that the cluster is consistent, and show alerts.",
         discussion:
             "Exit status: 0 if the cluster is consistent, 1 if members differ, are dead or do not respond, 2 if the check could not run."
     )
