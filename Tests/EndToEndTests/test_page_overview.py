@@ -63,6 +63,7 @@ def test_the_overview_shows_totals_replicas_and_a_failed_node(cluster, page, tmp
 @pytest.mark.parametrize(("view", "text"), [("overview", "healthy"), ("alerts", "No alerts"), ("node?name=n1", "Yes:")])
 def test_a_frozen_node_is_not_described_as_healthy(cluster, page, view, text):
     node = cluster.node(ports=FREE)
+    cluster.node(join=[node], ports=FREE)
     page.goto(address(node, view))
     claims = page.locator("main").get_by_text(text).locator("visible=true")
     expect(claims.first).to_be_visible()
@@ -79,6 +80,15 @@ def test_health_is_unknown_if_a_node_cannot_report_alerts(node, page):
     page.goto(address(node))
     expect(column(page, "Nodes", "State")).to_have_text(["unknown"])
     expect(page.get_by_role("heading", name="Status unknown")).to_be_visible()
+
+
+@pytest.mark.full
+@WIDE
+def test_a_node_without_history_can_be_drained(node, page):
+    page.route(re.compile("/api/v1/history"), lambda route: route.fulfill(json={}, headers={"Dunlin-Status": "502"}))
+    page.goto(address(node, f"node?name={node.name}"))
+    expect(page.get_by_text(f"No totals or history are available from {node.name}.")).to_be_visible()
+    expect(page.get_by_role("button", name="Drain and stop")).to_be_visible()
 
 
 def test_charts_have_axes_gaps_a_cursor_and_two_ranges(node, page):

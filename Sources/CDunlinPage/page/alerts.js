@@ -6,7 +6,7 @@ import { words } from "./words.js";
 
 export const texts = {
   title: "Alerts",
-  description: "Problems on all nodes, the most severe first. Each alert clears by itself.",
+  description: "Problems on all nodes, the most severe first.",
   critical: "critical",
   warning: "warning",
   none: "No alerts",

@@ -86,11 +86,16 @@ export function historyPanel(view, { node, range: initialRange, onrange }) {
     const load = (name) => ask("history", { range: name, node }, view.signal);
     // The current rates always come from the finer series.
     const [hour, day] = await Promise.all([load("hour"), requested === "day" && load("day")]);
-    const hasData = hour.totals.connections !== undefined;
     const missing = hour.nodes.map(({ name }) => words.nodeName(name));
-    fill(totals, hasData && tiles(hour, node), missing.length > 0 && h("p", { class: "history-note weak small" }, texts.missing(missing)));
-    charts.hidden = !hasData;
+    fill(totals, tiles(hour, node), missing.length > 0 && h("p", { class: "history-note weak small" }, texts.missing(missing)));
+    charts.hidden = false;
     if (requested === range) draw(day || hour);
+  }
+
+  /** Replaces the totals and charts of `node` with a note. */
+  function showUnavailable() {
+    fill(totals, h("p", { class: "history-note weak small" }, texts.missing([words.nodeName(node)])));
+    charts.hidden = true;
   }
 
   function choose(value) {
@@ -104,5 +109,5 @@ export function historyPanel(view, { node, range: initialRange, onrange }) {
     segmented(texts.range, [["hour", texts.hour], ["day", texts.day]], range, choose),
   ];
   const charts = card(texts.title, { actions }, h("div", { class: "history-charts" }, [traffic, ...levels].map(({ element }) => element)), note);
-  return { totals, charts, refresh };
+  return { totals, charts, refresh, showUnavailable };
 }
