@@ -191,14 +191,19 @@ def test_retained_messages_stay_selected_when_sorted(pair, page, publish):
 
 @pytest.mark.full
 @WIDE
-def test_a_truncated_payload_cannot_be_republished(pair, page, publish):
-    topic = unique("large")
-    listen(page, pair[0], f"{topic}/#")
-    publish(topic, "€" * 100_000)
-    page.get_by_role("treeitem").click()
-    see(page, "Only the start of this payload was kept")
-    expect(content(page)).to_contain_text("€€€")
+def test_a_truncated_payload_cannot_be_republished(pair, page):
+    page.goto(address(pair[0], "publish"))
+    see(page, "Received messages")
+    # The tree truncates only after tens of megabytes, so the panel gets the message directly.
+    page.evaluate("""async () => {
+        const panel = (await import("./topic.js")).topicPanel("large", {});
+        document.querySelector("main").append(panel.element);
+        const payload = new TextEncoder().encode("€€€").slice(0, 7);
+        for (const time of [1, 2]) panel.add({ topic: "large", payload, size: 9, time });
+        panel.draw();
+    }""")
+    see(page, "Only the start of this message was kept")
+    expect(content(page).locator("pre")).to_have_text("€€")
     expect(page.get_by_role("button", name="Republish")).to_be_disabled()
-    publish(topic, "whole")
-    press(page, "Republish")
-    expect(page.get_by_label("Payload", exact=True)).to_have_value("whole")
+    open_tab(page, "Difference")
+    see(page, "cannot be compared")

@@ -10,7 +10,7 @@ const texts = {
   value: "Value",
   empty: "The payload is empty.",
   partial: "The payload is too large to show in full. Download it to see the rest.",
-  truncated: "Only the start of this payload was kept, because it arrived before the topic was selected.",
+  truncated: "Only the start of this message was kept, to limit memory. The next one is shown in full.",
   notComparable: "These messages cannot be compared, because one of them was not kept in full.",
   dumped: (size) => `Showing the first ${count(dumpBytesMax)} of ${count(size)} bytes.`,
   notSparkplug: "This is a Sparkplug B topic, but the payload is not valid Sparkplug B.",
@@ -28,7 +28,8 @@ const texts = {
 
 export const hint = (text) => h("p", { class: "weak small payload-hint" }, text);
 
-export const isTruncated = ({ payload, size }) => size > payload.length;
+/** The tree sets `size` on a message whose properties and remaining payload it has discarded. */
+export const isTruncated = ({ size }) => size !== undefined;
 
 export const truncationHint = (message) => isTruncated(message) && hint(texts.truncated);
 

@@ -239,7 +239,7 @@ export async function show(main, parameters, view) {
   }
   const cards = [
     card(texts.message, { class: "publish-message" }, form, sent),
-    card(texts.connection, {}, elements),
+    card(texts.connection, { class: "publish-connection" }, elements),
     card(texts.came, { class: "publish-received" }, listen, chosen, list),
   ];
   fill(main, pageHeader(texts.title, { description: texts.description }), h("div", { class: "publish-layout" }, cards));
