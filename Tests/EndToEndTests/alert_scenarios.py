@@ -7,8 +7,10 @@ import contextlib
 import os
 import signal
 import subprocess
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
 
 from bridges import Uplink, configure, remote_broker, send_numbers, wait_for_bridge
 from certificates import make_authority
@@ -36,13 +38,13 @@ class Expected:
     repair: Callable[[], object] | None = None
 
 
-def alerts(node):
+def alerts(node: Node) -> Any:
     return found(node, "alerts")["items"]
 
 
-def pair(cluster, data=None, flags=(), **options):
+def pair(cluster: Any, data: Path | None = None, flags: Sequence[str] = (), **options: Any) -> list[Node]:
     """Two healthy nodes. With a `data` directory, they replicate each other's sessions."""
-    nodes = []
+    nodes: list[Node] = []
     for name in ["n1", "n2"]:
         storage = ["--data", str(data / name)] if data else []
         nodes.append(cluster.node(join=nodes[:1], ports=FREE, flags=[*flags, *storage], **(options if nodes else {})))
@@ -53,19 +55,19 @@ def pair(cluster, data=None, flags=(), **options):
     return nodes
 
 
-def leave_session(node, client_id=CLIENT):
+def leave_session(node: Node, client_id: str = CLIENT) -> None:
     with Client(node, client_id, clean=False, expiry=3600) as client:
         client.subscribe("plant/a", 1)
     until(lambda: metrics(node)['dunlin_clients{state="connected"}'] == 0, "the client is offline")
 
 
-def dead_member(cluster, _directory):
+def dead_member(cluster: Any, _directory: Path) -> Iterator[Expected]:
     first, second = pair(cluster)
     second.kill()
     yield Expected(first, "member_dead", "critical", "n2 is dead", repair=second.start)
 
 
-def frozen_member(cluster, _directory):
+def frozen_member(cluster: Any, _directory: Path) -> Iterator[Expected]:
     first, second = pair(cluster, flags=["--gossip-profile", "wan"])
     second.pause()
     yield Expected(
@@ -73,39 +75,39 @@ def frozen_member(cluster, _directory):
     )
 
 
-def wrong_secret(cluster, _directory):
+def wrong_secret(cluster: Any, _directory: Path) -> Iterator[Expected]:
     first = cluster.node(environment={"DUNLIN_CLUSTER_SECRET": "the secret of the cluster"})
     second = cluster.node(join=[first], ports=FREE, environment={"DUNLIN_CLUSTER_SECRET": "a different long secret"})
     yield Expected(second, "member_rejected", "critical", "cannot join")
 
 
-def draining(cluster, _directory):
+def draining(cluster: Any, _directory: Path) -> Iterator[Expected]:
     first, _ = pair(cluster, flags=["--drain-time", "3600", "--shards", "1"])
     with Client(first, version=4), Client(first, version=4):
         first.process.terminate()
         yield Expected(first, "not_accepting", "warning", "n1")
 
 
-def no_link(cluster, _directory):
+def no_link(cluster: Any, _directory: Path) -> Iterator[Expected]:
     first = cluster.node(ports={"link": "off"})
     second = cluster.node(join=[first], ports=FREE)
     yield Expected(second, "link_down", "critical", "link-port", "n1", first.terminate)
 
 
-def no_replica(cluster, directory):
+def no_replica(cluster: Any, directory: Path) -> Iterator[Expected]:
     first, second = pair(cluster, directory)
     second.kill()
     yield Expected(first, "no_replica", "warning", "no in-sync replica", repair=second.start)
 
 
-def full_queue(cluster, _directory):
+def full_queue(cluster: Any, _directory: Path) -> Iterator[Expected]:
     node = cluster.node(ports=FREE, flags=SHORT_QUEUE)
     leave_session(node)
     send_numbers(node, "plant/a", range(5), 1)
     yield Expected(node, "messages_dropped", "critical", f"3 messages with QoS 1 or 2 for client {CLIENT}", CLIENT)
 
 
-def full_queue_after_failover(cluster, directory):
+def full_queue_after_failover(cluster: Any, directory: Path) -> Iterator[Expected]:
     first, second = pair(cluster, directory, SHORT_QUEUE)
     leave_session(second)
     second.kill()
@@ -114,7 +116,7 @@ def full_queue_after_failover(cluster, directory):
     yield Expected(first, "messages_dropped", "critical", "queue was full", CLIENT)
 
 
-def too_large_for_a_client(cluster, _directory):
+def too_large_for_a_client(cluster: Any, _directory: Path) -> Iterator[Expected]:
     node = cluster.node(ports=FREE)
     with Peer(Endpoint(node), "small", MaximumPacketSize=200) as client:
         client.subscribe("plant/a", 1)
@@ -122,7 +124,7 @@ def too_large_for_a_client(cluster, _directory):
         yield Expected(node, "messages_dropped", "critical", "maximum packet size", "small")
 
 
-def lost_with_a_peer(cluster, _directory):
+def lost_with_a_peer(cluster: Any, _directory: Path) -> Iterator[Expected]:
     first, second = pair(cluster)
     with Client(second) as client:
         client.subscribe("plant/a", 1)
@@ -135,7 +137,7 @@ def lost_with_a_peer(cluster, _directory):
 
 
 @contextlib.contextmanager
-def filled_disk(cluster, directory):
+def filled_disk(cluster: Any, directory: Path) -> Iterator[tuple[Node, SmallDisk]]:
     require(os.geteuid() == 0, "mounts need root")
     disk = SmallDisk(directory / "disk", "size=16m")
     try:
@@ -147,18 +149,18 @@ def filled_disk(cluster, directory):
         disk.unmount()
 
 
-def low_disk(cluster, directory):
+def low_disk(cluster: Any, directory: Path) -> Iterator[Expected]:
     with filled_disk(cluster, directory) as (node, disk):
         yield Expected(node, "disk_pressure", "warning", "free on its data volume", repair=disk.free)
 
 
-def full_disk(cluster, directory):
+def full_disk(cluster: Any, directory: Path) -> Iterator[Expected]:
     with filled_disk(cluster, directory) as (node, disk), Client(node) as client:
         client.publish("plant/a", bytes(500_000), retain=True)
         yield Expected(node, "storage_failing", "critical", "cannot write", repair=disk.free)
 
 
-def corrupt_database(cluster, directory):
+def corrupt_database(cluster: Any, directory: Path) -> Iterator[Expected]:
     node = cluster.node(ports=FREE, flags=["--data", str(directory / "data")])
     node.terminate()
     with (directory / "data/dunlin.db").open("r+b") as file:
@@ -168,19 +170,21 @@ def corrupt_database(cluster, directory):
     yield Expected(node.start(), "storage_damaged", "warning", "corrupt database")
 
 
-def low_memory(cluster, _directory):
+def low_memory(cluster: Any, _directory: Path) -> Iterator[Expected]:
     node = cluster.node(ports=FREE, flags=["--memory-mark", "16M"])
     yield Expected(node, "memory_pressure", "critical", "refuses new clients")
 
 
-def connection_limit(cluster, _directory):
+def connection_limit(cluster: Any, _directory: Path) -> Iterator[Expected]:
     node = cluster.node(ports=FREE, flags=["--max-connections", "1"])
     with Client(node) as client:
         yield Expected(node, "connection_limit", "critical", "connection limit", repair=client.close)
 
 
 @contextlib.contextmanager
-def gateway(cluster, directory, settings=None, remote_flags=()):
+def gateway(
+    cluster: Any, directory: Path, settings: dict[str, Any] | None = None, remote_flags: Sequence[str] = ()
+) -> Iterator[tuple[Node, Uplink]]:
     with remote_broker("dunlin", directory, remote_flags) as remote, Uplink(remote) as uplink:
         flags = configure(directory / "dunlin.yaml", hq={"to": uplink.url, "out": ["plant/#"]} | (settings or {}))
         node = cluster.node(ports=FREE, flags=flags)
@@ -188,31 +192,31 @@ def gateway(cluster, directory, settings=None, remote_flags=()):
         yield node, uplink
 
 
-def bridge_down(cluster, directory):
+def bridge_down(cluster: Any, directory: Path) -> Iterator[Expected]:
     with gateway(cluster, directory) as (node, uplink):
         uplink.fail()
         yield Expected(node, "bridge_down", "warning", "hq on n1 is down", "hq", uplink.restore)
 
 
-def bridge_subscription_refused(cluster, directory):
+def bridge_subscription_refused(cluster: Any, directory: Path) -> Iterator[Expected]:
     with gateway(cluster, directory, {"in": ["a/#", "b/#"]}, ["--max-subscriptions", "1"]) as (node, _):
         yield Expected(node, "bridge_failing", "warning", "reports an error", "hq")
 
 
-def bridge_queue_full(cluster, directory):
+def bridge_queue_full(cluster: Any, directory: Path) -> Iterator[Expected]:
     with gateway(cluster, directory, {"queue-size": "1K"}) as (node, uplink):
         uplink.fail()
         send_numbers(node, "plant/a", range(20), 1, 300)
         yield Expected(node, "bridge_dropped", "critical", "queued for bridge hq", "hq")
 
 
-def bridge_message_rejected(cluster, directory):
+def bridge_message_rejected(cluster: Any, directory: Path) -> Iterator[Expected]:
     with gateway(cluster, directory, {"max-packet-size": "2K"}) as (node, _):
         send_numbers(node, "plant/a", range(1), 1, 5000)
         yield Expected(node, "bridge_dropped", "critical", "rejected", "hq")
 
 
-def bridge_removed(cluster, directory):
+def bridge_removed(cluster: Any, directory: Path) -> Iterator[Expected]:
     with gateway(cluster, directory) as (node, uplink):
         uplink.fail()
         send_numbers(node, "plant/a", range(1), 1)
@@ -221,7 +225,7 @@ def bridge_removed(cluster, directory):
         yield Expected(node, "bridge_orphaned", "warning", "no longer configured", "hq")
 
 
-def expiring_certificate(cluster, directory):
+def expiring_certificate(cluster: Any, directory: Path) -> Iterator[Expected]:
     authority = make_authority(directory, ["127.0.0.1"])
     node = cluster.node(ports=FREE | {"mqtts": 0, "wss": "off"}, flags=authority.flags)
     renew = ["openssl", "req", "-x509", "-key", "server.key", "-subj", "/CN=n1", "-days", "90", "-out", "server.pem"]
@@ -235,14 +239,14 @@ def expiring_certificate(cluster, directory):
     )
 
 
-def expiring_link_certificate(cluster, directory):
+def expiring_link_certificate(cluster: Any, directory: Path) -> Iterator[Expected]:
     authority = make_authority(directory, ["127.0.0.1"])
     flags = [flag.replace("--tls", "--link-tls") for flag in authority.flags]
     node = cluster.node(ports=FREE, flags=[*flags, "--link-tls-ca", authority.certificate])
     yield Expected(node, "certificate_expiring", "warning", "expires in", "link")
 
 
-def clock_skew(cluster, directory):
+def clock_skew(cluster: Any, directory: Path) -> Iterator[Expected]:
     clock = WallClock(directory, "n2")
     first, _ = pair(cluster, environment=clock.environment)
     clock.set(DAY)
