@@ -175,7 +175,8 @@ def test_the_tree_is_stale_until_it_has_reconnected(node, page):
 @pytest.mark.full
 def test_the_acl_applies_and_the_password_is_asked_once_and_not_stored(cluster, page, tmp_path):
     passwd(tmp_path / "passwords", "anna", typed="sesame\n")
-    (tmp_path / "acl").write_text("topic write #\ntopic read all/is/processed\nuser anna\ntopic read open\n")
+    rules = ["topic write #", "topic read all/is/processed", "user anna", "topic read open", "topic write b"]
+    (tmp_path / "acl").write_text("\n".join(rules))
     flags = ["--password-file", str(tmp_path / "passwords"), "--acl-file", str(tmp_path / "acl")]
     node = cluster.node(ports=FREE, flags=[*flags, "--anonymous", "private", "--console-anonymous", "loopback"])
     publish(node, ["open", "secret"], "value", retain=True)

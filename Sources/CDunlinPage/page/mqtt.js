@@ -127,6 +127,7 @@ export class MQTT {
   #waiting = new Map();
   #received = new Set();
   #timer;
+  #awaitsData = false;
 
   /** onMessage gets { topic, payload, qos, retain, properties, packetSize }, onEnd an error, unless the client has ended it itself. */
   constructor({ onMessage, onEnd }) {
@@ -146,6 +147,7 @@ export class MQTT {
       let end;
       this.#socket.onopen = ({ target }) => (this.#socket ? this.#send(hello) : target.close());
       this.#socket.onmessage = ({ data }) => {
+        this.#awaitsData = false;
         this.#rest = join([this.#rest, new Uint8Array(data)]);
         for (let body = this.#next(); body; body = this.#next()) {
           const [type, flags, reader] = body;
@@ -155,7 +157,7 @@ export class MQTT {
             const assigned = reader.properties()[18];
             if (reason >= 128) end = reason;
             else {
-              this.#timer = setInterval(() => this.#send([0xc0, 0]), 45000);
+              this.#timer = setInterval(() => this.#ping(), 20_000);
               Object.assign(account, { user: settings.user, password: settings.password });
               resolve({ id: assigned ? decoder.decode(assigned) : settings.id, isResumed: reader.bytes[0] === 1 });
             }
@@ -198,6 +200,20 @@ export class MQTT {
     const first = 0x30 | (qos << 1) | (retain ? 1 : 0);
     if (qos === 0) return Promise.resolve(this.#send(packet(first, text(topic), extra, payload)));
     return this.#ask((number) => packet(first, text(topic), short(number), extra, payload));
+  }
+
+  /** Gives up if nothing has arrived since the previous ping. Browsers can take minutes to report a dead connection. */
+  #ping() {
+    const socket = this.#socket;
+    if (!socket) return;
+    if (!this.#awaitsData) {
+      this.#awaitsData = true;
+      return this.#send([0xc0, 0]);
+    }
+    const { onclose } = socket;
+    socket.onclose = socket.onmessage = null;
+    socket.close();
+    onclose();
   }
 
   #ask(make) {

@@ -42,6 +42,7 @@ const texts = {
   selectedComplete: "The selected topic is not sampled.",
   selectedSampled: "The selected topic is sampled too.",
   sampled: "Traffic was sampled earlier, so counts and values may have missed messages.",
+  interrupted: "Live updates were interrupted, so counts and values may have missed messages.",
   full: "The tree is full, and new topics are left out. Subscribe to fewer topics to see them.",
   noTopics: ["No messages yet", "Topics appear as soon as a client publishes a message that you may read."],
   noNames: ["No topics to show", "Without a subscription, only retained topics are listed."],
@@ -84,6 +85,7 @@ class TopicsPage {
   /** Why the view does not subscribe at all: viewer or shared. */
   restriction;
   isStale = false;
+  wasInterrupted = false;
   /** Whether the selected topic's retained message was cut to save memory, and has been requested again. */
   awaitsWhole = false;
   #addressTimer;
@@ -129,7 +131,7 @@ class TopicsPage {
     this.restriction = !maySubscribe ? "viewer" : filter.startsWith("$share/") ? "shared" : undefined;
     this.tree.search(parameters.search);
     const topic = parameters.topic || filter;
-    if (!hasWildcard(topic)) this.select(topic);
+    if (!hasWildcard(topic) && !topic.startsWith("$share/")) this.select(topic);
     view.signal.addEventListener("abort", () => {
       this.feed.stop();
       clearTimeout(this.#addressTimer);
@@ -292,7 +294,9 @@ class TopicsPage {
     this.status.update(state);
     this.problem.update(feed.state, feed.problem);
     const selected = !rows.selected ? "" : feed.isSamplingSelected ? texts.selectedSampled : texts.selectedComplete;
-    this.notes.update(feed.isSampling ? `${texts.sampling} ${selected}` : feed.hasSampled && texts.sampled, tree.isFull && texts.full);
+    this.wasInterrupted ||= feed.isPaused || (feed.state !== "live" && tree.root.messages > 0);
+    const earlier = feed.hasSampled ? texts.sampled : this.wasInterrupted && texts.interrupted;
+    this.notes.update(feed.isSampling ? `${texts.sampling} ${selected}` : earlier, tree.isFull && texts.full);
     const reason = hasTopics ? texts.noMatch : feed.state === "live" ? texts.noTopics : texts.noNames;
     this.empty.update(rows.rows.length === 0 && state !== "connecting" && reason);
     this.pause.disabled = feed.state !== "live";
