@@ -17,7 +17,7 @@ const texts = {
   howToReceive: "Subscribe to a topic filter to see its messages here.",
 };
 const sentKey = "dunlin-sent";
-const [sentMax, cameMax, shownBytesMax] = [50, 100, 4096];
+const [sentMax, cameMax, cameBytesMax, shownBytesMax] = [50, 100, 16 << 20, 4096];
 
 function bytesOf({ payload = "", format }) {
   try {
@@ -198,6 +198,8 @@ export async function show(main, parameters, view) {
   function onMessage(message) {
     noteBirth(message.topic, message.payload);
     if (came.unshift({ ...message, time: Date.now(), number: ++number }) > cameMax) came.pop();
+    let size = came.reduce((sum, { packetSize }) => sum + packetSize, 0);
+    while (size > cameBytesMax && came.length > 1) size -= came.pop().packetSize;
   }
   const { elements, open } = connection(filters, onMessage, view);
   const telling = (body) => (argument) => body(argument).catch((error) => view.say(texts.failed(error.message)));

@@ -2,7 +2,7 @@
 
 import { act, ask, download } from "./api.js";
 import { field, fill, h, link, query, save } from "./dom.js";
-import { age, bytes, duration, plural } from "./format.js";
+import { age, bytes, clock, duration, plural } from "./format.js";
 import { preview } from "./payload.js";
 import { dataTable } from "./table.js";
 import { card, emptyState, icon, pageHeader } from "./ui.js";
@@ -17,6 +17,7 @@ const texts = {
   emptyAll: "A message appears here when a client publishes it with the retain flag.",
   publish: "Publish a message",
   listed: (number, isPaged) => `${plural(number, ["message", "messages"])}${isPaged ? " on this page" : ""}`,
+  loaded: (time) => `Loaded at ${time}. Search again to refresh.`,
   all: "Select all",
   none: "Select none",
   first: "First page",
@@ -82,10 +83,15 @@ export async function show(main, parameters, view) {
   );
   const list = h("div", {}, h("p", { class: "weak" }, words.loading));
   fill(main, pageHeader(texts.title, { description: texts.description }), form, list);
-  const answer = await ask("retained", { ...parameters, limit: 100 }, view.signal);
+  const answer = await ask("retained", { ...parameters, limit: 100 }, view.signal).catch((error) => {
+    if (error.status !== 400) throw error;
+    fill(list, h("p", { class: "note bad" }, error.message));
+  });
+  if (!answer) return;
   const action = h("a", { class: "button", href: link("publish") }, texts.publish);
   const empty = emptyState(texts.empty, parameters.filter ? texts.emptyFiltered : texts.emptyAll, { icon: "retained", action });
-  fill(list, answer.items.length > 0 ? listCard(answer, parameters, view) : card(null, {}, empty));
+  const loaded = h("p", { class: "weak small" }, texts.loaded(clock(Date.now())));
+  fill(list, loaded, answer.items.length > 0 ? listCard(answer, parameters, view) : card(null, {}, empty));
 }
 
 async function remove(topics, view) {

@@ -94,7 +94,8 @@ export function topicPlots(topic) {
     if (element.hidden) return;
     if (isPickerOutdated) drawPicker();
     for (const [index, path] of chosen.entries()) {
-      const points = history.map((message) => ({ time: message.time, value: sample(message).values[index] }));
+      // A retained message is of unknown age.
+      const points = history.filter(({ retain }) => !retain).map((message) => ({ time: message.time, value: sample(message).values[index] }));
       charts.get(path).draw([{ name: fieldLabel(path), points: points.filter(({ value }) => value !== undefined) }]);
     }
   }
