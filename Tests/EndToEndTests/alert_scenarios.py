@@ -42,6 +42,11 @@ def alerts(node: Node) -> Any:
     return found(node, "alerts")["items"]
 
 
+def send_signal(node: Node, number: signal.Signals) -> None:
+    assert node.process
+    node.process.send_signal(number)
+
+
 def pair(cluster: Any, data: Path | None = None, flags: Sequence[str] = (), **options: Any) -> list[Node]:
     """Two healthy nodes. With a `data` directory, they replicate each other's sessions."""
     nodes: list[Node] = []
@@ -70,9 +75,7 @@ def dead_member(cluster: Any, _directory: Path) -> Iterator[Expected]:
 def frozen_member(cluster: Any, _directory: Path) -> Iterator[Expected]:
     first, second = pair(cluster, flags=["--gossip-profile", "wan"])
     second.pause()
-    yield Expected(
-        first, "member_unresponsive", "critical", "n2", repair=lambda: second.process.send_signal(signal.SIGCONT)
-    )
+    yield Expected(first, "member_unresponsive", "critical", "n2", repair=lambda: send_signal(second, signal.SIGCONT))
 
 
 def wrong_secret(cluster: Any, _directory: Path) -> Iterator[Expected]:
@@ -84,7 +87,7 @@ def wrong_secret(cluster: Any, _directory: Path) -> Iterator[Expected]:
 def draining(cluster: Any, _directory: Path) -> Iterator[Expected]:
     first, _ = pair(cluster, flags=["--drain-time", "3600", "--shards", "1"])
     with Client(first, version=4), Client(first, version=4):
-        first.process.terminate()
+        send_signal(first, signal.SIGTERM)
         yield Expected(first, "not_accepting", "warning", "n1")
 
 
@@ -221,7 +224,7 @@ def bridge_removed(cluster: Any, directory: Path) -> Iterator[Expected]:
         uplink.fail()
         send_numbers(node, "plant/a", range(1), 1)
         configure(directory / "dunlin.yaml")
-        node.process.send_signal(signal.SIGHUP)
+        send_signal(node, signal.SIGHUP)
         yield Expected(node, "bridge_orphaned", "warning", "no longer configured", "hq")
 
 
