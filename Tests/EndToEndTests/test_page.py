@@ -151,6 +151,8 @@ def test_a_link_logs_in_once(cluster, page):
     node = cluster.node(ports=FREE, flags=["--console-anonymous", "nobody"])
     command = [BINARY, "console", "--node", node.name]
     link = subprocess.run(command, check=True, capture_output=True, text=True, env=around(node)).stdout.strip()
+    page.goto(address(node))
+    expect(page.get_by_role("heading", name="Log in")).to_be_visible()
     page.goto(link)
     expect(page.get_by_role("heading", name="Healthy:")).to_be_visible()
     assert "key" not in page.url

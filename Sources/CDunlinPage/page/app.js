@@ -164,6 +164,7 @@ async function begin() {
 login.addEventListener("click", async () => {
   await logOut();
   // Nothing that was seen or typed stays for the next one at this screen.
+  localStorage.removeItem("dunlin-sent");
   location.reload();
 });
 addEventListener("login-needed", showLogin);
@@ -246,6 +247,8 @@ skip.addEventListener("click", (event) => {
 });
 
 addEventListener("hashchange", () => {
+  // Pasting a login link into an open tab does not load the page.
+  if (location.hash.startsWith("#key=")) return location.reload();
   const isInForm = place().name === shown && document.activeElement.closest("main form, [role=tree], .tabs, .segmented, th");
   open();
   if (isInForm) return;

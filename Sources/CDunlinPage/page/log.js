@@ -80,7 +80,10 @@ export async function show(main, parameters, view) {
   await listen(isLog ? "log" : "events", { node: parameters.node, limit: 500 }, view.signal, (item) => {
     if (!isPaused) add(item);
     else if (waiting.push(item) > linesMax) waiting.shift();
-  }).catch((error) => fill(lines, h("p", { class: "note bad" }, error.message)));
+  }).catch((error) => {
+    hint.hidden = pause.disabled = true;
+    fill(lines, h("p", { class: "note bad" }, error.message), h("button", { onclick: () => view.go("log", parameters) }, words.retry));
+  });
 }
 
 function entry({ time, node, level, tone = "" }, text) {

@@ -27,10 +27,6 @@ const icons = {
   play: "M7 5v14l12-7z",
   copy: "M9 9h11v11H9zM5 15H4V4h11v1",
   download: "M12 4v11M7 10l5 5 5-5M5 20h14",
-  plus: "M12 5v14M5 12h14",
-  trash: "M4 7h16M9 7V4h6v3M6 7l1 13h10l1-13",
-  "chevron-right": "M9 6l6 6-6 6",
-  "chevron-down": "M6 9l6 6 6-6",
   "chevron-left": "M15 6l-6 6 6 6",
   empty: "M3 13l3-8h12l3 8v6H3zM3 13h5l1 2h6l1-2h5",
   logout: "M10 4H4v16h6M10 12h11M17 8l4 4-4 4",
@@ -80,12 +76,6 @@ export const stat = (label, value, { detail, tone, href } = {}) =>
   );
 
 export const badge = (text, tone) => h("span", { class: classes("badge", tone) }, text);
-
-export function meter(fraction, label, tone) {
-  const percent = Math.round(100 * Math.max(0, Math.min(1, fraction || 0)));
-  const properties = { class: classes("meter", tone), role: "meter", "aria-label": label, "aria-valuenow": percent };
-  return svg("svg", properties, svg("rect", { width: `${percent}%`, height: "100%" }));
-}
 
 /** Buttons of which one is selected. `mark` sets the attributes that show the selection. */
 function exclusiveButtons(options, chosen, onchoose, mark) {

@@ -57,7 +57,7 @@ export const words = {
     ({
       silent: `${nodeName(name)} is not responding, so its data is not shown.`,
       unlinked: `This node has no link to ${nodeName(name)}, so that node's data is not shown.`,
-      old: `${nodeName(name)} runs a version that does not support the web console, so its data is not shown.`,
+      old: `${nodeName(name)} runs an older version that cannot answer this request, so its data is not shown.`,
       failed: `The request to ${nodeName(name)} failed, so its data is not shown.`,
     })[reason],
 
