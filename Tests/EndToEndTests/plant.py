@@ -118,10 +118,9 @@ class Traffic:
 
 
 def _fill_directory(node: Node) -> None:
-    set_role(node, "anonymous", read=["#", "$SYS/#"])
     set_role(node, "machines", read=["commands/%c/#"], write=["plant/%u/#"])
     set_role(node, "gateways", read=["spBv1.0/%u/#"], write=["spBv1.0/%u/#", "energy/#"])
-    set_role(node, "operators", read=["#"], write=["commands/#"], deny=["commands/+/firmware"])
+    set_role(node, "operators", read=["#", "$SYS/#"], write=["commands/#"], deny=["commands/+/firmware"])
     users = {"machines": ["line1", "line2", "line3"], "gateways": ["utilities"], "operators": [OPERATOR, "scada"]}
     for role, names in users.items():
         for name in names:
@@ -139,7 +138,7 @@ def running_plant(folder: Path) -> Iterator[list[Node]]:
         remote = Node(folder, "hq", address="127.0.0.20")
         stack.callback(remote.stop)
         remote.start()
-        flags = ["--cluster-key-file", str(key), "--users", "--anonymous", "private", "--console-user", OPERATOR]
+        flags = ["--cluster-key-file", str(key), "--users", "--console-user", OPERATOR]
         flags += ["--uplink-to", f"mqtt://{remote.host}", "--uplink-client-id", "plant", "--uplink-out", "energy/#"]
         nodes: list[Node] = []
         for number in (1, 2, 3):

@@ -20,6 +20,7 @@ from plant import OPERATOR, running_plant
 
 VIEWS = {
     "overview": "overview",
+    "alerts": "alerts",
     "node": "node?name=plant-1",
     "bridges": "bridges",
     "clients": "clients",
@@ -52,6 +53,16 @@ def capture(page: Page, mode: str, path: Path, crop: bool) -> bool:
     page.screenshot(path=path, animations="disabled")
     print(path, flush=True)
     return wider == 0
+
+
+def log_in_to_topics(page: Page) -> None:
+    """Enters the MQTT credentials, which the page then keeps for later views."""
+    password = page.locator("main input[name=password]")
+    password.or_(page.get_by_text("Subscribed to")).first.wait_for(state="attached")
+    if password.count():
+        page.locator("main input[name=user]").fill(OPERATOR)
+        password.fill(PASSWORD)
+        password.press("Enter")
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -89,6 +100,8 @@ def main() -> None:
             name, _, address = view.partition("=")
             page.set_viewport_size({"width": SIZES["light"][0], "height": SIZES["light"][1]})
             page.goto(f"{root}#{address or VIEWS[name]}")
+            if "#topics" in page.url:
+                log_in_to_topics(page)
             page.wait_for_timeout(options.wait * 1000)
             for selector in options.click:
                 if page.locator(selector).count():

@@ -1,5 +1,7 @@
 """The web console's Access view and Ban button, in a browser."""
 
+import re
+
 import pytest
 from playwright.sync_api import expect
 
@@ -88,4 +90,30 @@ def test_pending_members_are_named(node, page):
 def test_a_viewer_is_offered_no_changes(node, page):
     enter(page, node, "access", user="bob")
     expect(page.get_by_role("table", name="Users")).to_contain_text("ann")
-    expect(page.get_by_role("main").get_by_role("button")).to_have_count(0)
+    changes = page.get_by_role("main").get_by_role("button", name=re.compile("Add|Edit|Dis|Delete|[Bb]an|Start"))
+    expect(changes).to_have_count(0)
+    with log_in(node, "bob") as client:
+        page.goto(address(node, f"client?id={client.client_id}"))
+        expect(page.get_by_text(f"Connected to {node.name} for")).to_be_visible()
+        expect(changes).to_have_count(0)
+
+
+@WIDE
+def test_a_search_reads_beyond_the_first_page(node, page):
+    def respond(route):
+        is_last = "after=" in route.request.url
+        user = {"name": "Zoe" if is_last else "adam", "roles": [], "disabled": False}
+        route.fulfill(json={"items": [user], "next": None if is_last else "cursor"})
+
+    page.route("**/api/v1/users?*", respond)
+    enter(page, node, "access?search=zo")
+    expect(page.get_by_role("table", name="Users").get_by_role("link")).to_have_text(["Zoe"])
+
+
+@pytest.mark.full
+@WIDE
+def test_a_node_without_users_names_the_missing_setting(cluster, page):
+    page.goto(address(cluster.node(ports=FREE), "access"))
+    expect(page.get_by_text("Not enabled on this node")).to_have_count(3)
+    expect(page.get_by_role("main")).to_contain_text("--data")
+    expect(button(page, "Add user")).to_have_count(0)

@@ -105,7 +105,7 @@ function userColumns() {
     { heading: words.name, cell: (user) => named(clients(user), user), value: (user) => user.name },
     { heading: words.state, cell: state, value: (user) => Number(user.disabled), class: "short list-state" },
     { heading: texts.roles, cell: roles, value: (user) => user.roles[0] },
-    plain(texts.kinds.client, (user) => user.client_id),
+    { heading: texts.kinds.client, cell: (user) => user.client_id ?? h("span", { class: "weak" }, texts.anyClient), value: (user) => user.client_id },
   ];
 }
 

@@ -3,7 +3,7 @@
 import { act, ask, listen } from "./api.js";
 import { choice, entries, facts, field, fill, h, link, save } from "./dom.js";
 import { addBan, outcome } from "./editor.js";
-import { age, amount, bytes, bytesASecond, count, duration, payload } from "./format.js";
+import { age, amount, bytes, bytesASecond, clock, count, duration, payload } from "./format.js";
 import { filterLink, stateBadge } from "./listing.js";
 import { showEvents } from "./overview.js";
 import { dataTable } from "./table.js";
@@ -45,7 +45,7 @@ const texts = {
   past: "Recent events",
   noPast: "No recent events.",
   trace: "Trace",
-  traceText: "Shows every packet to and from the client while the trace is running.",
+  traceText: "Shows every packet to and from the client while the trace is running and this tab is visible.",
   start: "Start",
   retain: "retain",
   dup: "dup",
@@ -66,7 +66,7 @@ const texts = {
   messageRate: (rate) => `${rate} messages/s`,
   receiveRate: "Receive rate",
   queued: "Queued",
-  unacknowledged: "not yet acknowledged",
+  unacknowledged: "unacknowledged",
   dropped: "Dropped",
   sinceConnecting: "since it connected",
   topic: "Topic",
@@ -94,6 +94,7 @@ export async function show(main, { id = "" }, view) {
   fill(
     main,
     pageHeader(id || '""', { back: [words.views.clients, link("clients")], badges, description: summary, actions: ban }),
+    alerts(id, view),
     notes,
     tiles,
     session,
@@ -119,6 +120,15 @@ export async function show(main, { id = "" }, view) {
     truncated.hidden = !(details?.subscription_count > details?.subscriptions.length);
     truncated.textContent = texts.shown(count(details?.subscriptions.length), count(details?.subscription_count));
   });
+}
+
+/** The alerts that name this client, or the bridge whose session it is. */
+function alerts(id, view) {
+  const element = h("div");
+  const applies = ({ kind, subject }) => (kind === "messages_dropped" ? subject === id : kind.startsWith("bridge_") && id === `$bridge/${subject}`);
+  const note = ({ severity, message, advice }) => h("p", { class: severity === "critical" ? "note bad" : "note" }, h("strong", {}, message), " ", advice);
+  view.onAlerts(({ items }) => replaceIfChanged(element, h("div", {}, items.filter(applies).map(note))));
+  return element;
 }
 
 /** Keeps the text selection and scroll position of unchanged content. */
@@ -169,7 +179,7 @@ function describe(client, details) {
     details && [texts.session, details.session_expiry_seconds === 0 ? texts.clean : texts.persistent],
     details && [texts.expiry, expiry(details.session_expiry_seconds)],
     isConnected && details && [texts.keepAlive, details.keep_alive_seconds ? `${details.keep_alive_seconds} ${words.units.second}` : texts.off],
-    details?.will && [texts.will, h("span", { class: "mono" }, details.will)]
+    details?.will && [texts.will, h("span", { class: "mono client-will" }, details.will)]
   );
 }
 
@@ -269,7 +279,7 @@ function trace(id, view) {
 
 function describePacket(packet) {
   const parts = [
-    packet.time.slice(11, 23),
+    clock(packet.time) + packet.time.slice(19, 23),
     packet.direction === "in" ? "→" : "←",
     packet.type.toUpperCase(),
     packet.topic,

@@ -19,7 +19,7 @@ const texts = {
   sort: "Sort by",
   orders: [["", "node"], ["received", "send rate"], ["sent", "receive rate"], ["queued", "queued messages"], ["dropped", "dropped messages"]],
   id: "Client",
-  since: "For",
+  since: "Duration",
   user: "User",
   address: "Address",
   version: "MQTT",

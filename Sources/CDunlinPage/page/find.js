@@ -4,7 +4,7 @@ import { ask } from "./api.js";
 import { findClient } from "./client.js";
 import { field, fill, h, link, query } from "./dom.js";
 import { age, clock, payload } from "./format.js";
-import { receiverFooter, receiverTable } from "./subscriptions.js";
+import { askReceivers, receiverFooter, receiverTable } from "./subscriptions.js";
 import { card, emptyState, icon, missingNotes, pageHeader } from "./ui.js";
 import { words } from "./words.js";
 
@@ -22,7 +22,7 @@ const texts = {
   mayNot: (id) => `${id} is not allowed to publish to this topic: an ACL rule denies it, or no rule allows it.`,
   mayUndecided: "The embedding application decides for each message whether it may be published.",
   mayUnknown: "Permissions can be checked only for connected clients.",
-  value: (value, time) => `The last retained value is ${value}, ${time} old.`,
+  value: (value, time) => (value ? `The last retained value is ${value}, ${time} old.` : `The retained message is ${time} old.`),
   noValue: "No retained message. This is normal unless the publisher sets the retain flag.",
   receivers: (count, away) =>
     `${count} ${count === 1 ? "client" : "clients"} would receive the message${away ? `, of which ${away} ${away === 1 ? "is" : "are"} offline` : ""}.`,
@@ -97,7 +97,7 @@ async function check(topic, id, signal) {
     id && findClient(id, signal),
     id && ask("events", { client: id, limit: 20 }, signal),
     ask("retained", { filter: topic, limit: 1 }, signal),
-    ask("subscriptions", { topic }, signal),
+    askReceivers({ topic }, signal),
     ask("alerts", {}, signal),
   ]);
   const { access } = found?.client?.state === "connected" ? await ask("access", { id, publish: topic }, signal) : {};
@@ -137,5 +137,5 @@ function clusterStep({ items, nodes }, receivers) {
   if (items.length === 0) return nodes.length ? { text: texts.incomplete, tone: "warn" } : { text: texts.noAlerts, tone: "good" };
   const ids = new Set(receivers.map(({ client }) => client.id));
   const alert = items.find(({ kind, subject }) => kind === "messages_dropped" && ids.has(subject)) ?? items[0];
-  return { text: [alert.message, " ", h("a", { href: link("overview") }, texts.allAlerts(items.length))], tone: "warn" };
+  return { text: [alert.message, " ", h("a", { href: link("alerts") }, texts.allAlerts(items.length))], tone: "warn" };
 }

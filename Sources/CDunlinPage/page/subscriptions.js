@@ -1,6 +1,6 @@
 // The list of all subscriptions, and the subscribers of one topic or filter.
 
-import { ask } from "./api.js";
+import { ask, Problem } from "./api.js";
 import { choice, field, fill, h, link } from "./dom.js";
 import { count, plural } from "./format.js";
 import { clearLink, clientLink, filterLink, liveList, nodeField, onePage, pager, pageSize, searchField, stateBadge, toolbar } from "./listing.js";
@@ -25,6 +25,7 @@ const texts = {
   none: "No subscriptions yet.",
   noneText: "A subscription appears here when a client subscribes on any node.",
   noMatch: "No matching subscriptions.",
+  wildcards: "Enter a topic without the wildcards + and #.",
   capped: "Each node lists at most 1,000 subscribers, so there may be more.",
 };
 
@@ -69,9 +70,15 @@ function all({ search, node, after }, view) {
   return liveList(view, 5, dataTable(texts.title, columns, { empty }), load, footer);
 }
 
+/** The API reports no subscribers for a topic with wildcards, which would be misleading. */
+export async function askReceivers(request, signal) {
+  if (/[+#]/.test(request.topic ?? "")) throw new Problem(400, texts.wildcards);
+  return ask("subscriptions", request, signal);
+}
+
 function receivers(request, node, view) {
   async function load() {
-    const answer = await ask("subscriptions", request, view.signal);
+    const answer = await askReceivers(request, view.signal);
     return { ...answer, items: answer.items.filter((item) => !node || item.node === node) };
   }
   return liveList(view, 5, receiverTable(), load, receiverFooter);
