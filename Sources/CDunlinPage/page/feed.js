@@ -1,6 +1,7 @@
 // The topic tree's MQTT connection. It samples heavy traffic by unsubscribing for a while, which also relieves the broker.
 
 import { account, MQTT } from "./mqtt.js";
+import { noteGap } from "./sparkplug.js";
 
 /** The average limit per second, in messages or kilobytes. */
 export const rateMax = 5000;
@@ -161,6 +162,7 @@ export class Feed {
         this.#replayed.add(filter);
       }
     }
+    if (!isListening && !wanted.has(births[0])) noteGap();
     for (const filter of wanted) if (!this.#subscribed.has(filter)) this.#subscribe(client, filter);
     for (const filter of this.#subscribed) {
       if (wanted.has(filter)) continue;

@@ -16,6 +16,7 @@ const texts = {
   notSparkplug: "This is a Sparkplug B topic, but the payload is not valid Sparkplug B.",
   largeSparkplug: "The payload is too large to decode as Sparkplug B.",
   noBirth: "Metric names and types appear after the device's next birth message. Without a type, integers are shown unsigned.",
+  oldBirth: "Live updates were interrupted after the last birth message, so metric names and types may be out of date.",
   metrics: "Sparkplug B metrics",
   noMetrics: "This message has no metrics.",
   difference: "Difference",
@@ -68,7 +69,7 @@ function jsonView({ lines }, previous) {
   return h("pre", { class: "payload-code" }, lines.map(line));
 }
 
-function sparkplugView({ metrics, time, sequence, uuid, body, birthTime }) {
+function sparkplugView({ metrics, time, sequence, uuid, body, birthTime, isBirthUncertain }) {
   const notes = (metric) => {
     const all = [...(metric.notes ?? []), metric.time !== time && metric.time].filter(Boolean);
     return all.length > 0 && h("div", { class: "weak small" }, shorten(all.join(" · "), cellMax));
@@ -82,6 +83,7 @@ function sparkplugView({ metrics, time, sequence, uuid, body, birthTime }) {
   ];
   return [
     metrics.some(({ needsBirth }) => needsBirth) && h("p", { class: "note info" }, texts.noBirth),
+    isBirthUncertain && hint(texts.oldBirth),
     details([["Timestamp", time], ["Sequence", sequence], ["UUID", uuid], ["Body", body], ["Birth received", birthTime && clock(birthTime)]]),
     table(texts.metrics, columns.filter(Boolean), metrics, texts.noMetrics),
   ];

@@ -138,6 +138,10 @@ const births = new Map();
 /** The order in which payloads arrived: a birth can reassign aliases, so it must not be applied to earlier messages. */
 const arrivals = new WeakMap();
 let [arrivalCount, birthBytes] = [0, 0];
+let lastGap = 0;
+
+/** Records that births may be missed from now on. */
+export const noteGap = () => (lastGap = arrivalCount);
 
 /** Returns at most `limit` metrics with the payload's own fields, or undefined if this is not Sparkplug B. */
 export function decodeSparkplug(topic, payload, limit) {
@@ -158,6 +162,7 @@ export function decodeSparkplug(topic, payload, limit) {
       uuid: message.string(4),
       body: body && bytesText(body),
       birthTime: birth?.time,
+      isBirthUncertain: birth?.arrival <= lastGap,
     };
   } catch {
     return undefined;
@@ -194,7 +199,7 @@ export function noteBirth(topic, payload) {
   const isKept = ([id, old]) => ["name", "type", "unit"].every((part) => definitions.get(id)?.[part] === old[part]);
   const since = previous && [...previous.definitions].every(isKept) ? previous.since : arrivalCount;
   forgetBirth(key);
-  births.set(key, { definitions, size, since, time: Date.now() });
+  births.set(key, { definitions, size, since, arrival: arrivalCount, time: Date.now() });
   birthBytes += size;
   while (birthBytes > birthBytesMax) forgetBirth(births.keys().next().value);
 }
