@@ -206,3 +206,13 @@ def test_a_viewer_browses_the_names_of_retained_topics(cluster, page, tmp_path):
     row(page, "a").click()
     write(page, {"Filter topics": "1000"})
     expect_names(page, "a", "1000")
+
+
+@pytest.mark.full
+@WIDE
+def test_a_silent_websocket_is_marked_stale_although_the_api_responds(node, page):
+    open_tree(page, node)
+    page.evaluate("() => { window.send = WebSocket.prototype.send; WebSocket.prototype.send = () => {}; }")
+    expect(page.locator(".topics-status")).to_contain_text("Stale")
+    page.evaluate("() => { WebSocket.prototype.send = window.send; }")
+    expect(page.locator(".topics-status")).to_contain_text("Live")

@@ -90,6 +90,10 @@ export class Feed {
     return this.#all.isSampling || this.isSamplingSelected;
   }
 
+  get isUnresponsive() {
+    return this.#client?.isUnresponsive ?? false;
+  }
+
   get isSamplingSelected() {
     return this.#exempt.isSampling;
   }

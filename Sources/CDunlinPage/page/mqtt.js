@@ -127,7 +127,7 @@ export class MQTT {
   #waiting = new Map();
   #received = new Set();
   #timer;
-  #awaitsData = false;
+  #unansweredPings = 0;
 
   /** onMessage gets { topic, payload, qos, retain, properties, packetSize }, onEnd an error, unless the client has ended it itself. */
   constructor({ onMessage, onEnd }) {
@@ -147,7 +147,7 @@ export class MQTT {
       let end;
       this.#socket.onopen = ({ target }) => (this.#socket ? this.#send(hello) : target.close());
       this.#socket.onmessage = ({ data }) => {
-        this.#awaitsData = false;
+        this.#unansweredPings = 0;
         this.#rest = join([this.#rest, new Uint8Array(data)]);
         for (let body = this.#next(); body; body = this.#next()) {
           const [type, flags, reader] = body;
@@ -157,7 +157,7 @@ export class MQTT {
             const assigned = reader.properties()[18];
             if (reason >= 128) end = reason;
             else {
-              this.#timer = setInterval(() => this.#ping(), 20_000);
+              this.#timer = setInterval(() => this.#ping(), 3000);
               Object.assign(account, { user: settings.user, password: settings.password });
               resolve({ id: assigned ? decoder.decode(assigned) : settings.id, isResumed: reader.bytes[0] === 1 });
             }
@@ -202,14 +202,16 @@ export class MQTT {
     return this.#ask((number) => packet(first, text(topic), short(number), extra, payload));
   }
 
-  /** Gives up if nothing has arrived since the previous ping. Browsers can take minutes to report a dead connection. */
+  /** True six to nine seconds after the last data arrived. */
+  get isUnresponsive() {
+    return this.#unansweredPings >= 3;
+  }
+
+  /** Gives up after half a minute without data. Browsers can take minutes to report a dead connection. */
   #ping() {
     const socket = this.#socket;
     if (!socket) return;
-    if (!this.#awaitsData) {
-      this.#awaitsData = true;
-      return this.#send([0xc0, 0]);
-    }
+    if (++this.#unansweredPings <= 10) return this.#send([0xc0, 0]);
     const { onclose } = socket;
     socket.onclose = socket.onmessage = null;
     socket.close();

@@ -281,9 +281,9 @@ class TopicsPage {
   }
 
   get state() {
-    const { state, isPaused, isSampling } = this.feed;
+    const { state, isPaused, isSampling, isUnresponsive } = this.feed;
     if (state !== "live") return this.restriction ?? state;
-    return isPaused ? "paused" : this.isStale ? "stale" : isSampling ? "sampling" : "live";
+    return isPaused ? "paused" : this.isStale || isUnresponsive ? "stale" : isSampling ? "sampling" : "live";
   }
 
   draw() {
