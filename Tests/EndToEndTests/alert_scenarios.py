@@ -14,7 +14,7 @@ from typing import Any
 
 from bridges import Uplink, configure, remote_broker, send_numbers, wait_for_bridge
 from certificates import make_authority
-from dunlin import Client, Node, require, settle, until
+from dunlin import Client, Node, require, settle, unique, until
 from mqtt5 import Endpoint, Peer
 from test_api import found
 from test_console import FREE, metrics
@@ -22,6 +22,7 @@ from test_full_disk import SmallDisk
 from test_members import command
 from test_node_status import wait_for_links
 from wallclock import DAY, WallClock
+from wire import Raw, publish
 
 CLIENT = '<img src=x onerror="document.title=1">&amp;'
 SHORT_QUEUE = ["--max-queued-messages", "2"]
@@ -95,6 +96,24 @@ def no_link(cluster: Any, _directory: Path) -> Iterator[Expected]:
     first = cluster.node(ports={"link": "off"})
     second = cluster.node(join=[first], ports=FREE)
     yield Expected(second, "link_down", "critical", "link-port", "n1", first.terminate)
+
+
+def congested_link(cluster: Any, _directory: Path) -> Iterator[Expected]:
+    first, second = pair(cluster, flags=["--gossip-profile", "wan", "--link-compression", "off"])
+    with Client(second) as client, contextlib.ExitStack() as stack:
+        client.subscribe("plant/a", 1)
+        settle(client, "plant/a", [first])
+        second.pause()
+
+        def is_congested() -> bool:
+            # Each message has its own publisher, because backpressure would block a single one.
+            publisher = stack.enter_context(Raw(first.mqtt))
+            publisher.connect(unique("publisher"))
+            publisher.send(publish("plant/a", bytes(900_000), qos=1))
+            return bool(found(first, "status")["links"]["peers"][0]["congested"])
+
+        until(is_congested, "the link is congested")
+        yield Expected(first, "link_congested", "warning", "is congested", "n2")
 
 
 def no_replica(cluster: Any, directory: Path) -> Iterator[Expected]:
@@ -263,6 +282,7 @@ SLOW = [
     wrong_secret,
     draining,
     no_link,
+    congested_link,
     no_replica,
     full_queue_after_failover,
     too_large_for_a_client,

@@ -69,7 +69,7 @@ def test_the_overview_shows_an_alert(expected, page):
 @pytest.mark.parametrize("ports", [{}, {"gossip": "off", "link": "off"}], ids=["clustering", "standalone"])
 def test_a_healthy_node_has_no_alert_and_every_kind_is_documented(cluster, tmp_path, ports):
     node = cluster.node(ports=FREE | ports, flags=["--data", str(tmp_path / "data")])
-    assert found(node, "alerts") == {"items": [], "nodes": []}
+    until(lambda: found(node, "alerts") == {"items": [], "nodes": []}, "the node is healthy")
     assert check(node, "--strict").returncode == 0
     series = re.findall(r'^dunlin_alerts\{kind="(\w+)".* (\d+)$', ask(node, "/metrics")[1], re.MULTILINE)
     assert set(series) == {(kind, "0") for kind in names(section("operations/monitoring.md", "Alerts"), "kind")}

@@ -3,6 +3,7 @@
 import signal
 import time
 from contextlib import ExitStack
+from http import HTTPStatus
 
 import pytest
 
@@ -34,7 +35,10 @@ def complete(asked, path, /, **parameters):
     """A response to which every node has contributed."""
 
     def attempt():
-        answer = found(asked, path, **parameters)
+        status, answer = get(asked, path, **parameters)
+        if status == HTTPStatus.GATEWAY_TIMEOUT:
+            return None
+        assert status == 200, answer
         validate_response("GET", f"/{path}", 200, answer)
         return not answer["nodes"] and answer
 

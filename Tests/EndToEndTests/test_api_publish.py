@@ -39,7 +39,7 @@ def test_a_message_reaches_another_node_and_is_logged_without_its_payload(pair):
         post(pair[0], topic=topic, payload=base64.b64encode(binary).decode(), encoding="base64", retain=True)
         message = reader.receive()
         assert (message.payload, message.qos) == (binary, 1)
-    assert found(pair[1], "retained", filter=topic)["items"]
+    until(lambda: found(pair[1], "retained", filter=topic)["items"], "the other node retains the message")
     assert post(pair[0], topic=topic, payload="", retain=True)[0] == 200
     assert get(pair[0], "message", topic=topic)[0] == 404
     pair[0].wait_for_log(f"POST message topic={topic} bytes=256")

@@ -79,30 +79,42 @@ def test_all_files_are_in_the_program_and_small(pair):
         assert not any(way in text for way in ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write"]), name
 
 
+def check_until(page, text):
+    """The Find view does not refresh itself, and its result is incomplete if a peer responds late."""
+
+    def is_shown():
+        expect(page.locator(".find-steps, #view .note.bad")).to_be_visible()
+        return page.get_by_text(text).is_visible() or page.get_by_role("button", name="Check").press("Enter")
+
+    until(is_shown, text)
+
+
 def test_why_a_message_does_not_arrive(pair, page):
     sender, topic = unique("sensor"), f"{unique('plant')}/temperature"
     page.goto(address(pair[0]))
+    expect(page.get_by_role("heading", name="Healthy: 2 nodes")).to_be_visible()
     page.keyboard.press("/")
     page.keyboard.type(topic)
     page.keyboard.press("Enter")
-    expect(page.get_by_text("This topic has no subscribers. ← delivery stops here")).to_be_visible()
+    check_until(page, "This topic has no subscribers. ← delivery stops here")
     with Client(pair[1], client_id=unique("db")) as receiver:
         receiver.subscribe(topic, qos=1)
         page.get_by_label("Publisher's client ID").fill(sender)
         page.keyboard.press("Enter")
-        expect(page.get_by_text(f"Client {sender} was not found on any node.")).to_be_visible()
+        check_until(page, f"Client {sender} was not found on any node.")
         with Client(pair[1], client_id=sender):
-            page.get_by_role("button", name="Check").click()
-            expect(page.get_by_text("No delivery problems found")).to_be_visible()
+            check_until(page, "No delivery problems found")
 
 
 def test_a_client_is_found_seen_at_work_and_thrown_out(pair, page):
     name = unique(f"press {MARKUP}")
     with Client(pair[1], client_id=name) as client:
         page.goto(address(pair[0], "clients"))
-        page.get_by_label("Client ID").fill(name)
-        page.keyboard.press("Enter")
-        page.get_by_role("link", name=name).click()
+        page.get_by_role("main").get_by_label("Client ID").fill(name)
+        # The unfiltered list has the link too, but is about to be replaced.
+        with page.expect_response(lambda response: "=press" in response.url):
+            page.keyboard.press("Enter")
+        page.get_by_role("link", name=name).press("Enter")
         expect(page.get_by_text(f"Connected to {pair[1].name} for")).to_be_visible()
         page.get_by_role("button", name="Start").click()
         lines = page.locator(".lines")
@@ -135,7 +147,7 @@ def test_a_message_goes_out_and_comes_back(pair, page):
     page.get_by_label("Filter topics").fill(topic)
     expect(page.get_by_role("treeitem", name="<b>hot</b>")).to_be_visible()
     page.goto(address(pair[1], f"retained?filter={topic.split('/')[0]}/%23"))
-    page.get_by_label("Select").check()
+    page.get_by_role("checkbox", name=f"Select {topic}").check()
     page.get_by_role("button", name="Delete 1 selected").click()
     expect(page.get_by_text("No matching retained messages.")).to_be_visible()
 
@@ -156,7 +168,9 @@ def test_a_link_logs_in_once(cluster, page):
     page.goto(link)
     expect(page.get_by_role("heading", name="Healthy:")).to_be_visible()
     assert "key" not in page.url
-    page.get_by_role("button", name="Log out").click()
+    # A background request can open the login dialog before the page reloads.
+    with page.expect_event("load"):
+        page.get_by_role("button", name="Log out").click()
     expect(page.get_by_role("heading", name="Log in")).to_be_visible()
 
 

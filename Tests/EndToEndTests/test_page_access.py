@@ -43,7 +43,7 @@ def test_users_and_roles_are_managed_and_their_names_stay_text(node, page):
     enter(page, node, "access")
     button(page, "Add role").click()
     submit(page, {"Name": role, "Write": "#/a"})
-    expect(page.get_by_role("alert")).to_contain_text("filter")
+    expect(page.get_by_role("dialog").get_by_role("alert")).to_contain_text("filter")
     submit(page, {"Write": f"a/#\n{MARKUP}\n"})
     expect(button(page, f"Edit {role}")).to_be_visible()
     button(page, "Add user").click()

@@ -23,6 +23,11 @@ const parse = Response.prototype.json;
 Response.prototype.json = function () {
   return parse.call(this).finally(() => (window.lastResponse = Date.now()));
 };"""
+STALE_STATE = """() => document.getElementById("stale").innerText.includes("not responding") && {
+  silence: Date.now() - lastResponse,
+  health: document.getElementById("health").textContent,
+  text: document.body.innerText,
+}"""
 SHOW_TABLE = """async () => {
   const [{ dataTable }, { h }] = await Promise.all([import("./table.js"), import("./dom.js")]);
   window.table = dataTable("Example", [
@@ -66,17 +71,17 @@ def test_hung_node_is_marked_within_ten_seconds_and_recovers(node, page, view):
     page.evaluate(SET_HIDDEN, False)
 
     def advance_until(condition, what):
-        until(lambda: page.clock.run_for(250) or condition(), what)
+        return until(lambda: page.clock.run_for(250) or condition(), what)
 
     advance_until(lambda: "alert" in page.locator("#health").inner_text(), "the page is current")
     node.pause()
     try:
-        # A response that was already on its way can arrive late, so count from the last one.
-        advance_until(lambda: "not responding" in page.locator("#stale").inner_text(), "the page is stale")
-        assert page.evaluate("Date.now() - lastResponse") <= 10_000
-        expect(page.locator("#stale")).to_contain_text("Data is out of date")
-        expect(page.locator("#health")).to_have_text("Unknown")
-        expect(page.get_by_text("Healthy:")).to_have_count(0)
+        # A response that was already on its way can arrive late, so read the page in one step.
+        state = advance_until(lambda: page.evaluate(STALE_STATE), "the page is stale")
+        assert state["silence"] <= 10_000
+        assert state["health"] == "Unknown"
+        assert "Data is out of date" in state["text"]
+        assert "Healthy:" not in state["text"]
     finally:
         node.process.send_signal(signal.SIGCONT)
     page.clock.resume()

@@ -53,7 +53,8 @@ def test_the_overview_shows_totals_replicas_and_a_failed_node(cluster, page, tmp
     expect(column(page, "Nodes", "Replicated to")).to_have_text(["n2 in sync", "n1 in sync"])
     second.kill()
     expect(page.get_by_role("heading", name="attention")).to_be_visible()
-    page.get_by_role("table", name="Nodes").get_by_role("link", name="n2").click()
+    # New alerts move the table, so a click could miss.
+    column(page, "Nodes", "Node").get_by_role("link", name="n2").press("Enter")
     expect(page.get_by_text("No data from this node")).to_be_visible()
     expect(page.locator("[data-alert^=member_]")).to_contain_text("n2")
 
@@ -104,13 +105,14 @@ def test_charts_have_axes_gaps_a_cursor_and_two_ranges(node, page):
     expect(chart.locator(".chart-line")).to_have_count(2)
     expect(page.get_by_text("do not include every node")).to_be_visible()
     expect(value).to_have_text("38")
-    chart.get_by_role("img").hover(position={"x": 50, "y": 30})
-    expect(value).to_have_text("7")
+    # Content that loads later can move the chart away from the pointer.
+    hover = chart.get_by_role("img").hover
+    until(lambda: hover(position={"x": 50, "y": 30}) or value.text_content().strip() == "7", "the cursor is shown")
     page.mouse.move(0, 0)
     expect(value).to_have_text("38")
     chart.get_by_role("img").press("Home")
     expect(value).to_have_text("7")
-    page.get_by_role("button", name="Last day").click()
+    page.get_by_role("button", name="Last day").press("Enter")
     expect(value).to_have_text("900")
     page.reload()
     expect(value).to_have_text("900")
@@ -127,6 +129,7 @@ def test_charts_show_the_history_recorded_by_the_node(node, page):
             expect(page.locator(".chart", has_text="Connections").locator(".chart-legend")).to_have_text("1")
 
 
+@pytest.mark.full
 @WIDE
 def test_charts_scale_extreme_values(node, page):
     page.goto(address(node, "alerts"))
@@ -181,6 +184,18 @@ def test_bridges_show_their_state_and_backlog(cluster, page):
     expect(column(page, "Bridges", "State")).to_have_text(["connecting"])
     expect(column(page, "Bridges", "Backlog")).to_have_text([re.compile(r"^3 \(")])
     expect(page.locator("[data-alert=bridge_down]")).to_be_visible()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("kind", ["link_behind", "link_congested"])
+def test_a_link_alert_leads_to_its_node(node, page, kind):
+    mock(page, "alerts", items=[alert(kind, node.name, "n2")])
+    page.goto(address(node))
+    expect(column(page, "Nodes", "State")).to_have_text(["1 alert"])
+    expect(page.get_by_role("heading", name="Healthy")).to_have_count(0)
+    page.locator(f"[data-alert={kind}] a").press("Enter")
+    expect(page.get_by_role("heading", level=1)).to_have_text(f"Node {node.name}")
+    expect(page.locator(f"[data-alert={kind}]")).to_contain_text("warning")
 
 
 @pytest.mark.full
