@@ -5,7 +5,7 @@ It needs the Python standard library and a release build of node; `roles` also n
 
     Benchmarks/users.py                                          all figures
     Benchmarks/users.py revoke join --users 1000 --connections 100
-    Benchmarks/users.py roles --profiles /tmp/profiles
+    Benchmarks/users.py roles --profiles profiles
 
 The exit status is 0 if all goals are met, 3 if one is missed, and 1 if a run fails.
 """
