@@ -68,7 +68,7 @@ export function show(main, { name = "", range }, view) {
   const header = pageHeader(`${words.node} ${words.nodeName(name)}`, { badges: state, actions, back: [words.views.overview, link("overview")] });
   fill(main, header, h("div", { class: "dashboard" }, alertRows, unavailable, content));
 
-  let alerts, row;
+  let alerts, row, session;
   const ownAlerts = () => alerts.items.filter(({ node }) => node === name);
   function drawState() {
     const { text, tone } = nodeState(row, alerts);
@@ -102,12 +102,13 @@ export function show(main, { name = "", range }, view) {
     // The node can fail between two requests.
     const answer = await ask("drain", { node: name }, view.signal).catch((error) => error);
     if (answer instanceof Error) return fill(verdict, h("p", { class: "note bad" }, answer.message));
-    fill(verdict, showVerdict(answer, view));
+    session ??= await ask("session", {}, view.signal);
+    fill(verdict, showVerdict(answer, session.right === "operate", view));
     if (!settings.hasChildNodes()) fill(settings, settingsCard(await ask("settings", { node: name }, view.signal)));
   });
 }
 
-function showVerdict({ node, possible, reasons, clients, away, servers }, view) {
+function showVerdict({ node, possible, reasons, clients, away, servers }, mayOperate, view) {
   const all = clients + away;
   const yes = all === 0 ? texts.yesAlone : texts.yes(plural(all, words.clients), servers);
   const drain = async () => {
@@ -118,7 +119,7 @@ function showVerdict({ node, possible, reasons, clients, away, servers }, view) 
   return [
     h("p", { class: `node-verdict ${possible ? "good" : "bad"}` }, possible ? yes : texts.no),
     reasons.length > 0 && h("ul", {}, reasons.map((reason) => h("li", {}, reason))),
-    h("button", { class: "danger", onclick: drain, "data-key": "drain" }, texts.drain),
+    mayOperate && h("button", { class: "danger", onclick: drain, "data-key": "drain" }, texts.drain),
   ];
 }
 

@@ -32,9 +32,10 @@ function valueOf({ topic, payload, payload_base64: base64, payload_size: size })
   return base64 === undefined ? "" : preview(topic, Uint8Array.from(atob(base64), (character) => character.charCodeAt(0)), size);
 }
 
-function columns(boxes, view) {
-  const name = ({ topic }) => h("div", { class: "retained-topic" }, boxes.get(topic), h("a", { href: link("topics", { filter: topic }) }, topic));
+function columns(boxes, mayOperate, view) {
+  const name = ({ topic }) => h("div", { class: "retained-topic" }, mayOperate && boxes.get(topic), h("a", { href: link("topics", { filter: topic }) }, topic));
   const size = ({ topic, payload_size }) => {
+    if (!mayOperate) return bytes(payload_size);
     const onclick = () => download("message", { topic }).then((content) => save(topic.replaceAll("/", "-"), content), (error) => view.say(error.message));
     return h("button", { class: "small quiet", title: "Download", onclick }, bytes(payload_size), icon("download"));
   };
@@ -48,7 +49,7 @@ function columns(boxes, view) {
   ];
 }
 
-function listCard({ items, next }, { filter, after }, view) {
+function listCard({ items, next }, { filter, after }, mayOperate, view) {
   const boxes = new Map(items.map(({ topic }) => [topic, h("input", { type: "checkbox", "aria-label": `Select ${topic}`, onchange: showSelection })]));
   const chosen = () => [...boxes.keys()].filter((topic) => boxes.get(topic).checked);
   const deleteButton = h("button", { class: "small danger", onclick: () => remove(chosen(), view) });
@@ -65,11 +66,11 @@ function listCard({ items, next }, { filter, after }, view) {
     showSelection();
   }
   showSelection();
-  const list = dataTable(texts.title, columns(boxes, view), {});
+  const list = dataTable(texts.title, columns(boxes, mayOperate, view), {});
   list.update(items);
   const pageLink = (text, after) => h("a", { class: "button", href: link("retained", { filter, after }) }, text);
   return [
-    card(texts.listed(items.length, next || after), { flush: true, actions: [allButton, deleteButton] }, list.element),
+    card(texts.listed(items.length, next || after), { flush: true, actions: mayOperate && [allButton, deleteButton] }, list.element),
     (next || after) && h("p", { class: "actions" }, after && pageLink(texts.first), next && pageLink(texts.next, next)),
   ];
 }
@@ -88,10 +89,11 @@ export async function show(main, parameters, view) {
     fill(list, h("p", { class: "note bad" }, error.message));
   });
   if (!answer) return;
-  const action = h("a", { class: "button", href: link("publish") }, texts.publish);
+  const mayOperate = (await ask("session", {}, view.signal)).right === "operate";
+  const action = mayOperate && h("a", { class: "button", href: link("publish") }, texts.publish);
   const empty = emptyState(texts.empty, parameters.filter ? texts.emptyFiltered : texts.emptyAll, { icon: "retained", action });
   const loaded = h("p", { class: "weak small" }, texts.loaded(clock(Date.now())));
-  fill(list, loaded, answer.items.length > 0 ? listCard(answer, parameters, view) : card(null, {}, empty));
+  fill(list, loaded, answer.items.length > 0 ? listCard(answer, parameters, mayOperate, view) : card(null, {}, empty));
 }
 
 async function remove(topics, view) {
