@@ -113,6 +113,8 @@ def measure_tree(page: Page, node: Any, minutes: float, report: Report) -> None:
     while time.monotonic() < end or len(samples) < 3:
         use_tree(page, choices.choice(TOPICS), times)
         samples.append(memory(tools, node))
+        # Chromium's undo history keeps the text node of each cleared input, even on a page without scripts.
+        samples[-1]["DOM nodes"] -= len(samples)
         page.wait_for_timeout(min(4000, 1000 * minutes))
     for action, seconds in times.items():
         report.add_times(action, 300, seconds)
