@@ -21,6 +21,7 @@ const texts = {
   noMatch: ["No matching entries.", "Change the filters, or wait for a new entry that matches."],
 };
 const levels = ["trace", "debug", "info", "notice", "warning", "error", "critical"];
+const eventTones = { refused: "warn", dropped: "bad", "node-suspected": "warn", "node-failed": "bad" };
 const linesMax = 2000;
 
 export async function show(main, parameters, view) {
@@ -96,7 +97,8 @@ function entry({ time, node, level, tone = "" }, text) {
 }
 
 function eventLine(item) {
-  const what = item.client ? h("a", { href: link("client", { id: item.client }) }, item.text) : item.text;
+  const text = h("span", { class: eventTones[item.kind] }, item.text);
+  const what = item.client ? h("a", { href: link("client", { id: item.client }) }, text) : text;
   return entry({ time: item.time, node: item.node }, what);
 }
 
