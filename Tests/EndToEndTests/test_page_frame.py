@@ -76,7 +76,7 @@ def test_hung_node_is_marked_within_ten_seconds_and_recovers(node, page, view):
     advance_until(lambda: "alert" in page.locator("#health").inner_text(), "the page is current")
     node.pause()
     try:
-        # A response that was already on its way can arrive late, so read the page in one step.
+        # A response that was already in flight can arrive late, so read the page in one step.
         state = advance_until(lambda: page.evaluate(STALE_STATE), "the page is stale")
         assert state["silence"] <= 10_000
         assert state["health"] == "Unknown"

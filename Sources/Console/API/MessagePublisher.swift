@@ -97,7 +97,7 @@ final class MessagePublisher: Sendable {
         }
         let (outcomes, continuation) = AsyncStream<ConsoleProblem?>.makeStream()
         let timer: Task<Void, Never> = Task {
-            // Cancellation means that the outcome is already in the stream.
+            // The request's deadline. Cancellation means that the outcome is already in the stream.
             try? await Task.sleep(for: self.timeout)
             continuation.finish()
         }

@@ -39,6 +39,7 @@ final class ConsoleLogins: Sendable {
             state.maintenance?.cancel()
             state.maintenance = Task { [weak self] in
                 for second in 1... {
+                    // No event reports that a login has expired or was revoked. Only cancellation throws.
                     guard (try? await Task.sleep(for: .seconds(1))) != nil, let self else { return }
                     self.maintain(isExchangeDue: second.isMultiple(of: Self.exchangeSeconds))
                 }
@@ -99,7 +100,7 @@ final class ConsoleLogins: Sendable {
             if let waiting = state.waiting { return waiting }
             let task: Task<Set<String>, Never> = Task { [previous = state.latest] in
                 _ = await previous?.value
-                // Nothing cancels this task.
+                // Requests that arrive during the delay share this exchange. Nothing cancels this task.
                 try? await Task.sleep(for: Self.exchangeDelay)
                 self.state.withLock { $0.waiting = nil }
                 return await self.exchange(with: ClusterQuestions(node))

@@ -27,6 +27,7 @@ final class AsyncCondition: Sendable {
             return state.lastWaiter
         }
         let timer: Task<Void, any Error> = Task {
+            // This is only the deadline; a broadcast wakes the waiter earlier.
             try await Task.sleep(for: limit)
             waiter.finish()
         }

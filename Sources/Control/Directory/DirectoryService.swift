@@ -82,6 +82,7 @@ package final class DirectoryService: Sendable {
         self.logger = logger
         self.timer = Task {
             while puller != nil || support.refusal(isBan: true) == nil {
+                // Lost notifications and repaired disks cause no event, so both are handled periodically.
                 try await Task.sleep(for: timing.interval)
                 await store.startWriting()
                 await puller?.requestAll()
@@ -152,9 +153,9 @@ package final class DirectoryService: Sendable {
     /// The findings for `node check`.
     package func differences() async -> [CheckQuestion.Difference] {
         var survey: DirectorySurvey = await self.survey()
-        // A change may be on its way.
+        // A change may be in flight.
         for _ in 0..<2 where !survey.hasEqualDigests {
-            // Cancellation only shortens the pause.
+            // Gives replication time to finish. Cancellation only shortens the pause.
             try? await Task.sleep(for: self.timing.surveyRetry)
             survey = await self.survey()
         }

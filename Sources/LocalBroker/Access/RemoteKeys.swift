@@ -57,7 +57,7 @@ final class RemoteKeys: Sendable {
             while !Task.isCancelled {
                 let succeeded: Bool = await self.refresh()
                 let delay: TimeAmount = self.state.withLock { $0.schedule.delay(afterSuccess: succeeded) }
-                // Only cancellation throws, and that ends the loop.
+                // The issuer does not announce new keys. Only cancellation throws, and that ends the loop.
                 try? await Task.sleep(nanoseconds: UInt64(delay.nanoseconds))
             }
         }

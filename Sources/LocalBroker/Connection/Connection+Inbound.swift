@@ -102,7 +102,7 @@ extension Connection {
         if publish.topicAlias != 0 { try self.resolveAlias(of: publish, in: &message) }
         if self.isBridgeLink, !self.admitFromBridge(&message, PublishedPacket(publish)) { return true }
         if self.checksMessages { try self.applyListenerPolicy(to: &message) }
-        let isCommand: Bool = self.shard.shared.access.directory.hasUsers && message.isDynamicSecurityCommand
+        let isCommand: Bool = message.isDynamicSecurityCommand && self.shard.shared.access.directory.hasUsers
         if isCommand || message.isClosed(to: session.clientID) {
             guard !self.waitsForHook() else { return false }
             self.countReceived(message)

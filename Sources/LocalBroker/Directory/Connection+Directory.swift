@@ -37,5 +37,7 @@ extension Connection {
 
 extension MessageView {
     /// Whether this is a command for mosquitto's dynamic security plugin, which may contain passwords.
-    var isDynamicSecurityCommand: Bool { self.topic.elementsEqual("$CONTROL/dynamic-security/v1".utf8) }
+    var isDynamicSecurityCommand: Bool {
+        self.topic.first == UInt8(ascii: "$") && self.topic.elementsEqual("$CONTROL/dynamic-security/v1".utf8)
+    }
 }
