@@ -8,7 +8,7 @@ struct CheckerTests {
     /// A cluster that is never started. Client 0 subscribes at node 0, and client 1 has published two messages at node 1.
     private func simulation(hasReplicas: Bool = true, qos: QoS = .exactlyOnce) throws -> ClusterSimulation {
         let script: ClusterSimulation.Script = hasReplicas ? .lostBatch : .willsAfterUnreplicatedRestart
-        let simulation = try ClusterSimulation(seed: 2, weather: .all, script: script, adaptsToLoad: true)
+        let simulation = try ClusterSimulation(seed: 2, weather: .all, script: script, adaptsToLoad: true, shards: 1)
         let now = simulation.time.now
         simulation.ledger.isScripted = false
         for index in 0..<2 {

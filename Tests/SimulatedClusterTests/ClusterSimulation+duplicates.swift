@@ -76,7 +76,9 @@ extension ClusterSimulation {
         // The PUBACK, the round trip of an earlier batch, the batch itself, and two waits for a full TCP window.
         let network: Double = 6 * self.network.delayMaxMilliseconds
         let milliseconds: Double = self.clients[client].pubAckDelayMilliseconds + network + disks
-        return Self.lazyWindow + UInt64(milliseconds * 1e6)
+        // A loop may stall before and after the primary's wait, and at the replica.
+        let stalls: UInt64 = 3 * self.shardLayout.stallNanosecondsMax
+        return Self.lazyWindow + stalls + UInt64(milliseconds * 1e6)
     }
 
     /// Whether the connection of a QoS 1 receipt has ended before its PUBACK was certain to be replicated. That takes

@@ -75,7 +75,7 @@ extension ClusterSimulation {
         let subscriber = self.addOfflineSubscriber(at: node, publishingAt: partner)
         self.drainQueue(of: subscriber, at: node)
         guard let process = node.process, let disk = node.disk else { return self.breaks("the node has no storage") }
-        if process.shard.sessions[subscriber.clientID]?.state.ledger != nil {
+        if process.session(of: subscriber.clientID)?.state.ledger != nil {
             self.breaks("a session has a ledger although nothing has failed")
         }
         Task(executorPreference: process.executor) {

@@ -51,13 +51,13 @@ extension ClusterSimulation {
             otherCopies: [:]
         )
         for client in self.clients where client.isKept {
-            if let session = process.shard.sessions[client.clientID], session.state.provisional == nil {
+            if let session = process.session(of: client.clientID), session.state.provisional == nil {
                 exit.clients.insert(client.index)
             }
             let others = self.members.filter { (other: VirtualNode) -> Bool in
                 guard other !== node else { return false }
                 guard other.isServing, let running = other.process else { return other.disk != nil }
-                if running.shard.sessions[client.clientID] != nil { return true }
+                if running.session(of: client.clientID) != nil { return true }
                 return running.failover.standIns.values.contains { !$0.isOver }
             }
             exit.otherCopies[client.index] = Set(others.map(\.index))

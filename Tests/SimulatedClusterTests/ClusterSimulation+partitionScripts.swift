@@ -132,7 +132,7 @@ extension ClusterSimulation {
     func waitForProvisionalSessions(of clients: [VirtualClient]) {
         self.wait("the sessions are adopted provisionally") {
             clients.allSatisfy { client in
-                self.living.contains { $0.process?.shard.sessions[client.clientID]?.state.provisional != nil }
+                self.living.contains { $0.process?.session(of: client.clientID)?.state.provisional != nil }
             }
         }
     }

@@ -35,7 +35,7 @@ extension ClusterSimulation {
         self.queueMessages(for: subscriber, by: publisher)
         self.connect(subscriber, to: roles.owner, closingFirst: true)
         self.wait("the session arrives", stepMilliseconds: 0.005) {
-            roles.owner.process?.shard.sessions[subscriber.clientID]?.connection != nil
+            roles.owner.process?.session(of: subscriber.clientID)?.connection != nil
         }
         self.network.cut(roles.owner.site, peer.site)
         self.run(milliseconds: 500)

@@ -23,10 +23,10 @@ extension ClusterSimulation {
     private func judgeConnections() {
         for client in self.clients {
             let name = client.clientID
-            let holders = self.nodes.filter { $0.process?.shard.sessions[name] != nil }
-            let connected = holders.filter { $0.process?.shard.sessions[name]?.connection != nil }
+            let holders = self.nodes.filter { $0.process?.session(of: name) != nil }
+            let connected = holders.filter { $0.process?.session(of: name)?.connection != nil }
             guard holders.count == 1, connected.count == 1, connected.first === client.node else {
-                let phases = holders.compactMap { $0.process?.shard.sessions[name]?.phase }
+                let phases = holders.compactMap { $0.process?.session(of: name)?.phase }
                 return self.breaks(
                     "\(client.name) is at \(client.node?.name ?? "no node"), its sessions at \(holders.map(\.name)), "
                         + "\(phases), "
@@ -147,10 +147,10 @@ extension ClusterSimulation {
             if process.hub.ownTable.count > 0 {
                 self.breaks("\(node.name) still has \(process.hub.ownTable.count) routes")
             }
-            let sessions = process.shard.sessions.keys.map(\.text)
+            let sessions = process.shards.flatMap { $0.sessions.keys.map(\.text) }
             if !sessions.isEmpty { self.breaks("\(node.name) still has sessions of \(sessions)") }
-            if !process.shard.connections.isEmpty {
-                self.breaks("\(node.name) still has \(process.shard.connections.count) connections")
+            for shard in process.shards where !shard.connections.isEmpty {
+                self.breaks("\(node.name) still has \(shard.connections.count) connections")
             }
             if process.shard.shared.directory.count > 0 {
                 self.breaks("\(node.name) still has clients in its directory")

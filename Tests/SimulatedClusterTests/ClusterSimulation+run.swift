@@ -83,7 +83,7 @@ extension ClusterSimulation {
     /// Two sessions of a client at a time.
     private func watchSessions() {
         for client in self.clients where client.isKept {
-            let sessions = self.living.compactMap { $0.process?.shard.sessions[client.clientID] }
+            let sessions = self.living.compactMap { $0.process?.session(of: client.clientID) }
                 .filter { $0.state.provisional == nil }
             if sessions.count(where: { $0.phase == .present && $0.crossing == nil }) > 1 { self.split(client) }
         }

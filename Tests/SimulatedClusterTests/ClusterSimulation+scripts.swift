@@ -316,7 +316,7 @@ extension ClusterSimulation {
         let publisher = self.join(roles.third)
         self.connect(publisher, to: roles.owner, closingFirst: true)
         self.wait("the session has come", stepMilliseconds: 0.005) {
-            roles.owner.process?.shard.sessions[publisher.clientID]?.connection != nil
+            roles.owner.process?.session(of: publisher.clientID)?.connection != nil
         }
         self.network.cut(roles.owner.site, roles.backup.site)
         self.wait("its client is connected") { publisher.isOnline }
@@ -345,7 +345,7 @@ extension ClusterSimulation {
         let publisher = self.join(roles.backup, isKept: false)
         self.connect(subscriber, to: roles.owner, closingFirst: true)
         self.wait("the session has come", stepMilliseconds: 0.005) {
-            roles.owner.process?.shard.sessions[subscriber.clientID]?.connection != nil
+            roles.owner.process?.session(of: subscriber.clientID)?.connection != nil
         }
         self.isolate(roles.owner)
         self.move(other, to: roles.backup)

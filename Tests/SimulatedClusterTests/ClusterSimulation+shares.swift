@@ -10,7 +10,7 @@ extension ClusterSimulation {
 
     /// Without storage, a node's death takes the messages that it has confirmed and its members have not acknowledged.
     func noteLostShares(of process: VirtualNode.Process) {
-        for session in process.shard.sessions.values where session.state.storedNumber == 0 {
+        for session in process.sessions where session.state.storedNumber == 0 {
             session.state.log.forEachUndelivered { _, record in
                 let payload = MessageRecord.read(record).map { String(decoding: $0.payload, as: UTF8.self) }
                 if let number = payload.flatMap({ Int($0) }) { self.ledger.lostShares.insert(number) }

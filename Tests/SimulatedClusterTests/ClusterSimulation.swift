@@ -38,6 +38,7 @@ final class ClusterSimulation: @unchecked Sendable {
     let script: Script?
     /// Whether brokers adapt their timing and subscribers delay PUBACK. Pinned seeds need it off to keep their scenario.
     let adaptsToLoad: Bool
+    var shardLayout: ShardLayout
     /// The backup had taken over all sessions by then.
     var wasSuccessionOver = false
     let time = VirtualTime()
@@ -89,9 +90,13 @@ final class ClusterSimulation: @unchecked Sendable {
         movesAtDeath: Bool = false,
         script: Script? = nil,
         adaptsToLoad: Bool = TestEnvironment.text("DUNLIN_SIMULATION_ADAPTIVE") != "0",
+        shards: Int? = nil,
         isTelling: Bool = false
     ) throws {
         self.adaptsToLoad = adaptsToLoad
+        // Pinned seeds need one shard to keep their scenario.
+        let preset: Int? = adaptsToLoad ? TestEnvironment.number("DUNLIN_SIMULATION_SHARDS").map { Int($0) } : 1
+        self.shardLayout = ShardLayout(seed: seed, count: shards ?? preset, isScripted: script != nil)
         self.script = script
         self.movesAtDeath = movesAtDeath
         self.secondDeathAfter = secondDeathAfter
@@ -368,7 +373,7 @@ final class ClusterSimulation: @unchecked Sendable {
     /// A node says that another one has a session of the client as well. The news may be old.
     func onTwoSessions(of client: VirtualClient) {
         let holders = self.living.count { node in
-            guard let session = node.process?.shard.sessions[client.clientID] else { return false }
+            guard let session = node.process?.session(of: client.clientID) else { return false }
             return session.phase == .present && session.state.provisional == nil
         }
         if holders > 1 { self.split(client) }

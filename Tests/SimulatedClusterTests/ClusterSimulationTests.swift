@@ -8,7 +8,8 @@ import Testing
 /// `DUNLIN_SIMULATION_SEED` runs one alone and prints its trace, `DUNLIN_SIMULATION_WEATHER` leaves out the other weathers.
 /// `DUNLIN_SIMULATION_SCRIPT` selects one script.
 /// `DUNLIN_SIMULATION_SURVEY=1` lists the findings of all seeds, without reruns or traces.
-/// `DUNLIN_SIMULATION_ADAPTIVE=0` uses fixed timing, as the pinned seeds do.
+/// `DUNLIN_SIMULATION_ADAPTIVE=0` uses fixed timing and one shard, as the pinned seeds do.
+/// `DUNLIN_SIMULATION_SHARDS` sets the shard count of all nodes in other runs.
 @Suite("A simulated cluster")
 struct ClusterSimulationTests {
     private static var seeds: [UInt64] {
@@ -173,7 +174,7 @@ struct ClusterSimulationTests {
 
     @Test("a node that stops in the middle of its work does not take that for a clock that was set")
     func longTick() throws {
-        let simulation = try ClusterSimulation(seed: 1, weather: .pauses, isTelling: true)
+        let simulation = try ClusterSimulation(seed: 1, weather: .pauses, shards: 1, isTelling: true)
         var story: [String] = []
         simulation.time.plan(inMilliseconds: 700) { [unowned simulation] in
             guard let process = simulation.nodes[0].process else { return }

@@ -152,7 +152,8 @@ final class VirtualNetwork {
 
     private struct Listener {
         let site: VirtualSite
-        let loop: VirtualLoop
+        /// Chooses the loop of a new connection.
+        let loop: () -> VirtualLoop
         let address: SocketAddress
         let initialize: (VirtualChannel) throws -> Void
     }
@@ -216,7 +217,7 @@ final class VirtualNetwork {
     func listen(
         at address: SocketAddress,
         site: VirtualSite,
-        loop: VirtualLoop,
+        loop: @escaping () -> VirtualLoop,
         initialize: @escaping (VirtualChannel) throws -> Void
     ) {
         self.listeners["\(address)"] = Listener(site: site, loop: loop, address: address, initialize: initialize)
@@ -287,13 +288,13 @@ final class VirtualNetwork {
         _ promise: EventLoopPromise<any Channel>,
         _ isDone: Flag
     ) {
-        let called = self.makeChannel(listener.loop, local: listener.address, remote: address)
+        let called = self.makeChannel(listener.loop(), local: listener.address, remote: address)
         let opener = self.makeChannel(loop, local: address, remote: listener.address)
         let connection = VirtualConnection(opener: site, called: listener.site, network: self)
         self.connections.append(connection)
         connection.there = self.makeWay(site, listener.site, connection, opener, called)
         connection.back = self.makeWay(listener.site, site, connection, called, opener)
-        self.time.plan(at: self.time.now, on: listener.loop) {
+        self.time.plan(at: self.time.now, on: called.loop) {
             do {
                 try listener.initialize(called)
                 called.activate()
@@ -382,7 +383,7 @@ struct VirtualTransport: LinkTransport, @unchecked Sendable {
         port: Int,
         initialize: @escaping @Sendable (any Channel) throws -> Void
     ) -> EventLoopFuture<any Channel> {
-        self.network.listen(at: self.address, site: self.site, loop: self.loop, initialize: initialize)
+        self.network.listen(at: self.address, site: self.site, loop: { self.loop }, initialize: initialize)
         let channel = VirtualChannel(
             loop: self.loop,
             local: self.address,

@@ -7,8 +7,7 @@ import TestSupport
 @testable import DunlinStorage
 @testable import LocalBroker
 
-/// A host with the process that runs there: a real broker of one shard, with its real side of the cluster. One thread
-/// runs it all.
+/// A host with the process that runs there: a real broker with its real side of the cluster. One thread runs it all.
 final class VirtualNode: @unchecked Sendable {
     let index: Int
     let name: String
@@ -43,7 +42,7 @@ final class VirtualNode: @unchecked Sendable {
         let loop: VirtualLoop
         let executor: VirtualExecutor
         let broker: Broker
-        let shard: Shard
+        let shards: [Shard]
         let links: ClusterService.Links
         let service: ClusterService
         /// The other members that this process or an earlier one has met.
@@ -62,7 +61,7 @@ final class VirtualNode: @unchecked Sendable {
             self.loop = loop
             self.executor = executor
             self.broker = broker
-            self.shard = broker.linkShard
+            self.shards = broker.shards.map(\.value)
             self.links = service.state.value
             self.service = service
             self.members = broker.keptMembers
@@ -70,6 +69,15 @@ final class VirtualNode: @unchecked Sendable {
 
         var hub: LinkHub { self.links.hub }
         var failover: FailoverCoordinator { self.links.failover }
+        var shard: Shard { self.shards[Shard.linkShard] }
+        var sessions: [Session] { self.shards.flatMap { $0.sessions.values } }
+
+        /// During a takeover two shards can have an entry for the client. The one in use is preferred.
+        func session(of client: ClientID) -> Session? {
+            var found: Session?
+            for shard in self.shards where found?.phase != .present { found = shard.sessions[client] ?? found }
+            return found
+        }
     }
 
     init(index: Int, hasDisk: Bool, simulation: ClusterSimulation) {
@@ -143,6 +151,9 @@ final class VirtualNode: @unchecked Sendable {
         let clock = self.clock
         let now = clock.reading
         var configuration = configuration ?? self.configuration
+        let loops = configuration.standsIn == nil ? self.simulation.shardLayout.makeLoops(first: loop) : [loop]
+        configuration.shards = loops.count
+        if loops.count > 1 { self.simulation.tell("\(self.name) has \(loops.count) shards") }
         // Without a disk there is something to copy all the same.
         if case .none = configuration.storage, let disk = self.disk ?? (self.hasReplicas ? .forCopies() : nil) {
             let storage = VirtualStorage(
@@ -158,14 +169,14 @@ final class VirtualNode: @unchecked Sendable {
             configuration: configuration,
             access: try AccessControl(configuration),
             storage: storage?.writer,
-            eventLoops: [loop],
+            eventLoops: loops,
             clock: storage?.clock ?? SteadyClock(startMilliseconds: now.wallMilliseconds, at: now.uptime),
             wallClock: { clock.milliseconds },
             boot: now.boot,
             seed: self.simulation.generator.next()
         )
         try await storage?.loadRetained(into: shared)
-        let shards = [Broker.makeShard(0, on: loop, shared)]
+        let shards = loops.indices.map { Broker.makeShard($0, on: loops[$0], shared) }
         // Otherwise the other nodes are asked first.
         if configuration.standsIn != nil || storage?.hasHadCopies != true {
             try await storage?.loadSessions(into: shards, shared)
@@ -232,10 +243,14 @@ final class VirtualNode: @unchecked Sendable {
         let address = try self.clientAddress
         let network = self.simulation.network
         let site = self.site
+        let loops = broker.shards.compactMap { $0.eventLoop as? VirtualLoop }
+        let place = { [unowned self] in self.simulation.shardLayout.pick(loops) }
         let accept: () -> Void = {
             shard.value.publishLeftWills()
-            network.listen(at: address, site: site, loop: loop) { channel in
-                try channel.pipeline.syncOperations.addHandler(Connection(shard: shard.value, listener: listener))
+            network.listen(at: address, site: site, loop: place) { channel in
+                for own in broker.shards where own.eventLoop === channel.eventLoop {
+                    try channel.pipeline.syncOperations.addHandler(Connection(shard: own.value, listener: listener))
+                }
             }
             self.isServing = true
             self.simulation.tell("\(self.name) accepts clients")
@@ -342,7 +357,6 @@ final class VirtualNode: @unchecked Sendable {
 
     private var configuration: BrokerConfiguration {
         var configuration = BrokerConfiguration()
-        configuration.shards = 1
         configuration.name = self.name
         configuration.maximumConnections = 1000
         configuration.adaptsToLoad = self.simulation.adaptsToLoad

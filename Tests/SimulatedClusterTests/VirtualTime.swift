@@ -7,6 +7,8 @@ final class VirtualTime {
     /// Something that is going to happen.
     final class Plan: @unchecked Sendable {
         fileprivate var time: UInt64
+        /// The time without its loop's lag, so that a lagging loop still runs timers in order.
+        fileprivate var deadline: UInt64
         fileprivate let number: UInt64
         fileprivate let loop: VirtualLoop?
         fileprivate var body: (() -> Void)?
@@ -21,6 +23,7 @@ final class VirtualTime {
             body: (() -> Void)?
         ) {
             self.time = time
+            self.deadline = time
             self.number = number
             self.loop = loop
             self.onDropped = onDropped
@@ -34,7 +37,8 @@ final class VirtualTime {
 
         fileprivate func precedes(_ other: Plan) -> Bool {
             // Without the optimizer a comparison of tuples looks up their type each time.
-            self.time == other.time ? self.number < other.number : self.time < other.time
+            guard self.time == other.time else { return self.time < other.time }
+            return self.deadline == other.deadline ? self.number < other.number : self.deadline < other.deadline
         }
     }
 
@@ -44,6 +48,8 @@ final class VirtualTime {
     private var plans: [Plan] = []
     private var lastNumber: UInt64 = 0
     private var plansOfThisMoment = 0
+    /// The loop whose task is running.
+    private(set) var currentLoop: VirtualLoop?
 
     /// More events than this at one moment mean that a loop never rests.
     private static let plansOfMomentMax = 1_000_000
@@ -81,6 +87,12 @@ final class VirtualTime {
                 }
                 if loop.pausedUntil > next.time {
                     next.time = loop.pausedUntil
+                    next.deadline = next.time
+                    self.push(next)
+                    continue
+                }
+                if let start = loop.lag?.startTime(at: next.time), start > next.time {
+                    next.time = start
                     self.push(next)
                     continue
                 }
@@ -88,7 +100,9 @@ final class VirtualTime {
             self.plansOfThisMoment = self.now == next.time ? self.plansOfThisMoment + 1 : 0
             precondition(self.plansOfThisMoment < Self.plansOfMomentMax, "time does not go on")
             self.now = next.time
+            self.currentLoop = next.loop
             body()
+            self.currentLoop = nil
         }
         self.now = max(self.now, end)
     }
@@ -129,13 +143,17 @@ final class VirtualTime {
     }
 }
 
-/// The event loop of one node: all run in the thread that runs the simulation.
+/// The event loop of one shard: all run in the thread that runs the simulation.
 final class VirtualLoop: EventLoop, @unchecked Sendable {
     let time: VirtualTime
     /// The first loop of the same process; nil for that one itself.
     private let first: VirtualLoop?
     private var hasEnded = false
     private var ownPause: UInt64 = 0
+    /// Nil unless this is one of several shards.
+    var lag: LoopLag?
+    /// Tasks from other shards that never ran. They may hold promises, and NIO traps if one is freed unfulfilled.
+    private var droppedTasks: [@Sendable () -> Void] = []
 
     init(_ time: VirtualTime, inProcessOf first: VirtualLoop? = nil) {
         self.time = time
@@ -154,11 +172,18 @@ final class VirtualLoop: EventLoop, @unchecked Sendable {
         set { self.ownPause = newValue }
     }
 
-    var inEventLoop: Bool { true }
+    /// False only on the process's other shards, so futures and channels hop between them but checks can read anything.
+    var inEventLoop: Bool {
+        guard self.lag != nil, let current = self.time.currentLoop, current.lag != nil else { return true }
+        return current === self || (current.first ?? current) !== (self.first ?? self)
+    }
+
     var now: NIODeadline { .uptimeNanoseconds(self.time.now) }
 
     func execute(_ task: @escaping @Sendable () -> Void) {
-        self.time.plan(at: self.time.now, on: self, task)
+        var onDropped: (() -> Void)?
+        if !self.inEventLoop { onDropped = { self.droppedTasks.append(task) } }
+        self.time.plan(at: self.time.now, on: self, onDropped: onDropped, task)
     }
 
     func scheduleTask<T>(deadline: NIODeadline, _ task: @escaping @Sendable () throws -> T) -> Scheduled<T> {
