@@ -261,6 +261,12 @@ public final class Broker: Sendable {
         let shards = self.shards
         let shardIndices = self.shardIndices
         let logger = self.shared.configuration.logger
+        @Sendable func shard(of channel: any Channel) -> Shard {
+            guard let index: Int = shardIndices[ObjectIdentifier(channel.eventLoop)] else {
+                preconditionFailure("the channel's event loop has no shard")
+            }
+            return shards[index].value
+        }
         return ServerBootstrap(group: self.group)
             .serverChannelOption(.backlog, value: Int32(clamping: listener.configuration.backlog))
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
@@ -269,18 +275,11 @@ public final class Broker: Sendable {
             .serverChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     try AcceptPause.add(to: channel, logger: logger)
-                    guard let rate = listener.configuration.connectRate,
-                        let index = shardIndices[ObjectIdentifier(channel.eventLoop)]
-                    else { return }
-                    try channel.pipeline.syncOperations.addHandler(ConnectPacer(rate, shard: shards[index].value))
-                }
-            }
-            .childChannelInitializer { channel in
-                channel.eventLoop.makeCompletedFuture {
-                    guard let index = shardIndices[ObjectIdentifier(channel.eventLoop)] else {
-                        preconditionFailure("a connection was accepted on a loop that is no shard's")
+                    let pipeline: ChannelPipeline.SynchronousOperations = channel.pipeline.syncOperations
+                    if let rate: BrokerConfiguration.Rate = listener.configuration.connectRate {
+                        try pipeline.addHandler(ConnectPacer(rate, shard: shard(of: channel)))
                     }
-                    try listener.addHandlers(to: channel, shard: shards[index].value)
+                    try pipeline.addHandler(Acceptor { try listener.addHandlers(to: $0, shard: shard(of: $0)) })
                 }
             }
     }

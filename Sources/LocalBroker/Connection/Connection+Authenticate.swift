@@ -15,7 +15,7 @@ extension Connection {
         self.login = login
         let claimedID: String? = self.listener.configuration.usesUserNameAsClientID ? nil : login.request.clientID
         guard self.passesBans(clientID: claimedID, userName: login.userName) else { return }
-        if let tls = self.listener.configuration.tls, tls.userNameFromCertificate, tls.clientCertificates == .required,
+        if let tls = self.listener.tls?.options, tls.userNameFromCertificate, tls.clientCertificates == .required,
             self.peerCommonName == nil
         {
             self.refuse(.badUserNameOrPassword, "client refused: its certificate contains no user name")
@@ -132,7 +132,7 @@ extension Connection {
             return
         }
         if self.listener.configuration.usesUserNameAsClientID, !self.takeUserNameAsClientID(client, login) { return }
-        let configuration = self.access.configuration
+        let authorizer: (any Authorizer)? = self.access.configuration.authorizer
         let clientID = login.request.clientID
         // Only now are both names final.
         guard self.passesBans(clientID: clientID, userName: client.userName),
@@ -148,7 +148,7 @@ extension Connection {
         if client.attachment != nil || self.access.keepsClientInfo.load(ordering: .relaxed) {
             proof.info = self.makeClientInfo(userName: client.userName, attachment: client.attachment)
         }
-        if client.userName != nil || rules != nil || configuration.authorizer != nil || login.exchange != nil
+        if client.userName != nil || rules != nil || authorizer != nil || login.exchange != nil
             || proof.info != nil || proof.topics != nil || client.expiresAt != nil
         {
             self.clientAccess = ClientAccess(
@@ -157,7 +157,7 @@ extension Connection {
                 proof: proof,
                 expiry: self.expiry(client.expiresAt),
                 rules: rules,
-                authorizer: configuration.authorizer,
+                authorizer: authorizer,
                 method: login.exchange?.method
             )
         }

@@ -12,8 +12,9 @@ extension Connection {
         self.core.onConnectTaken()
         if let name = self.listener.bridgeName { return self.acceptBridge(named: name, connect) }
         self.inboundPacketSizeMax = self.shard.shared.configuration.maximumPacketSize
-        let configuration = self.shard.shared.configuration
-        guard self.shard.shared.takesClients.load(ordering: .relaxed) else {
+        // A local copy of the configuration would retain each of its many fields.
+        let shared: BrokerShared = self.shard.shared
+        guard shared.takesClients.load(ordering: .relaxed) else {
             self.refuse(.serverUnavailable, "client refused: the broker is not accepting new clients", of: connect)
             return
         }
@@ -25,7 +26,7 @@ extension Connection {
             return
         }
         let requested = self.requestedExpiry(connect)
-        let expiry = min(requested, configuration.maximumSessionExpiry)
+        let expiry = min(requested, shared.configuration.maximumSessionExpiry)
         let isAnonymous = connect.clientIdentifier.isEmpty
         let clientID =
             isAnonymous
@@ -36,7 +37,7 @@ extension Connection {
         self.connect = AcceptedConnect(
             keepAlive: keepAlive,
             isKeepAliveOurs: keepAlive != connect.keepAlive,
-            window: min(receiveMaximum, configuration.maximumInflight),
+            window: min(receiveMaximum, shared.configuration.maximumInflight),
             assignedClientID: isAnonymous ? clientID : nil,
             requestedSessionExpiry: requested,
             grantedSessionExpiry: expiry,
@@ -44,7 +45,7 @@ extension Connection {
             wantsResponseInformation: connect.properties.requestResponseInformation ?? false,
             isBridge: connect.isBridge
         )
-        let aliases = min(connect.properties.topicAliasMaximum ?? 0, configuration.outboundTopicAliasMaximum)
+        let aliases = min(connect.properties.topicAliasMaximum ?? 0, shared.configuration.outboundTopicAliasMaximum)
         if aliases > 0 {
             self.outboundAliases = OutboundAliases(count: Int(aliases))
             self.changesTopics = true
@@ -64,7 +65,7 @@ extension Connection {
                 certificateName: self.peerCommonName,
                 certificate: self.shard.shared.access.showsClients ? self.certificate : nil,
                 authenticationMethod: connect.properties.authenticationMethod,
-                isUserNameFromCertificate: self.listener.configuration.tls?.userNameFromCertificate ?? false,
+                isUserNameFromCertificate: self.listener.tls?.options.userNameFromCertificate ?? false,
                 connect: connect
             ),
             session: Shard.SessionRequest(
@@ -155,18 +156,18 @@ extension Connection {
             }
             return
         }
-        let configuration = self.shard.shared.configuration
+        let shared: BrokerShared = self.shard.shared
         var answer = ConnAck(sessionPresent: isPresent, reason: .success)
-        answer.properties.receiveMaximum = configuration.receiveMaximum
-        answer.properties.maximumPacketSize = UInt32(clamping: configuration.maximumPacketSize)
-        answer.properties.topicAliasMaximum = configuration.topicAliasMaximum
+        answer.properties.receiveMaximum = shared.configuration.receiveMaximum
+        answer.properties.maximumPacketSize = UInt32(clamping: shared.configuration.maximumPacketSize)
+        answer.properties.topicAliasMaximum = shared.configuration.topicAliasMaximum
         // [MQTT-3.2.2-9]
         if self.listener.configuration.maximumQoS < .exactlyOnce {
             answer.properties.maximumQoS = self.listener.configuration.maximumQoS
         }
-        if !configuration.allowsRetained { answer.properties.retainAvailable = false }
+        if !shared.configuration.allowsRetained { answer.properties.retainAvailable = false }
         if self.connect.isKeepAliveOurs { answer.properties.serverKeepAlive = self.connect.keepAlive }
-        if self.connect.wantsResponseInformation, let information = configuration.responseInformation {
+        if self.connect.wantsResponseInformation, let information = shared.configuration.responseInformation {
             let information = information.replacing("%c", with: self.clientID)
             // With a long client identifier the text may not fit into a property.
             if information.utf8.count <= UInt16.max { answer.properties.responseInformation = information }

@@ -90,8 +90,6 @@ extension Connection {
     /// The socket if nothing between it and this handler changes the bytes, else -1.
     func socket(_ context: ChannelHandlerContext) -> CInt {
         guard self.listener.writesToSocket else { return -1 }
-        // This throws only if the channel is closed, and `channelInactive` handles that.
-        let socket = try? context.pipeline.syncOperations.withUnsafeTransportIfAvailable { (it: CInt) in it }
-        return socket ?? -1
+        return DirectSocket.descriptor(of: context.channel) ?? -1
     }
 }

@@ -110,6 +110,8 @@ final class Connection: ChannelInboundHandler {
     /// Bytes that were read and not handled: an incomplete packet, or packets that must wait.
     @exclusivity(unchecked) private(set) var unparsed = ByteBuffer()
     private var isFailing = false
+    /// The channel's `autoRead` option, which is expensive to set.
+    private var isReading: Bool = true
     /// Reading is paused, as the client's messages cannot be taken now.
     var isStalled = false
     /// The client has closed its side, so there is nothing left to slow down.
@@ -342,6 +344,8 @@ final class Connection: ChannelInboundHandler {
     }
 
     func setReading(_ isReading: Bool) {
+        guard isReading != self.isReading else { return }
+        self.isReading = isReading
         // It fails only on a channel that is closed already.
         try? self.context?.channel.syncOptions?.setOption(.autoRead, value: isReading)
     }
@@ -363,7 +367,7 @@ final class Connection: ChannelInboundHandler {
         guard self.isOpen else { return }
         self.logConnected()
         self.scheduleSilenceCheck()
-        if !self.isBridgeLink { self.rate = ClientRate(self.shard.shared.configuration, now: self.shard.now) }
+        if self.listener.limitsRate { self.rate = ClientRate(self.shard.shared.configuration, now: self.shard.now) }
         session.state.log.onReconnect()
         BridgeReceipts(shard: self.shard, session: session).onConnected()
         self.restoreGate(of: session)

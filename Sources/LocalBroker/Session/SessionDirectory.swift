@@ -70,7 +70,10 @@ final class SessionDirectory: Sendable {
     /// All other nodes have answered.
     func settle(_ clientID: ClientID, owner: Owner) {
         self.state.withLock { state in
-            if state.entries[clientID]?.owner == owner { state.entries[clientID]?.isClaiming = false }
+            guard let index = state.entries.index(forKey: clientID), state.entries.values[index].owner == owner else {
+                return
+            }
+            state.entries.values[index].isClaiming = false
         }
     }
 

@@ -74,8 +74,9 @@ extension Shard {
     func makeSession(_ clientID: ClientID, owner: SessionDirectory.Owner, phase: Session.Phase) -> Session {
         let session = self.makeInSlot(clientID, owner: owner, phase: phase)
         // The client's earlier session on this shard keeps its slot until it is handed over.
-        if let earlier = self.sessions[clientID] { self.leavingSessions[earlier.owner.token] = earlier }
-        self.sessions[clientID] = session
+        if let earlier: Session = self.sessions.updateValue(session, forKey: clientID) {
+            self.leavingSessions[earlier.owner.token] = earlier
+        }
         return session
     }
 

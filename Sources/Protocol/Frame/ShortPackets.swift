@@ -39,10 +39,8 @@ package enum ShortPackets {
     ) {
         let present: UInt8 = sessionPresent && reason == .success && version != .v31 ? 1 : 0
         let isV5 = version == .v5
-        buffer.writeInteger(PacketType.connAck.firstByte)
-        buffer.writeInteger((isV5 ? 3 : 2) as UInt8)
-        buffer.writeInteger(present)
-        buffer.writeInteger(isV5 ? reason.rawValue : reason.connectReturnCode)
+        let code: UInt8 = isV5 ? reason.rawValue : reason.connectReturnCode
+        buffer.writeMultipleIntegers(PacketType.connAck.firstByte, (isV5 ? 3 : 2) as UInt8, present, code)
         if isV5 { buffer.writeInteger(0 as UInt8) }
     }
 

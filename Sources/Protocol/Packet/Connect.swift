@@ -150,10 +150,10 @@ extension Connect {
         _ bytes: RawSpan
     ) throws(ProtocolError) -> (version: ProtocolVersion, isBridge: Bool) {
         let start = cursor.offset
-        let name = bytes.array(try cursor.readString(bytes))
+        let name: String = bytes.string(try cursor.readString(bytes))
         let level = try cursor.readByte(bytes)
-        let isOld = name == Array("MQIsdp".utf8)
-        if !isOld && name != Array("MQTT".utf8) {
+        let isOld = name == "MQIsdp"
+        if !isOld && name != "MQTT" {
             throw .refused(.unsupportedProtocolVersion, "MQTT-3.1.2-1", at: start, "unknown protocol name")
         }
         let isBridge = level & Self.bridgeBit != 0
