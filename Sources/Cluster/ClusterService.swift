@@ -178,6 +178,7 @@ package final class ClusterService: Sendable {
             transport: transport,
             generator: generator
         )
+        hub.workers = LinkWorkers(loops: broker.shardLoops, broker: broker, limits: configuration.links.offload)
         let (failover, requests): (FailoverCoordinator, PeerRequests) = Self.installDelegates(on: hub)
         for position in broker.peerPositions { hub.restore(position) }
         failover.firstWords = configuration.lastBootEpoch.map { FirstWords(bootEpoch: $0) }
@@ -360,6 +361,9 @@ extension ClusterService.Links {
 /// that change their subscriptions without end would silence all links. The pause between two passes prevents that.
 final class RouteObserver: BrokerObserver {
     private static let distance = TimeAmount.milliseconds(1)
+    /// Each pass costs a round trip to every peer, so passes are further apart while many clients subscribe at once.
+    private static let busyDistancePerPeer: TimeAmount = .microseconds(500)
+    private static let busyDistanceMax: TimeAmount = .milliseconds(20)
 
     private struct State {
         var changes: [RouteChange] = []
@@ -368,7 +372,7 @@ final class RouteObserver: BrokerObserver {
         /// To be called when this node's table has all changes before.
         var noted: [@Sendable () -> Void] = []
         var isArmed = false
-        var lastPass = NIODeadline.uptimeNanoseconds(0)
+        var nextPass: NIODeadline = .uptimeNanoseconds(0) + RouteObserver.distance
     }
 
     private let state = Mutex(State())
@@ -398,7 +402,7 @@ final class RouteObserver: BrokerObserver {
             change(&state)
             guard !state.isArmed else { return nil }
             state.isArmed = true
-            return state.lastPass + Self.distance
+            return state.nextPass
         }
         guard let due else { return }
         if due <= self.loop.now {
@@ -410,11 +414,14 @@ final class RouteObserver: BrokerObserver {
 
     /// On the link loop.
     private func pass() {
+        let hub = self.links.value.hub
+        let scaled: TimeAmount = min(Self.busyDistanceMax, Self.busyDistancePerPeer * hub.peers.count)
+        let busyDistance: TimeAmount = hub.host.coalescesAcknowledgements ? max(Self.distance, scaled) : Self.distance
         let taken = self.state.withLock { state in
-            defer { state = State(lastPass: self.loop.now) }
+            let isBusy: Bool = state.waiting.count > 1 || state.changes.count >= 16
+            defer { state = State(nextPass: self.loop.now + (isBusy ? busyDistance : Self.distance)) }
             return state
         }
-        let hub = self.links.value.hub
         if !taken.changes.isEmpty { hub.ownTableChanged(taken.changes.map(TableChange.init)) }
         for done in taken.waiting { hub.whenTableApplied(done) }
         for done in taken.noted { done() }

@@ -368,6 +368,10 @@ final class VirtualNode: @unchecked Sendable {
         var configuration = ClusterConfiguration(name: self.name, bootEpoch: self.epoch, logger: self.logger)
         configuration.links.compressionLevel = self.simulation.isCompressed ? 1 : nil
         // SUBACKs must wait for all peers here, also on a slow network: the rules rely on it.
+        // Simulated batches are small. These limits send some of them to other loops, and keep some on the link loop.
+        configuration.links.offload.messagesMin = 1 + Int(self.simulation.seed % 3) / 2
+        configuration.links.offload.segmentBytesMin = 40
+        configuration.links.offload.busyBytes = 0
         configuration.links.tableAppliedTimeout = .seconds(30)
         configuration.paging = self.simulation.pagingSettings
         return configuration

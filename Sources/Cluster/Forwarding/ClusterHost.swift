@@ -74,11 +74,12 @@ final class ClusterHost: LinkHost {
     func publish(
         _ batch: RecordBatch,
         from peer: PeerOutlet,
+        routed: RoutedBatch?,
         position: PeerPosition?,
         stored: @escaping () -> Void
     ) -> Bool {
         let (count, areStored) = batch.records.withUnsafeReadableBytes {
-            self.broker.publishFromPeer(peer.slot, $0, position: position, stored: stored)
+            self.broker.publishFromPeer(peer.slot, $0, routed: routed, position: position, stored: stored)
         }
         guard count < batch.count else { return areStored }
         self.logger.warning(

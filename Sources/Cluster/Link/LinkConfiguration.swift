@@ -13,6 +13,7 @@ package struct LinkConfiguration: Sendable {
     /// The longest frame accepted from a peer, and so about the longest message that can cross a link.
     package var frameBytesMax = 16 << 20
     package var sender = LinkSender.Limits()
+    package var offload: OffloadLimits = OffloadLimits()
     package var flushMessages = 16
     package var flushDelay = TimeAmount.milliseconds(1)
     package var heartbeatInterval = TimeAmount.seconds(1)

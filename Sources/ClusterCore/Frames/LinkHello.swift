@@ -14,6 +14,8 @@ package enum LinkProtocol {
     package static let copiesSince: UInt8 = 2
     /// From this version on, messages have identities, and copies of a session are merged without duplicates.
     package static let identitiesSince: UInt8 = 3
+    /// From this version on, a compressed connection may consist of several zstd frames.
+    package static let segmentsSince: UInt8 = 3
     /// What a connection is for: messages, or copies of what its opener stores.
     package static let messageLane: UInt8 = 0
     package static let copyLane: UInt8 = 1

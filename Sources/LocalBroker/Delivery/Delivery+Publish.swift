@@ -224,6 +224,7 @@ extension Delivery {
             self.forward(message, to: receiver, isOnly: self.matches.runCount == 1)
             return
         }
+        if receiver.kind != .session, self.encode(message, for: receiver) { return }
         let bit: UInt64 = 1 << UInt64(shard)
         if receiver.isAwaited, receiver.kind == .session {
             self.awaited.storage = true
@@ -235,6 +236,16 @@ extension Delivery {
             if isFirst { outbox.begin(publisher: self.number(of: source)) }
             outbox.add(receiver)
         }
+    }
+
+    /// - Returns: false if the message must go through the link shard's outbox instead.
+    private func encode(_ message: MessageView, for peer: Outbox.Receiver) -> Bool {
+        // Another filter of the peer may ask for a higher QoS.
+        let qos: QoS = self.matches.runCount == 1 ? peer.qos : message.qos
+        guard self.peerEncoder.add(message, qos: qos, for: peer, serial: self.publishSerial) else { return false }
+        // The records are posted with this outbox, even if it is empty.
+        self.outbox(Shard.linkShard) { _ in }
+        return true
     }
 
     /// Notes that a QoS 1 or 2 message goes to a peer.
@@ -261,11 +272,14 @@ extension Delivery {
     // MARK: From other shards
 
     /// Delivers messages that another shard has matched with receivers of this one.
-    func deliverPosted(_ buffer: ByteBuffer, from sender: Int) {
+    ///
+    /// - Parameter node: where they were published. It matters only to migrating sessions, which are on the link shard.
+    func deliverPosted(_ buffer: ByteBuffer, from sender: Int, node: PeerSlot = Crossing.ownOrigin) {
         Outbox.forEach(in: buffer) { message, receivers, publisher in
             // A peer's messages come from the link shard, and may have overtaken a will from any other shard.
             if message.id.isWill, sender != Shard.linkShard, self.shard.wills.drops(message.id) { return }
             let origin = FanOut.Origin(shard: sender, connection: publisher)
+            self.nodeAtHand = node
             self.deliverPosted(message, receivers, from: origin)
             self.shard.flushOverdue()
             if let reason = self.stallRequest.take() { self.stall(origin, reason) }
@@ -278,7 +292,6 @@ extension Delivery {
         from origin: FanOut.Origin
     ) {
         self.publishSerial &+= 1
-        self.nodeAtHand = Crossing.ownOrigin
         self.beginMessage()
         let count = receivers.count / Outbox.receiverSize
         let mustQueue = self.isForTurns(message.qos, count) || (!self.fanOuts.isEmpty && self.isBehind(origin))

@@ -64,6 +64,8 @@ final class Delivery {
     /// When a message was last kept for a client that does not keep up.
     var lastStuckSecond = Int.min
     @exclusivity(unchecked) private var outboxes: [Outbox]
+    /// Exempt from the exclusivity check like the outboxes: only the record encoder runs while it is being changed.
+    @exclusivity(unchecked) var peerEncoder: PeerEncoder = PeerEncoder()
     @exclusivity(unchecked) private(set) var outboxesTouched: UInt64 = 0
 
     // The application around the broker.
@@ -179,8 +181,9 @@ final class Delivery {
             let target = self.outboxesTouched.trailingZeroBitCount
             self.outboxesTouched &= self.outboxesTouched - 1
             let group = tied.flatMap { $0.shards >> UInt64(target) & 1 == 1 ? $0.group : nil }
+            let forPeers: [PeerRecords] = target == Shard.linkShard ? self.peerEncoder.take() : []
             self.shared.mailboxes[target].post(
-                .deliveries(self.outboxes[target].take(), from: self.shard.index, group)
+                .deliveries(self.outboxes[target].take(), from: self.shard.index, group, forPeers: forPeers)
             )
         }
     }

@@ -74,6 +74,11 @@ struct Outbox {
         self.buffer.setInteger(self.entryReceivers, at: self.entryStart + 4, endianness: .host, as: UInt32.self)
     }
 
+    /// Adds complete messages from another outbox.
+    mutating func append(entries: ByteBuffer) {
+        self.buffer.appendOrAdopt(entries)
+    }
+
     /// Takes the collected messages; the outbox is empty afterwards.
     mutating func take() -> ByteBuffer {
         let taken = self.buffer

@@ -17,6 +17,9 @@ extension Broker {
     /// The loop of all links to peers, which is shard 0's.
     package var linkLoop: any EventLoop { self.shards[Shard.linkShard].eventLoop }
 
+    /// The loops of all shards, starting with the link loop.
+    package var shardLoops: [any EventLoop] { self.shards.map(\.eventLoop) }
+
     /// Where the links' long jobs take turns with the broker's.
     package var linkTurns: LoopTurns { self.linkShard.turns }
 
@@ -100,6 +103,7 @@ extension Broker {
     /// - Parameters:
     ///   - records: message records, each preceded by its length as a variable byte integer. Reading stops at the first
     ///     that is malformed.
+    ///   - routed: the result of `route` for the same records. It is ignored if it is out of date.
     ///   - position: how far the peer has been followed with them. It is stored in one step with QoS 2 messages, so
     ///     that a restarted broker does not take them again. With QoS 1 it may be stored later, but never earlier.
     ///   - stored: called later if some of QoS 1 or 2 are still to be stored, when they are stored or delivered.
@@ -107,10 +111,22 @@ extension Broker {
     package func publishFromPeer(
         _ peer: PeerSlot,
         _ records: UnsafeRawBufferPointer,
+        routed: RoutedBatch? = nil,
         position: PeerPosition? = nil,
         stored: @escaping () -> Void
     ) -> (count: Int, areStored: Bool) {
-        self.linkShard.publishFromPeer(peer, records, position: position, stored: stored)
+        self.linkShard.publishFromPeer(peer, records, routed: routed, position: position, stored: stored)
+    }
+
+    /// Matches a peer's messages in advance. Must be called on that shard's loop.
+    package func route(_ records: ByteBuffer, onShard index: Int) -> RoutedBatch {
+        // The result holds no pointers into the records.
+        records.withUnsafeReadableBytes { self.shards[index].value.delivery.route($0) }
+    }
+
+    /// Whether the routes to sessions are still those with which the batch was matched.
+    package func isCurrent(_ batch: RoutedBatch) -> Bool {
+        self.linkShard.delivery.isCurrent(batch)
     }
 
     /// Gives messages for share groups to other members: the peer that they were for is gone and has not taken them.
@@ -165,6 +181,7 @@ extension Shard {
     fileprivate func publishFromPeer(
         _ peer: PeerSlot,
         _ records: UnsafeRawBufferPointer,
+        routed: RoutedBatch?,
         position: PeerPosition?,
         stored: @escaping () -> Void
     ) -> (count: Int, areStored: Bool) {
@@ -182,15 +199,48 @@ extension Shard {
             self.delivery.stragglerAtHand = nil
             self.delivery.placesWithoutNodeAtHand = []
         }
-        var areStored = true
+        var intake: PeerIntake = PeerIntake()
+        if let routed, self.delivery.stragglerAtHand == nil, self.delivery.isCurrent(routed) {
+            self.apply(routed, of: records, &intake)
+        } else {
+            self.publish(records: records, &intake)
+        }
+        if !intake.areStored { self.whenPeerMayForget(through: position, isExact: intake.isExact, stored) }
+        return (intake.count, intake.areStored)
+    }
+
+    /// The outcome of delivering a peer's records.
+    private struct PeerIntake {
+        var count: Int = 0
+        var areStored: Bool = true
+        /// Some have QoS 2.
         var isExact: Bool = false
-        let count = MessageRecord.forEach(in: records) { message in
-            if message.qos == .exactlyOnce { isExact = true }
+    }
+
+    private func apply(_ routed: RoutedBatch, of records: UnsafeRawBufferPointer, _ intake: inout PeerIntake) {
+        var outboxes: [ByteBuffer] = routed.outboxes.map(\.buffer)
+        for step in routed.steps {
+            switch step {
+            case .unmatched(let range):
+                // The range is within bounds because it was computed from these same records.
+                self.publish(records: UnsafeRawBufferPointer(rebasing: records[range]), &intake)
+            case .matched(let run):
+                self.delivery.apply(run, from: &outboxes)
+                intake.count += run.count
+                if run.storingShards != 0 { intake.areStored = false }
+                if run.hasExactlyOnce { intake.isExact = true }
+            }
+        }
+    }
+
+    private func publish(records: UnsafeRawBufferPointer, _ intake: inout PeerIntake) {
+        let count: Int = MessageRecord.forEach(in: records) { message in
+            if message.qos == .exactlyOnce { intake.isExact = true }
             if message.id.isWill, !self.wills.admit(message.id, isOwn: false) {
                 guard message.retain, message.stamp != 0, message.groups.isEmpty else { return }
                 // Timestamps alone order retained messages, so that all stores converge.
                 self.store(message, in: self.shared.retained, origin: .peer)
-                if self.shared.storage != nil, message.qos != .atMostOnce { areStored = false }
+                if self.shared.storage != nil, message.qos != .atMostOnce { intake.areStored = false }
                 return
             }
             let message = message.origin.count > 0 ? self.delivery.judgeOrigin(message) : message
@@ -198,9 +248,8 @@ extension Shard {
                 message.groups.count > 0
                 ? self.delivery.publishToGroups(message, isOwnFirst: true)
                 : self.delivery.publish(message, from: nil, publisher: nil, scope: .clients).awaits
-            if awaits.storage, message.qos != .atMostOnce { areStored = false }
+            if awaits.storage, message.qos != .atMostOnce { intake.areStored = false }
         }
-        if !areStored { self.whenPeerMayForget(through: position, isExact: isExact, stored) }
-        return (count, areStored)
+        intake.count += count
     }
 }

@@ -55,6 +55,13 @@ package final class RoutingReader {
         self.table.readerLeft()
     }
 
+    /// Readers with the same generation see the same routes to sessions. A table with only one reader does not count
+    /// generations. Precondition: inside.
+    var sessionGeneration: UInt64 {
+        guard let copy = self.copy else { preconditionFailure("The reader is not inside") }
+        return self.table.sessionGeneration(ofCopy: copy)
+    }
+
     /// Finds the receivers of a topic. Precondition: inside; the topic is valid, hence not empty and without wildcards.
     package func match(topic: UnsafeRawBufferPointer, into matches: inout RouteMatches) {
         guard let view = self.view else {

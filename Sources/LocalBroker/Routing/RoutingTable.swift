@@ -31,6 +31,9 @@ package final class RoutingTable: @unchecked Sendable {
     private let readers: [ReaderState]
     /// Index of the published copy.
     private let active = Atomic<Int>(0)
+    /// For each copy, how many of its batches have changed routes to sessions. Written only before the copy is published.
+    private let leftGeneration: Atomic<UInt64> = Atomic(0)
+    private let rightGeneration: Atomic<UInt64> = Atomic(0)
     /// The writer waits for readers: who leaves shall go on with its work.
     private let isWaiting = Atomic<Bool>(false)
     /// Calls that want the writer to run since it last came to rest. Who raises it from 0 is the writer.
@@ -199,6 +202,10 @@ package final class RoutingTable: @unchecked Sendable {
         self.copy(index).groups.number(of: filter)
     }
 
+    func sessionGeneration(ofCopy index: Int) -> UInt64 {
+        index == 0 ? self.leftGeneration.load(ordering: .relaxed) : self.rightGeneration.load(ordering: .relaxed)
+    }
+
     func filter(ofGroup number: UInt32, inCopy index: Int) -> [UInt8]? {
         self.copy(index).groups.filter(of: number)
     }
@@ -289,6 +296,7 @@ package final class RoutingTable: @unchecked Sendable {
                     outcome.onMore = writer.onMore
                     return
                 }
+                self.setGeneration(after: active, isChanged: writer.changesSessions)
                 self.active.store(1 - active, ordering: .sequentiallyConsistent)
                 self.isWaiting.store(true, ordering: .sequentiallyConsistent)
                 writer.publish(&outcome)
@@ -304,6 +312,15 @@ package final class RoutingTable: @unchecked Sendable {
                 }
                 writer.finish(&outcome)
             }
+        }
+    }
+
+    private func setGeneration(after active: Int, isChanged: Bool) {
+        let generation: UInt64 = self.sessionGeneration(ofCopy: active) + (isChanged ? 1 : 0)
+        if active == 0 {
+            self.rightGeneration.store(generation, ordering: .relaxed)
+        } else {
+            self.leftGeneration.store(generation, ordering: .relaxed)
         }
     }
 

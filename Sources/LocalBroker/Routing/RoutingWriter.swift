@@ -60,6 +60,16 @@ struct RoutingWriter {
         return true
     }
 
+    /// Whether the current batch may change which sessions a topic matches.
+    var changesSessions: Bool {
+        self.operations.contains { operation in
+            switch operation {
+            case .subscribe, .unsubscribe, .retarget, .setAway: true
+            case .updatePeer, .replacePeer, .removePeer: false
+            }
+        }
+    }
+
     /// Returns whether the batch is in the copy as a whole.
     mutating func apply(to copy: RouteTrie, budget: inout Int) -> Bool {
         copy.apply(self.operations, cursor: &self.cursor, budget: &budget, changes: &self.changes)

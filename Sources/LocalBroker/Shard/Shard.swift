@@ -16,6 +16,7 @@ final class Shard {
     let index: Int
     let eventLoop: any EventLoop
     let turns: LoopTurns
+    let ackBatchingTimer: AckBatchingTimer
     let shared: BrokerShared
     let logger: Logger
 
@@ -52,9 +53,9 @@ final class Shard {
     var leftWills: [(will: Stored.Will, owner: OfflineAccess.Owner?)] = []
     /// How many wills have been published here.
     var willCount: UInt64 = 0
-    var peerPromises = PeerPromises()
+    @exclusivity(unchecked) var peerPromises = PeerPromises()
     /// What has happened in this tick, for those who read events.
-    var newEvents: [BrokerEvent] = []
+    @exclusivity(unchecked) var newEvents: [BrokerEvent] = []
     /// Sessions that have lost messages within the last second.
     var droppingSessions: [Session] = []
     /// Property bytes of the current PUBLISH, if they must be changed before they are forwarded.
@@ -72,11 +73,11 @@ final class Shard {
     private var lastConnection: UInt64 = 0
     @exclusivity(unchecked) private var dirtyConnections: [Connection] = []
     /// Connections of earlier ticks that are still to be written to.
-    private var lateConnections = CircularBuffer<Connection>(initialCapacity: 1)
+    @exclusivity(unchecked) private var lateConnections = CircularBuffer<Connection>(initialCapacity: 1)
     @exclusivity(unchecked) private var overdueConnections: [Connection] = []
-    private var dirtyOutlets: [PeerOutlet] = []
+    @exclusivity(unchecked) private var dirtyOutlets: [PeerOutlet] = []
     @exclusivity(unchecked) private var spareBuffers: [ByteBuffer] = []
-    private var inbox: [ShardMessage] = []
+    @exclusivity(unchecked) private var inbox: [ShardMessage] = []
     @exclusivity(unchecked) private var isTickScheduled = false
     /// More was collected while the tick's end was running.
     @exclusivity(unchecked) private var isTickWanted = false
@@ -106,6 +107,7 @@ final class Shard {
         self.index = index
         self.eventLoop = eventLoop
         self.turns = LoopTurns(loop: eventLoop)
+        self.ackBatchingTimer = AckBatchingTimer(loop: eventLoop)
         self.now = eventLoop.now
         self.shared = shared
         self.logger = shared.configuration.logger
@@ -208,7 +210,7 @@ final class Shard {
             outlet.isDirty = false
             outlet.onPending?()
         }
-        self.dirtyOutlets.removeAll(keepingCapacity: true)
+        if !self.dirtyOutlets.isEmpty { self.dirtyOutlets.removeAll(keepingCapacity: true) }
         self.answerDelivered()
         self.flushOverdue()
         self.flushDirty()
@@ -250,17 +252,17 @@ final class Shard {
     /// Writes to this tick's connections, but not to too many at once: a write takes ten microseconds, a message may
     /// have a hundred thousand receivers, and other sockets must be read in between.
     private func flushDirty() {
+        guard !self.dirtyConnections.isEmpty else { return }
         // A flush may close its connection and publish a will, which touches further connections. These wait for the
         // next tick.
-        let dirty = self.dirtyConnections
-        self.dirtyConnections = []
-        for connection in dirty.prefix(Self.flushesMax) { self.flush(connection) }
+        var dirty: [Connection] = exchange(&self.dirtyConnections, with: [])
+        for index in 0..<min(dirty.count, Self.flushesMax) { self.flush(dirty[index]) }
         if dirty.count > Self.flushesMax {
             self.lateConnections.append(contentsOf: dirty.dropFirst(Self.flushesMax))
         }
         if self.dirtyConnections.isEmpty {
+            dirty.removeAll(keepingCapacity: true)
             self.dirtyConnections = dirty
-            self.dirtyConnections.removeAll(keepingCapacity: true)
         }
     }
 
@@ -283,6 +285,11 @@ final class Shard {
         connection.pump()
     }
 
+    /// Updates the clocks for an event that needs no tick.
+    func updateClocksBetweenTicks() {
+        if !self.isTickScheduled { self.updateClocks() }
+    }
+
     private func updateClocks() {
         self.now = self.eventLoop.now
         self.nowMilliseconds = self.shared.clock.milliseconds(at: self.now)
@@ -299,7 +306,8 @@ final class Shard {
         self.shared.mailboxes[self.index].takeAll(into: &self.inbox)
         for message in self.inbox {
             switch message {
-            case .deliveries(let buffer, let sender, let group):
+            case .deliveries(let buffer, let sender, let group, let forPeers):
+                for records in forPeers { self.delivery.forward(records) }
                 self.delivery.deliverPosted(buffer, from: sender)
                 if let group { self.join(group) }
             case .command(let command): command(self)

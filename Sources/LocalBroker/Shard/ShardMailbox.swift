@@ -5,7 +5,7 @@ import NIOCore
 enum ShardMessage: Sendable {
     /// Messages with their receivers, as shard `from` wrote them in its `Outbox`. The group, if any, must be stored
     /// together with them.
-    case deliveries(ByteBuffer, from: Int, StorageGroup?)
+    case deliveries(ByteBuffer, from: Int, StorageGroup?, forPeers: [PeerRecords])
     /// Work to carry out on the receiving shard's loop.
     case command(@Sendable (Shard) -> Void)
 }

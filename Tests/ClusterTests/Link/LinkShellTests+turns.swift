@@ -39,7 +39,7 @@ extension LinkShellTests {
             let link = try #require(hub.peers["a"]?.incoming)
             var most = 0
             node.onControlTaken = { [unowned node, unowned link] in
-                most = max(most, link.decoder.buffer.writerIndex)
+                most = max(most, link.input.decoder.buffer.writerIndex)
                 if node.seenSoFar.controls.count == 100 { mostBuffered.succeed(most) }
             }
         }

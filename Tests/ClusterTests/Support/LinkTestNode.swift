@@ -99,6 +99,7 @@ final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {
     func publish(
         _ batch: RecordBatch,
         from peer: PeerOutlet,
+        routed: RoutedBatch?,
         position: PeerPosition?,
         stored: @escaping () -> Void
     ) -> Bool {

@@ -25,11 +25,9 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     private var isTableCurrent: Bool = false
     /// The protocol version of this link.
     private(set) var version = LinkProtocol.versionMin
-    private(set) var decoder: LinkFrameDecoder
-    private var decompressor: ZstdDecompressor?
-    /// Bytes that are not decompressed yet.
-    private var input = ByteBuffer()
+    private(set) var input: LinkInput = LinkInput()
     private var hasRest = false
+    private var isTakingIn: Bool = false
     private var isReadHeld = false
     private var acknowledging = FlushPolicy(messages: 256, delay: .milliseconds(2))
     private var unacknowledged = 0
@@ -46,7 +44,6 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         self.hub = hub
         self.number = number
         self.source = source
-        self.decoder = LinkFrameDecoder(frameBytesMax: LinkProtocol.helloBytesMax)
         self.lastHeard = hub.loop.now
         self.lastAnswered = self.lastHeard
     }
@@ -68,6 +65,9 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
 
     package func channelInactive(context: ChannelHandlerContext) {
         // A peer that stops does not send its last messages again.
+        self.input.stopOffloading()
+        // A failed write closes the channel synchronously, possibly while a frame is being handled.
+        if self.input.hasJobs, !self.isTakingIn { self.work() }
         while self.hasRest { self.workOnRest() }
         self.onClosed()
         context.fireChannelInactive()
@@ -87,16 +87,16 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     }
 
     package func read(context: ChannelHandlerContext) {
-        if self.hasRest || self.isHeld { self.isReadHeld = true } else { context.read() }
+        if self.hasRest || self.isHeld || self.input.isFull { self.isReadHeld = true } else { context.read() }
     }
 
     package func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         // TLS may still hand on bytes after the link is closed.
         guard !self.isClosed else { return }
-        var bytes = self.unwrapInboundIn(data)
+        let bytes = self.unwrapInboundIn(data)
         self.lastHeard = self.hub.loop.now
         if let peer = self.peer { peer.statistics.bytesReceived += UInt64(bytes.readableBytes) }
-        if self.input.readableBytes == 0 { self.input = bytes } else { self.input.writeBuffer(&bytes) }
+        self.input.receive(bytes)
         self.work()
     }
 
@@ -130,7 +130,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         if self.hasRest {
             let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
             self.hub.turns.schedule(for: self) { bound.value.workOnRest() }
-        } else if self.isReadHeld, !self.isHeld {
+        } else if self.isReadHeld, !self.isHeld, !self.input.isFull {
             self.isReadHeld = false
             self.context?.read()
         }
@@ -144,25 +144,18 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
 
     /// - Returns: whether some input is left for the next turn.
     private func takeIn() throws(LinkError) -> Bool {
+        self.isTakingIn = true
+        defer { self.isTakingIn = false }
         var budget = IntakeBudget()
         // Frames that the last turn has left come first, so that no more of them collect.
         if self.isIdentified, try !self.takeFrames(&budget) { return !self.isClosed && !self.isHeld }
         while !self.isClosed {
-            let before = self.decoder.buffer.readableBytes
-            var hasMore = false
-            if let decompressor = self.decompressor {
-                hasMore = try decompressor.decompress(
-                    &self.input,
-                    into: &self.decoder.buffer,
-                    outputBytesMax: 256 << 10
-                )
-            } else {
-                self.decoder.buffer.writeBuffer(&self.input)
-            }
-            let made = self.decoder.buffer.readableBytes - before
+            let before = self.input.decoder.buffer.readableBytes
+            let hasMore: Bool = try self.input.advance()
+            let made = self.input.decoder.buffer.readableBytes - before
             self.peer?.statistics.bytesReceivedRaw += UInt64(made)
-            if !self.isIdentified, try !self.decoder.canBeHello() {
-                guard LinkOpening.judge(self.decoder.buffer) == .handshake else {
+            if !self.isIdentified, try !self.input.decoder.canBeHello() {
+                guard LinkOpening.judge(self.input.decoder.buffer) == .handshake else {
                     throw LinkError(.notALink, "the connection did not start with a hello frame")
                 }
                 throw LinkError(.handshake, LinkHandshakeFailure.words(of: .handshake, .none))
@@ -177,12 +170,12 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
 
     /// - Returns: false if the turn is over, or the link is closed or held.
     private func takeFrames(_ budget: inout IntakeBudget) throws(LinkError) -> Bool {
-        while let frame = try self.decoder.next() {
+        while let frame = try self.input.nextFrame() {
             try self.onFrame(frame)
             budget.spend(on: frame)
             if self.isClosed || self.isHeld || budget.isSpent { return false }
         }
-        self.decoder.reclaim()
+        self.input.decoder.reclaim()
         return true
     }
 
@@ -284,7 +277,8 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     ) -> Bool {
         peer.statistics.messagesReceived += UInt64(batch.count)
         let timed = self.timed(batch, from: peer)
-        return self.hub.host.publish(timed, from: peer.outlet, position: position, stored: stored)
+        let routed: RoutedBatch? = self.input.matcher?.routed
+        return self.hub.host.publish(timed, from: peer.outlet, routed: routed, position: position, stored: stored)
     }
 
     /// The same messages with their expiry in this node's time.
@@ -310,7 +304,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     }
 
     private func onHello(_ hello: LinkHello) throws(LinkError) {
-        guard self.input.readableBytes == 0, self.decoder.buffer.readableBytes == 0 else {
+        guard !self.input.hasUnreadBytes else {
             throw LinkError(.unexpectedFrame, "the initiator sent data before the handshake completed")
         }
         let (answer, peer) = self.hub.admit(hello, link: self)
@@ -322,11 +316,21 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         self.version = answer.version
         self.via = hello.via
         self.hub.onIdentified(self.source)
-        self.decoder.frameBytesMax = self.hub.configuration.frameBytesMax
-        if answer.compression == .zstd { self.decompressor = try ZstdDecompressor() }
+        self.input.decoder.frameBytesMax = self.hub.configuration.frameBytesMax
+        try self.setUpInput(isCompressed: answer.compression == .zstd)
         guard let owner = self.owner else { return }
         self.hub.copyReceiver?.onConnected(self, from: owner, epoch: hello.originEpoch)
         self.hub.onConnected()
+    }
+
+    private func setUpInput(isCompressed: Bool) throws(LinkError) {
+        let onReady: () -> Void = { [weak self] in self?.goOn() }
+        if isCompressed {
+            try self.input.startDecompressing(version: self.version, workers: self.hub.workers, onReady: onReady)
+        }
+        guard let peer = self.peer, let workers = self.hub.workers else { return }
+        let shift: () -> Int64 = { [unowned hub] in hub.expiryShift(from: peer) }
+        self.input.matcher = ParallelMatcher(workers: workers, expiryShift: shift, onReady: onReady)
     }
 
     /// Copies have no sequence numbers. What is stored of them is confirmed by the `CopyLaneReceiver`.
@@ -342,7 +346,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
 
     /// The opener wants this node to carry its link to another member. This connection is then no link to this node.
     private func onRelayCall(_ call: RelayCall) throws(LinkError) {
-        guard self.input.readableBytes == 0, self.decoder.buffer.readableBytes == 0, let context = self.context else {
+        guard !self.input.hasUnreadBytes, let context = self.context else {
             throw LinkError(.unexpectedFrame, "the initiator sent data before the handshake completed")
         }
         self.onClosed()
@@ -480,7 +484,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     private func onClosed() {
         guard !self.isClosed else { return }
         self.isClosed = true
-        self.input = ByteBuffer()
+        self.input = LinkInput()
         if !self.isIdentified { self.hub.onIdentified(self.source) }
         self.peer?.onIncomingClosed(self)
         if let owner = self.owner { self.hub.copyReceiver?.onClosed(self, from: owner) }

@@ -32,6 +32,7 @@ package protocol LinkHost: AnyObject {
     /// at most.
     ///
     /// - Parameters:
+    ///   - routed: the batch's receivers, if it was matched in advance.
     ///   - position: how far the peer has been followed with this batch. It is never stored before the messages
     ///     that must be; nil for QoS 0.
     ///   - stored: called later if some of QoS 1 or 2 are still to be stored, when they are.
@@ -39,6 +40,7 @@ package protocol LinkHost: AnyObject {
     func publish(
         _ batch: RecordBatch,
         from peer: PeerOutlet,
+        routed: RoutedBatch?,
         position: PeerPosition?,
         stored: @escaping () -> Void
     ) -> Bool

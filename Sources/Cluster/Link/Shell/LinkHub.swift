@@ -26,6 +26,8 @@ package final class LinkHub {
     package private(set) var ownTable = OwnTable()
     let transport: any LinkTransport
     let turns: LoopTurns
+    /// Nil if the node has one shard. Set before the hub listens.
+    var workers: LinkWorkers?
     var generator: any RandomNumberGenerator
 
     var peers: [String: LinkPeer] = [:]

@@ -12,6 +12,8 @@ final class LinkOutput {
 
     private let channel: any Channel
     private let compressor: ZstdCompressor?
+    /// Wraps `compressor` if other loops can help.
+    private var parallel: ParallelCompressor?
     private var gathered = ByteBuffer()
     private var scratch = ByteBuffer()
     private var isCompressorFull = false
@@ -24,9 +26,31 @@ final class LinkOutput {
         self.compressor = compressor
     }
 
-    var isWritable: Bool { self.channel.isWritable }
+    /// Lets other loops compress, if the peer's link version allows it.
+    func offload(to workers: LinkWorkers?, version: UInt8, for link: any LinkOpener) {
+        guard let workers, let compressor = self.compressor, version >= LinkProtocol.segmentsSince else { return }
+        self.parallel = ParallelCompressor(stream: compressor, workers: workers) { [weak self, weak link] in
+            guard let self, let link else { return }
+            self.onCompressed(link)
+        }
+    }
+
+    private func onCompressed(_ link: any LinkOpener) {
+        let wasFull: Bool = self.parallel?.isFull == true
+        do throws(LinkError) {
+            try self.parallel?.collect(into: &self.gathered)
+        } catch {
+            return link.fail(error)
+        }
+        self.flushChannel()
+        if wasFull { link.drain() }
+    }
+
+    var isWritable: Bool { self.channel.isWritable && self.parallel?.isFull != true }
 
     func send(_ frame: LinkFrame) throws(LinkError) {
+        // The connection may be closed right after the next flush.
+        if case .goodbye = frame { self.parallel?.stopOffloading() }
         self.scratch.clear()
         frame.encode(into: &self.scratch)
         try self.append(self.scratch)
@@ -42,7 +66,9 @@ final class LinkOutput {
 
     private func append(_ bytes: ByteBuffer) throws(LinkError) {
         self.bytesRaw += UInt64(bytes.readableBytes)
-        if let compressor = self.compressor {
+        if let parallel = self.parallel {
+            try parallel.compress(bytes, into: &self.gathered)
+        } else if let compressor = self.compressor {
             try compressor.compress(bytes, flush: false, into: &self.gathered)
             self.isCompressorFull = true
         } else if bytes.readableBytes > Self.copyBytesMax {
@@ -54,12 +80,17 @@ final class LinkOutput {
         if self.gathered.readableBytes >= Self.gatherBytes { self.writeGathered() }
     }
 
-    /// Sends everything gathered so far.
+    /// Sends everything gathered so far. Bytes that other loops are compressing follow when they are ready.
     func flush() throws(LinkError) {
         if let compressor = self.compressor, self.isCompressorFull {
             self.isCompressorFull = false
             try compressor.compress(ByteBuffer(), flush: true, into: &self.gathered)
         }
+        try self.parallel?.flush(into: &self.gathered)
+        self.flushChannel()
+    }
+
+    private func flushChannel() {
         self.writeGathered()
         guard self.isFlushNeeded else { return }
         self.isFlushNeeded = false

@@ -272,8 +272,10 @@ package final class OutgoingLink: LinkOpener {
         if self.via == nil { self.provenOpening = self.opening?.name } else { self.relayChoice.onUp() }
         self.keyChoice.reset()
         self.hub.host.setLinked(self.outlet, true)
+        let output: LinkOutput = LinkOutput(channel: channel, compressor: compressor)
+        output.offload(to: self.hub.workers, version: answer.version, for: self)
         let feed = LinkFeed(
-            output: LinkOutput(channel: channel, compressor: compressor),
+            output: output,
             host: self.hub.host,
             tableSequence: answer.tableSequence,
             connectionSerial: answer.connectionSerial,

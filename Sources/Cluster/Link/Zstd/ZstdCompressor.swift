@@ -2,7 +2,7 @@ import CZstd
 package import DunlinClusterCore
 package import NIOCore
 
-/// A zstd stream that lasts as long as its connection. Each message is compressed with those before as its dictionary,
+/// A zstd stream that spans many writes. Each message is compressed with those before as its dictionary,
 /// which is what makes small messages small: a publish of 176 bytes takes 44, and 148 if compressed alone.
 ///
 /// Owned by the link's event loop.
@@ -10,6 +10,7 @@ package final class ZstdCompressor {
     /// How far back a match may reach, as a power of two: 128 KiB. The receiver needs as much memory for each link.
     package static let windowLog: Int32 = 17
 
+    let level: Int32
     private let context: OpaquePointer
 
     /// - Parameter level: 1 is the default. Higher levels gain little, as flushes are small.
@@ -17,6 +18,7 @@ package final class ZstdCompressor {
     package init(level: Int32 = 1) throws(LinkError) {
         guard let context = ZSTD_createCCtx() else { throw LinkError(.compression, "cannot allocate a zstd context") }
         self.context = context
+        self.level = level
         guard
             ZSTD_isError(ZSTD_CCtx_setParameter(context, ZSTD_c_compressionLevel, level)) == 0,
             ZSTD_isError(ZSTD_CCtx_setParameter(context, ZSTD_c_windowLog, Self.windowLog)) == 0
@@ -37,6 +39,14 @@ package final class ZstdCompressor {
             let remaining = try self.step(input, from: &consumed, operation, room: room, into: &output)
             if flush ? remaining == 0 : consumed == input.readableBytes { return }
         }
+    }
+
+    /// Ends the zstd frame and returns its last bytes. Further input starts a new frame without a history.
+    func end() throws(LinkError) -> ByteBuffer {
+        var output: ByteBuffer = ByteBuffer()
+        var consumed: Int = 0
+        while try self.step(ByteBuffer(), from: &consumed, ZSTD_e_end, room: 64, into: &output) > 0 {}
+        return output
     }
 
     private func step(

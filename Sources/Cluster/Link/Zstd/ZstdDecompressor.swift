@@ -12,11 +12,15 @@ package final class ZstdDecompressor {
 
     private let context: OpaquePointer
     /// The output had no more room, so the library may hold some back. It must be asked again, even without new input.
-    private var mayHoldOutput = false
+    private(set) var mayHoldOutput = false
+    let allowsSeveralFrames: Bool
+    /// The next input byte starts a zstd frame.
+    private(set) var isBetweenFrames: Bool = true
 
-    package init() throws(LinkError) {
+    package init(allowsSeveralFrames: Bool = false) throws(LinkError) {
         guard let context = ZSTD_createDCtx() else { throw LinkError(.compression, "cannot allocate a zstd context") }
         self.context = context
+        self.allowsSeveralFrames = allowsSeveralFrames
         guard ZSTD_isError(ZSTD_DCtx_setParameter(context, ZSTD_d_windowLogMax, Self.windowLogMax)) == 0 else {
             throw LinkError(.compression, "zstd rejected the window limit")
         }
@@ -26,7 +30,8 @@ package final class ZstdDecompressor {
         ZSTD_freeDCtx(self.context)
     }
 
-    /// Decompresses `input` into `output` until the input is used up or about `outputBytesMax` bytes were made.
+    /// Decompresses `input` into `output` until the input is used up, a zstd frame ends, or about `outputBytesMax` bytes
+    /// were made.
     ///
     /// - Returns: whether there may be more. Then call again when this output has been dealt with.
     package func decompress(
@@ -38,6 +43,7 @@ package final class ZstdDecompressor {
         while input.readableBytes > 0 || self.mayHoldOutput {
             if made >= outputBytesMax { return true }
             made += try self.step(&input, into: &output, room: min(64 * 1_024, outputBytesMax - made))
+            if self.isBetweenFrames { return input.readableBytes > 0 }
         }
         return false
     }
@@ -65,13 +71,13 @@ package final class ZstdDecompressor {
         guard ZSTD_isError(result) == 0 else {
             throw LinkError(.compression, String(cString: ZSTD_getErrorName(result)))
         }
-        // No peer ends the stream before its connection, or sends bytes that yield nothing for ever.
-        guard result != 0 else { throw LinkError(.compression, "unexpected end of stream") }
+        guard result != 0 || self.allowsSeveralFrames else { throw LinkError(.compression, "unexpected end of stream") }
         guard consumed > 0 || made > 0 || self.mayHoldOutput else {
             throw LinkError(.compression, "decompression made no progress")
         }
         input.moveReaderIndex(forwardBy: consumed)
-        self.mayHoldOutput = isFull
+        self.isBetweenFrames = result == 0
+        self.mayHoldOutput = isFull && result != 0
         return made
     }
 }

@@ -1,0 +1,76 @@
+import DunlinClusterCore
+import LocalBroker
+import NIOCore
+
+/// What one event loop needs to do jobs for the links. Owned by that loop.
+final class LinkWorker {
+    let shard: Int
+    let codec: ZstdSegmentCodec = ZstdSegmentCodec()
+
+    init(shard: Int) {
+        self.shard = shard
+    }
+}
+
+@available(*, unavailable)
+extension LinkWorker: Sendable {}
+
+/// Runs the links' jobs on all of a node's event loops. A job has no side effects, so it can run anywhere, and twice.
+///
+/// Owned by the link loop.
+final class LinkWorkers {
+    let loop: any EventLoop
+    let limits: OffloadLimits
+    /// Matches messages; nil in tests that have no broker.
+    let broker: Broker?
+    /// The link loop's own worker.
+    let local: LinkWorker = LinkWorker(shard: 0)
+    private let workers: [NIOLoopBoundBox<LinkWorker?>]
+    private var rotation: WorkerRotation
+    /// The number of jobs that were given to other loops.
+    private(set) var offloadedCount: UInt64 = 0
+
+    /// Nil if there is only one loop.
+    ///
+    /// - Parameter loops: the shards' loops, starting with the link loop.
+    init?(loops: [any EventLoop], broker: Broker?, limits: OffloadLimits) {
+        guard loops.count > 1 else { return nil }
+        self.loop = loops[0]
+        self.limits = limits
+        self.broker = broker
+        self.workers = loops.map { NIOLoopBoundBox.makeEmptyBox(valueType: LinkWorker.self, eventLoop: $0) }
+        self.rotation = WorkerRotation(loops: loops.count)
+    }
+
+    /// How many uncompressed bytes one stage of one connection may have in progress.
+    var windowBytes: Int { min(self.workers.count, 16) * (256 << 10) }
+
+    /// Starts a job on another loop, and calls `done` on the link loop.
+    ///
+    /// - Parameter done: may be released on the other loop, so it must not retain objects of the link loop.
+    /// - Returns: false if it is the link loop's turn. Nothing was started then.
+    func start<Output: Sendable>(
+        _ job: @escaping @Sendable (LinkWorker) -> Output,
+        done: @escaping (Output) -> Void
+    ) -> Bool {
+        let shard: Int = self.rotation.next()
+        guard shard != 0 else { return false }
+        self.offloadedCount += 1
+        let finish: (Output) -> Void = { [weak self] output in
+            self?.rotation.onFinished(on: shard)
+            done(output)
+        }
+        let bound: NIOLoopBound<(Output) -> Void> = NIOLoopBound(finish, eventLoop: self.loop)
+        let box: NIOLoopBoundBox<LinkWorker?> = self.workers[shard]
+        box.eventLoop.execute {
+            let worker: LinkWorker = box.value ?? LinkWorker(shard: shard)
+            box.value = worker
+            let output: Output = job(worker)
+            bound.eventLoop.execute { bound.value(output) }
+        }
+        return true
+    }
+}
+
+@available(*, unavailable)
+extension LinkWorkers: Sendable {}
