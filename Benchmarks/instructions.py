@@ -6,6 +6,7 @@
 
 Build both with the same options. The count covers user space in all threads of all nodes. Each scenario is run with a
 small and a large number of messages, and the difference is reported, which leaves out startup and connections.
+In the connect scenarios, the unit is one client that connects and disconnects. Every node has one shard.
 
 The exit status is 0 if no scenario rises by more than the bound, 3 if one does, and 1 if a run fails.
 """
@@ -26,9 +27,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from compare import make_mqload
+from storm import Storm
 
 TIMEOUT_SECONDS: int = 600
 BASELINE_MESSAGES: int = 1_000
+# Stays below the usual limit of 1,024 open files.
+OPEN_CONNECTIONS: int = 500
 # A node reads DUNLIN_ variables as settings. Fixed hash seeds make the counts repeatable.
 ENVIRONMENT: dict[str, str] = {name: value for name, value in os.environ.items() if not name.startswith("DUNLIN_")} | {
     "SWIFT_DETERMINISTIC_HASHING": "1"
@@ -43,6 +47,8 @@ class Scenario:
     nodes: int = 1
     is_persistent: bool = False
     flags: tuple[str, ...] = ()
+    # Whether `messages` is a number of clients that connect and disconnect instead.
+    is_connect: bool = False
 
 
 SCENARIOS: list[Scenario] = [
@@ -53,6 +59,8 @@ SCENARIOS: list[Scenario] = [
     # At QoS 1 a local subscriber may acknowledge before the message is stored, so that the count depends on timing.
     Scenario("persistent-q2", qos=2, messages=4_000, is_persistent=True),
     Scenario("persistent-replicated-q1", qos=1, messages=4_000, nodes=2, is_persistent=True),
+    Scenario("connect-local", qos=0, messages=1_000, is_connect=True),
+    Scenario("connect-cluster", qos=0, messages=1_000, nodes=2, is_connect=True),
 ]
 
 
@@ -121,14 +129,32 @@ def start_node(program: str, scenario: Scenario, peers: list[ProfiledNode]) -> I
                 process.kill()
 
 
-def count(nodes: list[ProfiledNode], scenario: Scenario, messages: int) -> int:
-    """Sends messages from the first node to the last, and returns the instructions that all nodes executed."""
+def connect_and_disconnect(node: ProfiledNode, clients: int) -> None:
+    host, port = node.addresses["mqtt"].rsplit(":", 1)
+    storm = Storm()
+    for first in range(0, clients, OPEN_CONNECTIONS):
+        storm.connect(
+            [(host, int(port))], f"run{node.dumps}-{first}", min(OPEN_CONNECTIONS, clients - first), window=64
+        )
+        storm.disconnect()
+
+
+def send_messages(nodes: list[ProfiledNode], scenario: Scenario, messages: int) -> None:
+    """Sends messages from the first node to the last."""
     arguments = f"pair -p 10 -q {scenario.qos} -s 176 --fill json -n {messages} --timeout 60 --json".split()
     arguments += ["--pub-host", nodes[0].addresses["mqtt"], "--sub-host", nodes[-1].addresses["mqtt"]]
     # The persistent sessions of an earlier run must not receive this run's messages.
     arguments += ["--prefix", f"run{nodes[0].dumps}", *(["--keep"] if scenario.is_persistent else [])]
     if lost := json.loads(run(make_mqload(False), *arguments))["lost"]:
         sys.exit(f"{scenario.name}: {nodes[0].program} lost {lost} messages")
+
+
+def count(nodes: list[ProfiledNode], scenario: Scenario, messages: int) -> int:
+    """Runs the scenario, and returns the instructions that all nodes executed."""
+    if scenario.is_connect:
+        connect_and_disconnect(nodes[0], messages)
+    else:
+        send_messages(nodes, scenario, messages)
     return sum(node.take_count() for node in nodes)
 
 
