@@ -104,6 +104,8 @@ public struct BrokerConfiguration: Sendable {
     /// How long a publisher waits for peers that are linked or were a moment ago. Nobody waits for a peer that is
     /// declared dead.
     var peerWaitMax = TimeAmount.seconds(5)
+    /// The time between checks for stalled peers, while retained messages that a second node has are waiting for others.
+    var peerStallCheckInterval: TimeAmount = .milliseconds(40)
     /// Who may connect, and what clients may do.
     public var access = AccessConfiguration()
     /// What the embedding application has to say about messages and subscriptions.

@@ -121,7 +121,7 @@ final class BrokerShared: Sendable {
             ),
             notesRemovals: storage != nil
         )
-        self.assignedPrefix = String(UInt64.random(in: 0 ... .max), radix: 36) + "-"
+        self.assignedPrefix = String(UInt64.random(in: SessionClaim.assignedPrefixes), radix: 36) + "-"
     }
 
     private static func makeRoutes(_ loops: [any EventLoop], seed: UInt64) -> RoutingTable {

@@ -28,6 +28,17 @@ package struct SessionClaim: Sendable {
     /// Called on the target's shard.
     let reply: @Sendable (Shard, ClaimReply) -> Void
 
+    /// An assigned client ID starts with one of these numbers, which all have 13 digits in base 36, and a hyphen.
+    static let assignedPrefixes: ClosedRange<UInt64> = (1 << 63)...UInt64.max
+
+    /// Whether the client ID has the form of those that nodes assign.
+    package static func mayBeAssigned(_ clientID: String) -> Bool {
+        guard let hyphen = clientID.firstIndex(of: "-"), let prefix = UInt64(clientID[..<hyphen], radix: 36) else {
+            return false
+        }
+        return Self.assignedPrefixes.contains(prefix)
+    }
+
     /// Whether the client ID is that of a bridge's local session.
     package static func isBridge(_ clientID: String) -> Bool { clientID.utf8.starts(with: BridgeSession.prefix.utf8) }
 }

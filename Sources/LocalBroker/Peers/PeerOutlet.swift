@@ -33,7 +33,9 @@ package final class PeerOutlet {
     /// Publishers stopped waiting for the messages up to this position because the peer took too long.
     var timedOutThrough: UInt64 = 0
     /// Waits for the peer, each until `finished` has reached its position.
-    var waits = CircularBuffer<(position: UInt64, PeerWait)>()
+    var waits: CircularBuffer<PeerWait.Entry> = CircularBuffer()
+    /// The number of stall checks that the peer has failed since it last confirmed a message.
+    var failedStallChecks: Int = 0
     /// The last publish that reached this peer: it gets one copy, however many of its filters match.
     var lastPublish: UInt64 = 0
     var isDirty = false

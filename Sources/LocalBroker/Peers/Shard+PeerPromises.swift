@@ -21,17 +21,20 @@ struct PeerPromises {
     fileprivate var promise: PeerPromise?
     fileprivate var peers: Set<PeerSlot> = []
     fileprivate var areAllMeant = false
+    fileprivate var hasRetained: Bool = false
+    /// Used on the link shard only.
+    fileprivate var isStallCheckScheduled: Bool = false
     fileprivate var open: [UInt64: PeerPromise] = [:]
     fileprivate var lastNumber: UInt64 = 0
 }
 
 /// A publisher is told that its message is safe only when every node that must not lose it has it: nodes with a
-/// persistent session that gets it, and all nodes if it is retained.
+/// persistent session that gets it, and all responsive nodes, but at least one, if it is retained.
 extension Shard {
     /// The current message's acknowledgement waits until this peer has the message.
     func awaitPeer(_ receiver: Outbox.Receiver) {
         if receiver.kind == .allPeers {
-            self.peerPromises.areAllMeant = true
+            self.peerPromises.hasRetained = true
         } else {
             self.peerPromises.peers.insert(receiver.slot)
         }
@@ -60,14 +63,16 @@ extension Shard {
         defer {
             self.peerPromises.peers.removeAll(keepingCapacity: true)
             self.peerPromises.areAllMeant = false
+            self.peerPromises.hasRetained = false
         }
         guard let promise = self.peerPromises.promise.take() else { return }
         self.peerPromises.lastNumber += 1
         let number = self.peerPromises.lastNumber
         self.peerPromises.open[number] = promise
         let peers = self.peerPromises.areAllMeant ? nil : self.peerPromises.peers
+        let hasRetained: Bool = self.peerPromises.hasRetained
         guard self.index != Self.linkShard else {
-            self.whenPeersHave(peers) { self.onPeersHave(number, isConfirmed: $0) }
+            self.whenPeersHave(peers, hasRetained: hasRetained) { self.onPeersHave(number, isConfirmed: $0) }
             return
         }
         self.delivery.postOutboxes()
@@ -75,7 +80,7 @@ extension Shard {
         let index = self.index
         mailboxes[Self.linkShard].post(
             .command {
-                $0.whenPeersHave(peers) { isConfirmed in
+                $0.whenPeersHave(peers, hasRetained: hasRetained) { isConfirmed in
                     mailboxes[index].post(.command { $0.onPeersHave(number, isConfirmed: isConfirmed) })
                 }
             }
@@ -100,20 +105,50 @@ extension Shard {
     ///
     /// - Parameters:
     ///   - peers: nil for all.
+    ///   - hasRetained: the other peers are awaited too, as `PeerQuorum` decides.
     ///   - done: called with whether they have them. Nobody waits for a peer that is away, and then it is false.
-    private func whenPeersHave(_ peers: Set<PeerSlot>?, _ done: @escaping (_ isConfirmed: Bool) -> Void) {
+    private func whenPeersHave(
+        _ peers: Set<PeerSlot>?,
+        hasRetained: Bool,
+        _ done: @escaping (_ isConfirmed: Bool) -> Void
+    ) {
+        let receivers: Set<PeerSlot>? = hasRetained ? nil : peers
         let outlets =
-            peers.map { $0.compactMap { self.delivery.outlets[Int($0)] } } ?? self.delivery.outlets.compactMap { $0 }
+            receivers.map { $0.compactMap { self.delivery.outlets[Int($0)] } }
+            ?? self.delivery.outlets.compactMap { $0 }
         let behind = outlets.filter(\.isBehind)
         let isSomebodyAway = outlets.contains { !$0.isBehind && !$0.isRedundant && $0.finished < $0.appended }
         guard !behind.isEmpty else { return done(!isSomebodyAway) }
         let wait = PeerWait(
-            count: behind.count,
+            shard: self,
             deadline: self.eventLoop.now + self.shared.configuration.peerWaitMax,
             done
         )
-        wait.isConfirmed = !isSomebodyAway
-        for outlet in behind { outlet.add(wait) }
+        wait.quorum.isConfirmed = !isSomebodyAway
+        for outlet in behind {
+            let isOptional: Bool = hasRetained && peers?.contains(outlet.slot) == false
+            outlet.add(wait, isOptional: isOptional, isCopy: hasRetained && self.storesRetained(outlet))
+        }
+    }
+
+    /// Whether the peer's confirmation proves that a second node has a retained message.
+    private func storesRetained(_ outlet: PeerOutlet) -> Bool {
+        !outlet.isPromotedReplica && !outlet.isAway && !self.shared.unlinkedPeers.contains(outlet.slot)
+    }
+
+    /// Checks are counted instead of measuring time, so that a stall of this node is not blamed on its peers.
+    fileprivate func scheduleStallCheck() {
+        guard !self.peerPromises.isStallCheckScheduled else { return }
+        self.peerPromises.isStallCheckScheduled = true
+        self.eventLoop.assumeIsolated().scheduleTask(in: self.shared.configuration.peerStallCheckInterval) {
+            [weak self] in
+            guard let self else { return }
+            self.peerPromises.isStallCheckScheduled = false
+            for case let outlet? in self.delivery.outlets where outlet.delaysSafeMessages {
+                outlet.onFailedStallCheck()
+                self.scheduleStallCheck()
+            }
+        }
     }
 
     /// Releases answers that have waited too long.
@@ -137,22 +172,31 @@ extension Shard {
 
 /// A wait for some peers.
 final class PeerWait {
-    fileprivate var count: Int
-    fileprivate let deadline: NIODeadline
-    /// All peers that have answered so far have the messages.
-    fileprivate var isConfirmed = true
-    private let done: (Bool) -> Void
-
-    fileprivate init(count: Int, deadline: NIODeadline, _ done: @escaping (Bool) -> Void) {
-        self.count = count
-        self.deadline = deadline
-        self.done = done
+    /// One peer's part in a wait.
+    struct Entry {
+        let position: UInt64
+        let wait: PeerWait
+        var role: PeerQuorum.Role
+        /// The peer counts as a second node for retained messages.
+        let isCopy: Bool
     }
 
-    fileprivate func onOne(isConfirmed: Bool) {
-        self.count -= 1
-        self.isConfirmed = self.isConfirmed && isConfirmed
-        if self.count == 0 { self.done(self.isConfirmed) }
+    fileprivate var quorum: PeerQuorum = PeerQuorum()
+    fileprivate let deadline: NIODeadline
+    /// Both are released when the quorum is reached.
+    private var pending: (shard: Shard, done: (Bool) -> Void)?
+
+    fileprivate init(shard: Shard, deadline: NIODeadline, _ done: @escaping (Bool) -> Void) {
+        self.deadline = deadline
+        self.pending = (shard, done)
+    }
+
+    fileprivate func review() {
+        if self.quorum.isReached {
+            self.pending.take()?.done(self.quorum.isConfirmed)
+        } else if self.quorum.awaitsSpareCopies {
+            self.pending?.shard.scheduleStallCheck()
+        }
     }
 }
 
@@ -160,39 +204,77 @@ final class PeerWait {
 extension PeerWait: Sendable {}
 
 extension PeerOutlet {
+    private static let stallChecksMax: Int = 4
+
     fileprivate var isBehind: Bool { (!self.isAway || self.awaitedUntil != nil) && self.finished < self.appended }
 
-    fileprivate func add(_ wait: PeerWait) {
-        self.waits.append((self.appended, wait))
+    private var isStalled: Bool { self.failedStallChecks >= Self.stallChecksMax }
+
+    /// Whether publishers wait for this peer although they do not depend on it.
+    fileprivate var delaysSafeMessages: Bool {
+        self.waits.contains { $0.role == .optional && $0.wait.quorum.hasSecondCopy }
+    }
+
+    fileprivate func add(_ wait: PeerWait, isOptional: Bool, isCopy: Bool) {
+        let role: PeerQuorum.Role = isOptional ? (self.isStalled ? .stalled : .optional) : .required
+        wait.quorum.add(role)
+        self.waits.append(PeerWait.Entry(position: self.appended, wait: wait, role: role, isCopy: isCopy))
+    }
+
+    fileprivate func onFailedStallCheck() {
+        self.failedStallChecks += 1
+        guard self.isStalled else { return }
+        var affected: [PeerWait] = []
+        for index in self.waits.indices where self.waits[index].role == .optional {
+            self.waits[index].role = .stalled
+            self.waits[index].wait.quorum.onStalled()
+            affected.append(self.waits[index].wait)
+        }
+        for wait in affected { wait.review() }
     }
 
     /// The peer has the first `count` of the QoS 1 and 2 messages that were collected for it, or will never get them.
     package func onFinished(_ count: UInt64) {
+        if count > self.finished { self.failedStallChecks = 0 }
         self.finished = count
         self.release(through: count, isConfirmed: true)
     }
 
     /// Gives up all waits for the peer.
     func releaseAll() {
+        self.failedStallChecks = 0
         self.finished = self.appended
         self.release(through: self.appended, isConfirmed: false)
     }
 
     private func release(through count: UInt64, isConfirmed: Bool) {
-        while let (position, wait) = self.waits.first, position <= count {
-            self.waits.removeFirst()
-            wait.onOne(isConfirmed: isConfirmed)
+        while let position = self.waits.first?.position, position <= count {
+            self.releaseFirst(isConfirmed: isConfirmed)
         }
     }
 
-    /// - Returns: how many waits were given up.
+    private func releaseFirst(isConfirmed: Bool) {
+        let entry: PeerWait.Entry = self.waits.removeFirst()
+        // A promoted replica may have taken over the outlet since the wait began.
+        let isCopy: Bool = entry.isCopy && !self.isPromotedReplica
+        entry.wait.quorum.onResponse(of: entry.role, isConfirmed: isConfirmed, isCopy: isCopy)
+        entry.wait.review()
+    }
+
+    /// A promoted replica is not a second node, because it may run in this process.
+    fileprivate var isPromotedReplica: Bool {
+        self.name.utf8.contains(UInt8(ascii: "~")) && self.name.nodeDisplayName != self.name
+    }
+
+    /// - Returns: how many waits were given up that depended on the peer.
     fileprivate func releaseOverdue(_ now: NIODeadline) -> Int {
         var count = 0
-        while let (position, wait) = self.waits.first, wait.deadline <= now {
-            self.timedOutThrough = position
-            self.waits.removeFirst()
-            wait.onOne(isConfirmed: false)
-            count += 1
+        while let entry = self.waits.first, entry.wait.deadline <= now {
+            if entry.wait.quorum.dependsOn(entry.role) {
+                self.timedOutThrough = entry.position
+                count += 1
+            }
+            self.releaseFirst(isConfirmed: false)
         }
         return count
     }

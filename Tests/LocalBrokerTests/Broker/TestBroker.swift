@@ -115,6 +115,7 @@ extension BrokerConfiguration {
         configuration.connectTimeoutSeconds = 1000
         configuration.access.decisionTimeoutSeconds = 1000
         configuration.peerWaitMax = .seconds(1000)
+        configuration.peerStallCheckInterval = .seconds(1000)
         configure(&configuration)
         return configuration
     }

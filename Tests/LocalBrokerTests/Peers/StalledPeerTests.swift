@@ -1,0 +1,49 @@
+import NIOCore
+import Protocol
+import TestSupport
+import Testing
+
+@testable import LocalBroker
+
+@Suite("Retained messages and stalled peers")
+struct StalledPeerTests {
+    private func waitCount(of peer: TestPeer) async throws -> Int {
+        try await peer.broker.linkLoop.submit { peer.outlet.value.waits.count }.get()
+    }
+
+    @Test("a stalled peer is skipped once a second node has the message, unless it has a persistent subscriber")
+    func stalled() async throws {
+        try await TestBroker.run(.test { $0.peerStallCheckInterval = .milliseconds(1) }) { broker in
+            let healthy = try await broker.attachPeer("b", confirms: false)
+            let stalled = try await broker.attachPeer("c", confirms: false)
+            try await stalled.subscribe("persistent", isKept: true)
+            let client = try await broker.connect("p")
+            for (index, topic) in ["t", "t", "persistent"].enumerated() {
+                try await client.send(.message(topic, "x", .atLeastOnce, retain: true, id: 7))
+                #expect(try await eventually { try await self.waitCount(of: healthy) == 1 })
+                try await client.expectNothing()
+                try await healthy.confirm(UInt64(index) + 1)
+                if topic == "persistent" {
+                    try await client.expectNothing()
+                    try await stalled.confirm(3)
+                }
+                try await client.expect(.ack(Ack(.pubAck, packetID: 7)))
+            }
+            #expect(await broker.broker.statistics().unconfirmedByPeers == 0)
+        }
+    }
+
+    @Test("only a separate node's confirmation replaces a stalled peer's", arguments: [false, true], [false, true])
+    func secondCopy(isConfirmed: Bool, isCopy: Bool) {
+        var quorum = PeerQuorum()
+        quorum.add(.optional)
+        quorum.add(.optional)
+        quorum.onResponse(of: .optional, isConfirmed: isConfirmed, isCopy: isCopy)
+        #expect(!quorum.isReached)
+        quorum.onStalled()
+        #expect(quorum.isReached == (isConfirmed && isCopy))
+        quorum.onResponse(of: .stalled, isConfirmed: false, isCopy: true)
+        #expect(quorum.isReached)
+        #expect(quorum.isConfirmed == (isConfirmed && isCopy))
+    }
+}
