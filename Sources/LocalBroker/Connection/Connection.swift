@@ -57,6 +57,7 @@ final class Connection: ChannelInboundHandler {
     /// Judges queued messages as they are sent; nil if all of them were judged by the present rules.
     @exclusivity(unchecked) var queueFilter: ReadFilter?
     @exclusivity(unchecked) var core = ConnectionCore()
+    @exclusivity(unchecked) var ackBatching: AckBatching = AckBatching()
 
     // All else.
 
@@ -106,12 +107,12 @@ final class Connection: ChannelInboundHandler {
     private let isBare: Bool
     /// The first buffer that NIO reads into. While it is held here, NIO asks for the shard's buffer instead: see
     /// `ReadBufferPool`.
-    private var firstBuffer: ByteBuffer?
+    @exclusivity(unchecked) private var firstBuffer: ByteBuffer?
     /// Bytes that were read and not handled: an incomplete packet, or packets that must wait.
     @exclusivity(unchecked) private(set) var unparsed = ByteBuffer()
     private var isFailing = false
     /// The channel's `autoRead` option, which is expensive to set.
-    private var isReading: Bool = true
+    private(set) var isReading: Bool = true
     /// Reading is paused, as the client's messages cannot be taken now.
     var isStalled = false
     /// The client has closed its side, so there is nothing left to slow down.
@@ -200,12 +201,13 @@ final class Connection: ChannelInboundHandler {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         let buffer = self.unwrapInboundIn(data)
         if self.isBare, self.firstBuffer == nil { self.firstBuffer = buffer }
-        self.shard.beginTick()
+        let isPubAcks: Bool = self.beginRead(of: buffer)
         self.shard.statistics.bytesReceived &+= UInt64(buffer.readableBytes)
         if let trace = self.trace { self.goOn(trace, received: buffer) }
         let before = self.shard.statistics.messagesReceived
         self.lastReceived = self.shard.now
         self.receive(buffer)
+        if isPubAcks { self.onPubAcksRead() }
         let messages = self.shard.statistics.messagesReceived &- before
         self.traffic.onRead(bytes: buffer.readableBytes, messages: messages)
         self.holdRate(bytes: buffer.readableBytes, messages: messages)
@@ -445,6 +447,7 @@ final class Connection: ChannelInboundHandler {
     /// Sends what was collected, half-closes, and gives the client a moment to read it. Closing a socket with unread
     /// input would reset it, and the reason would be lost.
     func closeAfterFlush() {
+        self.endAckBatching()
         self.flush()
         let context = self.context
         self.onClosed()
