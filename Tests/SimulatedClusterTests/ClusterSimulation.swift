@@ -105,7 +105,9 @@ final class ClusterSimulation: @unchecked Sendable {
         self.isTelling = isTelling
         self.generator = SplitMix64(seed: seed)
         self.network = VirtualNetwork(time: self.time, seed: self.generator.next())
-        self.isCompressed = Int.random(in: 0..<8, using: &self.generator) == 0
+        // Stalling loops finish compression jobs out of order, so their runs compress more often.
+        let compressedShare: Int = self.shardLayout.stallNanosecondsMax > 0 ? 3 : 1
+        self.isCompressed = Int.random(in: 0..<8, using: &self.generator) < compressedShare
         guard script == nil else {
             self.replicas = script == .willsAfterUnreplicatedRestart ? 0 : 1
             self.ledger.isScripted = true

@@ -372,6 +372,8 @@ final class VirtualNode: @unchecked Sendable {
         configuration.links.offload.messagesMin = 1 + Int(self.simulation.seed % 3) / 2
         configuration.links.offload.segmentBytesMin = 40
         configuration.links.offload.busyBytes = 0
+        // Shorter than a stall, so that the link loop takes jobs back.
+        if self.simulation.seed % 4 < 2 { configuration.links.offload.patience = .milliseconds(2) }
         configuration.links.tableAppliedTimeout = .seconds(30)
         configuration.paging = self.simulation.pagingSettings
         return configuration
