@@ -103,12 +103,12 @@ final class ClusterHost: LinkHost {
 
     // MARK: Client connections
 
-    func connections(after serial: UInt64, countMax: Int) -> ConnectionPage? {
-        self.broker.connections(after: serial, countMax: countMax)
+    func connections(after serial: UInt64, countMax: Int, selection: ConnectionSelection) -> ConnectionPage? {
+        self.broker.connections(after: serial, countMax: countMax, selection: selection)
     }
 
-    func noteConnections(_ connections: [AcceptedConnection]) {
-        self.broker.noteConnections(connections)
+    func noteConnections(_ connections: [AcceptedConnection], source: ConnectionPosition) {
+        self.broker.noteConnections(connections, source: source)
     }
 
     // MARK: Retained messages

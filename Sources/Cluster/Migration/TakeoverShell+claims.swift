@@ -18,9 +18,9 @@ extension TakeoverShell {
     func onClaim(_ claim: SessionClaim) {
         let owner = claim.isNew && !claim.discards ? self.core.directory.owners(of: claim.clientID)?.last : nil
         let pending: PendingClaim = PendingClaim(claim: claim, owner: owner)
-        guard self.broker.hasRecentWill(of: claim.clientID) else { return self.startInTurn(pending) }
+        guard self.broker.hasRecentWill(of: claim.clientID) else { return self.batcher.add(pending) }
         // The claim then follows the will on every link, so a peer's response confirms the will too.
-        self.broker.drainShards { [weak self] in self?.startInTurn(pending) }
+        self.broker.drainShards { [weak self] in self?.batcher.add(pending) }
     }
 
     /// Whether sessions that another node has offered are arriving.
@@ -40,18 +40,29 @@ extension TakeoverShell {
 
     /// Starts a client's claim now if it is waiting. Two claims to one session are ranked only if both are under way.
     func expedite(_ clientID: String) {
-        if let pending = self.queue.take(clientID) { self.start(pending) }
+        if let pending = self.queue.take(clientID) ?? self.batcher.take(clientID) { self.start(pending) }
     }
 
     func startNext(after number: UInt64, hasSession: Bool) {
         guard let owner = self.queue.onFinished(number, hasSession: hasSession, now: self.loop.now) else { return }
         // Not from here: each may finish at once, and thousands may wait.
         self.loop.assumeIsolated().execute { [weak self] in
-            while let self, let pending = self.queue.next(owner: owner, now: self.loop.now) { self.start(pending) }
+            guard let self else { return }
+            self.batcher.collect {
+                while let pending = self.queue.next(owner: owner, now: self.loop.now) { self.start(pending) }
+            }
         }
     }
 
-    private func startInTurn(_ pending: PendingClaim) {
+    /// Adds the flags of link version 3 that say what this node already has of the session.
+    func withCopyFlags(_ claim: TakeoverMessage.Claim) -> TakeoverMessage.Claim {
+        var claim: TakeoverMessage.Claim = claim
+        if self.remnants.hasRemnant(of: claim.clientID) { claim.hasRemnant = true }
+        if self.core.claims[claim.number]?.isNew == false { claim.isMerge = true }
+        return claim
+    }
+
+    func startInTurn(_ pending: PendingClaim) {
         self.expedite(pending.claim.clientID)
         if let owner = pending.owner, self.queue.holds(pending, of: pending.claim.clientID, owner: owner) { return }
         self.start(pending)
@@ -82,7 +93,8 @@ extension TakeoverShell {
                 )
             }
         self.claims[number] = claim
+        if self.broker.hasRecentWill(of: claim.clientID) { self.core.requireAllAnswers(to: number) }
         if let owner = pending.owner { self.queue.onStarted(number, owner: owner, now: self.loop.now) }
-        self.carryOut(actions)
+        if pending.isUnion { self.carryOut(actions) } else { self.batcher.onStarted(number, actions) }
     }
 }

@@ -13,7 +13,12 @@ extension TakeoverShell {
             metadata: ["peer": "\(peer.nodeDisplayName)", "message": "\(message)"]
         )
         self.core.keepsRemnants = self.keepsRemnants
+        try self.onMessage(message, from: peer)
+    }
+
+    func onMessage(_ message: TakeoverMessage, from peer: String) throws(LinkError) {
         switch message {
+        case .claims(let claims): return try self.batcher.onClaims(claims, from: peer)
         case .claim(let claim):
             if self.isInCopy(claim.clientID), self.heldClaims?.append((message, peer)) != nil { return }
             self.expedite(claim.clientID)
@@ -29,6 +34,8 @@ extension TakeoverShell {
         case .backups(let nodes): self.failover.succession?.onBackups(nodes, of: peer)
         case .noCopy(let owner): self.failover.succession?.onNoCopy(of: owner, at: peer)
         case .successors(let successors): self.failover.onSuccessors(successors, from: peer)
+        // The silent peer may hold the replica of a node whose sessions are not in the directory.
+        case .bypass(let content) where content.step == .grant && !self.failover.core.pendingPromotions.isEmpty: return
         case .flushed(let number): self.willFlush.onFlushed(number, at: peer)
         case .barrierPassed(let number, let wasStraggler):
             (self.willBarrier ?? self.adoptedWillBarrier).onPassed(number, wasStraggler: wasStraggler, at: peer)
@@ -94,10 +101,12 @@ extension TakeoverShell {
     }
 
     /// A client has connected to a peer, and its session may be in a copy here.
-    private func tellOfCopies(_ claim: TakeoverMessage.Claim, _ peer: String) {
+    func tellOfCopies(_ claim: TakeoverMessage.Claim, _ peer: String) {
         guard let succession = self.failover.succession else { return }
+        let owners: [NodeID] = succession.onClient(claim.clientID)
+        guard !owners.isEmpty else { return }
         let process = NodeID(name: peer, epoch: self.hub.peers[peer]?.epoch ?? 0)
-        for owner in succession.onClient(claim.clientID) where owner != process {
+        for owner in owners where owner != process {
             succession.send(.copy(claim: claim.number, owner: owner), to: peer)
         }
     }

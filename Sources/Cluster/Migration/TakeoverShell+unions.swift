@@ -6,9 +6,17 @@ import Support
 
 /// Clients that have sessions at two nodes, and sessions that are given away.
 extension TakeoverShell {
+    /// The link to a peer other than a promoted replica is up.
+    func onMemberLinked(_ peer: String) {
+        self.carryOut(self.core.onLinkUp(peer, now: self.loop.now))
+        guard self.hub.hasIdentities(peer), self.failover.standsInFor == nil else { return }
+        self.carryOut(self.core.bypass.onLinkUp(peer))
+    }
+
     /// Tells a peer which sessions are here.
     func tell(_ peer: String) {
         self.endedSessions.notify(peer)
+        self.core.bypass.onListBegun(for: peer)
         let bound = NIOLoopBound(self, eventLoop: self.loop)
         // This fails only if the loops are gone, and the links with them.
         self.broker.heldSessions().whenSuccess { sessions in
@@ -16,6 +24,7 @@ extension TakeoverShell {
             for message in TakeoverMessage.owned(all: sessions.filter { $0.epoch > 0 }) {
                 bound.value.hub.send(control: message.encode(), to: peer)
             }
+            bound.value.carryOut(bound.value.core.bypass.onListSent(to: peer))
         }
     }
 

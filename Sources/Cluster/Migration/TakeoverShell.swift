@@ -37,6 +37,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     private var cuts: [String: [Cut]] = [:]
     var claims: [UInt64: SessionClaim] = [:]
     var queue: ClaimQueue<PendingClaim>
+    private(set) lazy var batcher: ClaimBatcher = ClaimBatcher(self)
     var pagingLog: PagingLog
     private(set) var departing: [ClaimKey: DepartingSession] = [:]
     private var arriving: [MoveKey: ArrivingSession] = [:]
@@ -91,7 +92,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
 
     /// Whether no session is on its way to this node or from it.
     var isIdle: Bool {
-        self.core.movingCount == 0 && !self.isForwarding && self.claims.isEmpty
+        self.core.movingCount == 0 && !self.isForwarding && self.claims.isEmpty && self.batcher.isEmpty
             && self.departing.isEmpty && self.arriving.isEmpty && self.cuts.isEmpty && self.queue.isEmpty
     }
 
@@ -130,7 +131,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
         guard isUp else { return self.core.onLinkDown(peer, now: self.loop.now) }
         guard self.failover.isStandIn(peer) else {
             self.failover.succession?.onLinkUp(peer)
-            return self.carryOut(self.core.onLinkUp(peer, now: self.loop.now))
+            return self.onMemberLinked(peer)
         }
         // A stand-in waits for `successors`, so that comes behind the list of its sessions that have moved here.
         self.carryOut(self.core.onLinkUp(peer, now: self.loop.now))
@@ -162,6 +163,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     // MARK: Actions
 
     func carryOut(_ actions: [TakeoverCore.Action]) {
+        self.batcher.flush()
         for action in actions { self.carryOut(action) }
         for action in self.core.passBarriers() { self.carryOut(action) }
         for action in self.core.pullPages(now: self.loop.now) { self.carryOut(action) }
@@ -174,15 +176,10 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
         case .send(.copy, let peer) where !self.failover.knowsStandIns(peer): break
         case .send(.givenAway, let peer) where !self.failover.knowsStandIns(peer): break
         case .send(.paging(_, .progress), let peer) where !self.hub.hasIdentities(peer): break
-        case .send(.claim(var claim), let peer)
-        where !claim.hasRemnant && self.remnants.hasRemnant(of: claim.clientID) && self.hub.hasIdentities(peer):
-            claim.hasRemnant = true
-            self.carryOut(.send(.claim(claim), to: peer))
-        case .send(.claim(var claim), let peer)
-        where !claim.isMerge && self.core.claims[claim.number]?.isNew == false && self.hub.hasIdentities(peer):
-            claim.isMerge = true
-            self.carryOut(.send(.claim(claim), to: peer))
-        case .send(let message, let peer):
+        case .send(var message, let peer):
+            if case .claim(let claim) = message, self.hub.hasIdentities(peer) {
+                message = .claim(self.withCopyFlags(claim))
+            }
             self.logger.trace(
                 "sending session control message",
                 metadata: ["peer": "\(peer.nodeDisplayName)", "message": "\(message)"]

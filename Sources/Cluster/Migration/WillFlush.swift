@@ -29,7 +29,10 @@ final class WillFlush {
                 self.finish(number)
             }
         }
-        for peer in peers { self.hub.send(control: TakeoverMessage.flush(number).encode(), to: peer) }
+        let message: ByteBuffer = TakeoverMessage.flush(number).encode()
+        // Concurrent requests share a write.
+        let flushes: Bool = self.waiting.count < 4
+        for peer in peers { self.hub.send(control: message, to: peer, flushes: flushes) }
         if !request.mustWait { body() }
     }
 

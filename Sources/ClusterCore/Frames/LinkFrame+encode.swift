@@ -136,6 +136,13 @@ extension LinkFrame {
             body.writeLinkInteger(UInt64(page.connections.count))
             for connection in page.connections { body.writeMultipleIntegers(connection.client, connection.epoch) }
             body.writeLinkInteger(page.serial)
+            guard page.isDirect || !page.receipts.isEmpty else { break }
+            body.writeInteger(page.isDirect ? 1 : 0 as UInt8)
+            body.writeLinkInteger(UInt64(page.receipts.count))
+            for receipt in page.receipts {
+                body.writeInteger(receipt.node)
+                body.writeLinkInteger(receipt.serial)
+            }
         case .copy(let copy):
             copy.encode(into: &body)
         case .copied(let answer):

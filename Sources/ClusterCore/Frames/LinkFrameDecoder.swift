@@ -278,7 +278,15 @@ package struct LinkFrameDecoder: Sendable {
             }
             connections.append(connection)
         }
-        return ConnectionPage(connections: connections, serial: try reader.linkInteger())
+        var page: ConnectionPage = ConnectionPage(connections: connections, serial: try reader.linkInteger())
+        guard reader.remaining > 0 else { return page }
+        page.isDirect = try reader.flag()
+        let receiptCount: Int = try reader.count(bytesEach: 9)
+        guard page.isDirect || receiptCount > 0 else { throw LinkError(.malformed, "trailing bytes in a frame") }
+        for _ in 0..<receiptCount {
+            page.receipts.append(ConnectionPosition(node: try reader.integer(), serial: try reader.linkInteger()))
+        }
+        return page
     }
 
     private static func digests(_ reader: inout BodyReader) throws(LinkError) -> [UInt64] {

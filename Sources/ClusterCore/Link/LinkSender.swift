@@ -91,6 +91,12 @@ package struct LinkSender: Sendable {
     /// How many of those records, from the first one on, the peer has or will never get.
     package private(set) var finished: UInt64 = 0
 
+    /// `messages`, without the batches of claims and answers that were sent last. The peer acknowledges those late.
+    package var outstandingMessages: Int {
+        let last: Int? = self.unacknowledged.lastIndex { !$0.content.isClaimBatch }
+        return self.messages - (self.unacknowledged.count - (last.map { $0 + 1 } ?? 0))
+    }
+
     package var hasUnsent: Bool { !self.unsent.isEmpty }
 
     /// The last sequence number handed out by `next()` on this connection, for the heartbeat.
@@ -427,6 +433,9 @@ package struct LinkSender: Sendable {
 }
 
 extension RecordBatch {
+    /// Whether this is a control message with a batch of claims, or with the answer to one.
+    package var isClaimBatch: Bool { self.isControl && TakeoverMessage.isBatch(self.records) }
+
     /// The number of messages of QoS 1 and 2.
     fileprivate var messages: UInt64 { self.isControl ? 0 : UInt64(self.sequenced) }
 

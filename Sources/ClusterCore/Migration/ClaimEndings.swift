@@ -32,7 +32,7 @@ struct ClaimEndings: Sendable {
 
     /// The node has asked again. It gets an answer to that.
     mutating func onAskedAgain(_ key: ClaimKey) {
-        self.unanswered[key] = nil
+        if !self.unanswered.isEmpty { self.unanswered[key] = nil }
     }
 
     /// The endings to tell a node that is back.

@@ -30,6 +30,8 @@ package struct OwnerDirectory: Sendable {
     private var older: [UInt64: Entry] = [:]
     private var numbers: [String: UInt16] = [:]
     private var names: [String] = [""]
+    /// Entries were dropped for lack of room, so a client without one may have a session at any node.
+    private(set) var hasEvicted: Bool = false
 
     init(countMin: Int = Self.countMin) {
         self.countMin = countMin
@@ -76,6 +78,7 @@ package struct OwnerDirectory: Sendable {
 
     private mutating func put(_ entry: Entry, _ key: UInt64) {
         if self.recent.count >= self.countMin, self.recent[key] == nil {
+            if !self.older.isEmpty { self.hasEvicted = true }
             self.older = self.recent
             self.recent = [:]
         }
@@ -88,7 +91,10 @@ package struct OwnerDirectory: Sendable {
     private mutating func number(of node: String) -> UInt16 {
         if let number = self.numbers[node] { return number }
         // Node names come and go. When the numbers are used up, start anew.
-        if self.names.count > Int(UInt16.max) { self = OwnerDirectory(countMin: self.countMin) }
+        if self.names.count > Int(UInt16.max) {
+            self = OwnerDirectory(countMin: self.countMin)
+            self.hasEvicted = true
+        }
         let number = UInt16(self.names.count)
         self.names.append(node)
         self.numbers[node] = number

@@ -26,6 +26,7 @@ struct RecentMoves: Sendable {
 
     /// The client has connected to the node again, which has its session then.
     mutating func forget(_ clientID: String, from owner: NodeID) {
+        if self.recent.isEmpty, self.older.isEmpty, self.postponed.isEmpty { return }
         self.recent[owner]?[clientID] = nil
         self.older[owner]?[clientID] = nil
         self.postponed[owner.name]?[clientID] = nil

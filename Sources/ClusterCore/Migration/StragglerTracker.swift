@@ -120,6 +120,8 @@ struct StragglerTracker: Sendable {
         return true
     }
 
+    func hasMigration(of clientID: String) -> Bool { self.keysByClient[clientID] != nil }
+
     /// - Returns: the numbers of the removed claims, in no particular order.
     mutating func removeClaims(of peer: String) -> [UInt64] {
         var numbers: [UInt64] = []

@@ -139,6 +139,7 @@ extension TakeoverCore {
     mutating func onLateAnswer(_ number: UInt64, from peer: String) -> String? {
         guard self.late[number]?.awaited.remove(peer) != nil, let late = self.late[number] else { return nil }
         if late.awaited.isEmpty { self.late[number] = nil }
+        if self.bypassingClaims[late.clientID]?.number == number { self.bypassingClaims[late.clientID] = nil }
         return late.clientID
     }
 
@@ -305,7 +306,9 @@ extension TakeoverCore {
     }
 
     private mutating func finishIfArrived(_ number: UInt64, now: NIODeadline) -> [Action] {
-        guard var claim = self.claims[number], claim.isAnswered, claim.arrivals.values.allSatisfy(\.isDone) else {
+        guard var claim = self.claims[number], claim.isAnswered || self.canBypass(claim),
+            claim.arrivals.values.allSatisfy(\.isDone)
+        else {
             return []
         }
         if claim.isOvertaken, claim.isForAnyNode, claim.arrivals.isEmpty, claim.refusal == nil {
@@ -318,6 +321,9 @@ extension TakeoverCore {
         let replaced = claim.removeReplacedArrivals()
         if !claim.awaited.isEmpty {
             self.late[number] = LateClaim(clientID: claim.message.clientID, awaited: claim.awaited)
+            if !claim.isAnswered, claim.refusal == nil {
+                self.bypassingClaims[claim.message.clientID] = (number, claim.message.epoch)
+            }
         }
         if self.claimsByClient[claim.message.clientID] == number {
             self.claimsByClient[claim.message.clientID] = nil

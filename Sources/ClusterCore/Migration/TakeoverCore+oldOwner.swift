@@ -15,6 +15,9 @@ extension TakeoverCore {
             self.claims[number]?.held.append((peer, claim))
             return []
         }
+        if let epoch = self.bypassingEpoch(superseding: claim, from: peer) {
+            return [.send(.answer(claim: claim.number, .refused, epoch: epoch), to: peer)]
+        }
         // Two nodes that each fetch the other's session would wait for each other. This includes a client's claim,
         // because the peer holds the transfer until that claim ends.
         if let own = self.transfersByClient[claim.clientID].flatMap({ self.claims[$0] }),

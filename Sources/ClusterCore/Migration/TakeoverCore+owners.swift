@@ -26,6 +26,7 @@ extension TakeoverCore {
     /// The peer has answered something.
     mutating func onHeard(_ peer: String) {
         self.silentSince[peer] = nil
+        self.bypass.onHeard(peer)
         self.notedSilent.remove(peer)
     }
 

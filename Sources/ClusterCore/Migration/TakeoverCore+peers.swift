@@ -44,6 +44,7 @@ extension TakeoverCore {
     /// Nothing is given up: the link sends unacknowledged messages again, unless the peer is declared dead.
     package mutating func onLinkDown(_ peer: String, now: NIODeadline) {
         if self.linked.remove(peer) != nil { self.downSince[peer] = now }
+        self.bypass.onLinkDown(peer)
         self.onStragglerLinkDown(peer)
     }
 
@@ -71,6 +72,7 @@ extension TakeoverCore {
         self.downSince[peer] = nil
         self.onStragglerLinkDown(peer)
         self.told.remove(peer)
+        self.bypass.onPeerGone(peer)
         self.offers?.onPeerGone(peer)
         self.untried[peer] = nil
         self.barriers[peer] = nil

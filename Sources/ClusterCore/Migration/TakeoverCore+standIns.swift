@@ -207,12 +207,10 @@ extension TakeoverCore {
 
     /// A node has answered a claim, so its copy does not matter.
     mutating func noteAnswer(_ number: UInt64, of peer: String) {
-        guard var claim = self.claims[number] else { return }
         // A later process of a node knows nothing of an earlier one's sessions.
         let node = NodeID(name: peer, epoch: self.known[peer] ?? 0)
-        claim.answered.insert(node)
-        claim.copies[node] = nil
-        self.claims[number] = claim
+        self.claims[number]?.answered.insert(node)
+        self.claims[number]?.copies[node] = nil
     }
 
     /// A node is dead. From now on the stand-in is waited for.

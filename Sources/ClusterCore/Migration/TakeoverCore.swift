@@ -24,6 +24,9 @@ package struct TakeoverCore: Sendable {
     package struct Settings: Hashable, Sendable {
         /// How long a new owner waits for a node that does not answer, unless that node may have the session.
         package var answerTimeout = TimeAmount.seconds(1)
+        /// How long a claim waits for its last answer before it asks to bypass that peer. It has no deadline of its own,
+        /// because the shell calls `onTime` at least every 100 ms while there are claims.
+        package var bypassDelay: TimeAmount = .milliseconds(70)
         /// How long a new owner waits for a silent node that may have the session. It counts from when the node fell
         /// silent, and ends when the node is declared dead.
         package var ownerTimeout = TimeAmount.seconds(11)
@@ -145,6 +148,7 @@ package struct TakeoverCore: Sendable {
         /// Until then the claim waits for all of them, afterwards only for `owners`.
         var deadline: NIODeadline
         var isOverdue = false
+        var requiresAllAnswers: Bool = false
         /// Silent nodes that may have the session, and until when the claim waits for each.
         var owners: [String: NIODeadline] = [:]
         /// The old owner offered the session, so only that node was asked. The others must be told where the session
@@ -175,6 +179,9 @@ package struct TakeoverCore: Sendable {
     /// The silent peers that the log has named.
     var notedSilent: Set<String> = []
     package internal(set) var directory = OwnerDirectory()
+    package var bypass: BypassCore
+    /// The claims in `late` that were finished by a bypass, by client.
+    var bypassingClaims: [String: (number: UInt64, epoch: UInt64)] = [:]
     package internal(set) var claims: [UInt64: Claim] = [:]
     /// Claims that wait for answers, by client.
     var claimsByClient: [String: UInt64] = [:]
@@ -245,6 +252,7 @@ package struct TakeoverCore: Sendable {
         self.settings = settings
         self.puller = PagePuller(settings.paging)
         self.lastNumber = epoch << 16
+        self.bypass = BypassCore(epoch: epoch)
     }
 
     /// Sessions that are on their way to this node or from it.
@@ -270,6 +278,8 @@ package struct TakeoverCore: Sendable {
             self.offers?.onClaim(of: claim.clientID, from: peer, until: now + self.settings.offerTimeout)
             let actions: [Action] = [.observe(epoch: claim.epoch)] + self.onClaim(claim, from: peer, now: now)
             return actions + self.reportProgressIfPaging(claim.clientID, now: now)
+        case .noSessions(let numbers):
+            return self.onNoSessions(numbers, from: peer, now: now)
         case .paging(let number, let content):
             return self.onPageMessage(content, number, from: peer, now: now)
         case .answer(let number, let verdict, let epoch):
@@ -314,6 +324,8 @@ package struct TakeoverCore: Sendable {
         case .moved(let sessions):
             // One that is on its way to another node will be united with the sender's.
             return sessions.filter { self.departuresByClient[$0.clientID] == nil }.map { .discard($0) }
+        case .bypass(let content):
+            return self.onBypassMessage(content, from: peer, now: now)
         case .flush(let number):
             return [.send(.flushed(number), to: peer)]
         case .flushed, .restStored:
@@ -322,7 +334,7 @@ package struct TakeoverCore: Sendable {
             self.onBarrier(number, from: peer)
             return []
         case .standIn, .standInOver, .copiedElsewhere, .successors, .backups, .noCopy, .barrierPassed, .heldReplicas,
-            .absences, .ended:
+            .absences, .claims, .ended:
             // `TakeoverShell` has passed it on.
             return []
         }
@@ -404,6 +416,7 @@ package struct TakeoverCore: Sendable {
                 if mayTakeBack || !self.linked.contains(key.newOwner) { actions += self.cancel(key, now: now) }
             }
         }
+        actions += self.requestBypasses(now)
         // Only claims that are due: many clients may wait for one node.
         let due = self.claims.filter { $0.value.nextDeadline.map { $0 <= now } == true }
         for number in due.keys.sorted() { actions += self.onTime(number, now) }

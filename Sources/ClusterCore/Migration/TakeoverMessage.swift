@@ -114,6 +114,10 @@ package enum TakeoverMessage: Hashable, Sendable {
     /// Comes before the answer to a claim: the sender has offered the session, and that node has taken it.
     case givenAway(claim: UInt64, owner: NodeID)
     // From link version 3.
+    /// Several claims, in order.
+    case claims([Claim])
+    /// The answer `none`, with epoch 0, to each of these claims.
+    case noSessions(claims: [UInt64])
     /// Copies a deep queue before the subscriptions are sent.
     case paging(claim: UInt64, PageMessage)
     /// The primaries whose replicas the sender would promote, or has promoted.
@@ -126,6 +130,8 @@ package enum TakeoverMessage: Hashable, Sendable {
     case flush(UInt64)
     /// The response, with the number of the request.
     case flushed(UInt64)
+    /// Lets claims finish without the answer of a silent peer.
+    case bypass(BypassMessage)
     /// The response to the last part of a `rest`. The old owner redirects the messages unless they are stored.
     case restStored(claim: UInt64, straggler: NodeID, isStored: Bool)
 }
@@ -134,7 +140,7 @@ extension TakeoverMessage {
     /// Whether it still counts if the receiver is declared dead before it arrives, and comes back.
     package var isLasting: Bool {
         switch self {
-        case .marker, .rest, .restStored: true
+        case .marker, .rest, .noSessions, .restStored: true
         // The receiver may not have taken the sender for dead. Then it does not ask again, and its client waits.
         case .answer(_, let verdict, let epoch): verdict != .none || epoch == 0
         default: false
@@ -144,7 +150,7 @@ extension TakeoverMessage {
     /// About how many bytes of a session go into one message.
     package static let partBytes = 128 << 10
 
-    /// `PageMessage.Kind` has the values from 32.
+    /// `PageMessage.Kind` has the values from 32 to 39.
     private enum Kind: UInt8 {
         case claim = 1
         case answer = 2
@@ -175,6 +181,15 @@ extension TakeoverMessage {
         case flush = 27
         case flushed = 28
         case restStored = 29
+        case claims = 30
+        case noSessions = 40
+        case bypass = 31
+    }
+
+    /// Whether an encoded message is `claims` or `noSessions`.
+    package static func isBatch(_ body: ByteBuffer) -> Bool {
+        let code: UInt8? = body.getInteger(at: body.readerIndex)
+        return code == Kind.claims.rawValue || code == Kind.noSessions.rawValue
     }
 
     // MARK: Writing
@@ -184,12 +199,18 @@ extension TakeoverMessage {
         switch self {
         case .claim(let claim):
             body.write(Kind.claim.rawValue, claim.number)
-            body.writeInteger(claim.epoch)
-            let flags: UInt8 = (claim.discards ? 1 : 0) | (claim.userName == nil ? 0 : 2)
-            let copies: UInt8 = (claim.isMerge ? 8 : 0) | (claim.hasRemnant ? 16 : 0)
-            body.writeInteger(flags | (claim.isTransfer ? 4 : 0) | copies)
-            body.writeText(claim.clientID)
-            if let userName = claim.userName { body.writeText(userName) }
+            body.writeFields(of: claim)
+        case .claims(let claims):
+            body.write(Kind.claims.rawValue, UInt64(claims.count))
+            var last: UInt64 = 0
+            for claim in claims {
+                body.writeNumber(claim.number, after: &last)
+                body.writeFields(of: claim)
+            }
+        case .noSessions(let numbers):
+            body.write(Kind.noSessions.rawValue, UInt64(numbers.count))
+            var last: UInt64 = 0
+            for number in numbers { body.writeNumber(number, after: &last) }
         case .answer(let claim, let verdict, let epoch):
             body.write(Kind.answer.rawValue, claim)
             body.writeInteger(verdict.rawValue)
@@ -282,6 +303,10 @@ extension TakeoverMessage {
         case .noCopy(let owner):
             body.write(Kind.noCopy.rawValue, 0)
             body.writeNode(owner)
+        case .bypass(let content):
+            body.write(Kind.bypass.rawValue, content.number)
+            body.writeInteger(content.step.rawValue)
+            body.writeText(content.node)
         case .flush(let number):
             body.write(Kind.flush.rawValue, number)
         case .flushed(let number):
@@ -312,29 +337,6 @@ extension TakeoverMessage {
         }
     }
 
-    /// Cuts an encoded session into parts for one message each.
-    package static func parts(of bytes: ByteBuffer) -> [ByteBuffer] {
-        var rest = bytes
-        var parts: [ByteBuffer] = []
-        while let part = rest.readSlice(length: min(rest.readableBytes, Self.partBytes)), part.readableBytes > 0 {
-            parts.append(part)
-        }
-        return parts.isEmpty ? [bytes] : parts
-    }
-
-    /// Lists of at most 1,000 sessions each.
-    package static func owned(all sessions: [HeldSession]) -> [TakeoverMessage] {
-        stride(from: 0, to: sessions.count, by: 1_000).map {
-            .owned(Array(sessions[$0..<min($0 + 1_000, sessions.count)]))
-        }
-    }
-
-    static func moved(all sessions: [OfferedSession]) -> [TakeoverMessage] {
-        stride(from: 0, to: sessions.count, by: 1_000).map {
-            .moved(Array(sessions[$0..<min($0 + 1_000, sessions.count)]))
-        }
-    }
-
     // MARK: Reading
 
     package static func decode(_ body: ByteBuffer) throws(LinkError) -> TakeoverMessage {
@@ -362,20 +364,11 @@ extension TakeoverMessage {
     ) throws(LinkError) -> TakeoverMessage {
         switch kind {
         case .claim:
-            let epoch = try reader.integer(as: UInt64.self)
-            let flags = try reader.integer(as: UInt8.self)
-            guard flags <= 31 else { throw LinkError(.malformed, "reserved flags of a claim are set") }
-            var decoded: Claim = Claim(
-                number: claim,
-                epoch: epoch,
-                discards: flags & 1 == 1,
-                clientID: try reader.text(),
-                userName: flags & 2 == 2 ? try reader.text() : nil,
-                isTransfer: flags & 4 == 4
-            )
-            decoded.isMerge = flags & 8 == 8
-            decoded.hasRemnant = flags & 16 == 16
-            return .claim(decoded)
+            return .claim(try reader.claim(number: claim))
+        case .claims:
+            return .claims(try reader.claims(count: claim))
+        case .noSessions:
+            return .noSessions(claims: try reader.numbers(count: claim))
         case .answer:
             guard let verdict = Verdict(rawValue: try reader.integer()) else {
                 throw LinkError(.malformed, "unknown response to a session claim")
@@ -455,6 +448,11 @@ extension TakeoverMessage {
             return .copiedElsewhere(batch: claim)
         case .backups:
             return .backups(try reader.nodes())
+        case .bypass:
+            guard let step = BypassMessage.Step(rawValue: try reader.integer()) else {
+                throw LinkError(.malformed, "unknown step of a bypass")
+            }
+            return .bypass(BypassMessage(step, claim, node: try reader.text()))
         case .heldReplicas:
             return .heldReplicas(try reader.nodes())
         case .ended:
@@ -493,55 +491,5 @@ extension TakeoverMessage {
             }
             return .successors(successors)
         }
-    }
-}
-
-extension ByteBuffer {
-    fileprivate mutating func write(_ kind: UInt8, _ claim: UInt64) {
-        self.writeInteger(kind)
-        self.writeLinkInteger(claim)
-    }
-
-    fileprivate mutating func writeNodes(_ nodes: [NodeID]) {
-        self.writeLinkInteger(UInt64(nodes.count))
-        for node in nodes { self.writeNode(node) }
-    }
-
-    fileprivate mutating func writeNode(_ node: NodeID) {
-        self.writeInteger(node.epoch)
-        self.writeText(node.name)
-    }
-
-    fileprivate mutating func writeText(_ text: String) {
-        self.writeLinkInteger(UInt64(text.utf8.count))
-        self.writeString(text)
-    }
-}
-
-extension BodyReader {
-    fileprivate mutating func nodes() throws(LinkError) -> [NodeID] {
-        let count = try self.count(bytesEach: 9)
-        var nodes: [NodeID] = []
-        for _ in 0..<count { nodes.append(try self.node()) }
-        return nodes
-    }
-
-    fileprivate mutating func node() throws(LinkError) -> NodeID {
-        let epoch = try self.integer(as: UInt64.self)
-        return NodeID(name: try self.text(), epoch: epoch)
-    }
-
-    fileprivate mutating func text() throws(LinkError) -> String {
-        let length = try self.count(bytesEach: 1)
-        guard let text = String(validating: try self.bytes(length), as: UTF8.self) else {
-            throw LinkError(.malformed, "name is not valid UTF-8")
-        }
-        return text
-    }
-
-    fileprivate mutating func flag() throws(LinkError) -> Bool {
-        let value = try self.integer(as: UInt8.self)
-        guard value <= 1 else { throw LinkError(.malformed, "invalid boolean value") }
-        return value == 1
     }
 }

@@ -20,11 +20,35 @@ package struct ConnectionPage: Hashable, Sendable {
     package var connections: [AcceptedConnection]
     /// The position in the log after which the next page begins.
     package var serial: UInt64
+    /// The page has only direct entries, which their node sends to all its peers. It skips the others.
+    package var isDirect: Bool = false
+    /// How far the sender has received the direct entries of other nodes.
+    package var receipts: [ConnectionPosition] = []
 
     package init(connections: [AcceptedConnection], serial: UInt64) {
         self.connections = connections
         self.serial = serial
     }
+}
+
+/// A position in the `ConnectionLog` of another node.
+package struct ConnectionPosition: Hashable, Sendable {
+    /// A hash of the node's name and boot epoch.
+    package var node: UInt64
+    package var serial: UInt64
+
+    package init(node: UInt64, serial: UInt64) {
+        self.node = node
+        self.serial = serial
+    }
+}
+
+/// Which entries of a `ConnectionLog` to read.
+package enum ConnectionSelection: Hashable, Sendable {
+    /// Connections to this node, and those that replaced them soon afterwards.
+    case direct
+    /// The other entries up to a serial, except those that the receiver has from their source.
+    case relayed(through: UInt64, receipts: [UInt64: UInt64])
 }
 
 /// A will is identified by its connection, so it has the same identity at every node that publishes it.

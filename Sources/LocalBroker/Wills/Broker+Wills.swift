@@ -17,15 +17,15 @@ extension Broker {
     }
 
     /// The connections that this node has learned of after `serial`; nil if there are none.
-    package func connections(after serial: UInt64, countMax: Int) -> ConnectionPage? {
-        self.shared.wills.page(after: serial, countMax: countMax)
+    package func connections(after serial: UInt64, countMax: Int, selection: ConnectionSelection) -> ConnectionPage? {
+        self.shared.wills.page(after: serial, countMax: countMax, selection: selection)
     }
 
     /// Records connections that a peer has announced.
-    package func noteConnections(_ connections: [AcceptedConnection]) {
+    package func noteConnections(_ connections: [AcceptedConnection], source: ConnectionPosition? = nil) {
         guard let highest = connections.lazy.map(\.epoch).max() else { return }
         self.shared.observe(epoch: highest)
-        self.shared.wills.note(connections, nowSeconds: self.linkLoop.now.seconds)
+        self.shared.wills.note(connections, source: source, nowSeconds: self.linkLoop.now.seconds)
     }
 
     /// Whether this node has published a will of the client within the last few seconds.

@@ -12,17 +12,30 @@ struct ConnectionLog: Sendable {
         var notedAtSeconds: UInt32
         /// The client has a connection to this node, though possibly an older one.
         var isLocal: Bool
+        var isDirect: Bool
     }
+
+    private struct Item: Sendable {
+        let client: UInt64
+        let serial: UInt64
+        /// Where the entry came from; nil for a direct entry.
+        let source: ConnectionPosition?
+    }
+
+    /// Longer than a working link takes to send a direct entry.
+    private static let sendingSeconds: Int = 10
 
     private let capacityMin: Int
     private var entries: [UInt64: Entry] = [:]
     /// Sorted by serial. Replaced entries remain until the next compaction.
-    private var order: [(client: UInt64, serial: UInt64)] = []
+    private var order: [Item] = []
     private var localCount: Int = 0
     /// The highest epoch that was evicted. Without it, nodes could pass evicted entries to each other indefinitely.
     private var evictedEpoch: UInt64 = 0
     /// The number of entries ever added.
     private(set) var serial: UInt64 = 0
+    /// The serial of the last direct entry. Direct pages end there, so that all peers report the same receipt.
+    private var directSerial: UInt64 = 0
 
     init(capacityMin: Int = 65_536) {
         self.capacityMin = capacityMin
@@ -31,18 +44,29 @@ struct ConnectionLog: Sendable {
     subscript(client: UInt64) -> Entry? { self.entries[client] }
 
     /// Records a connection, unless the same or a later one is known.
-    mutating func note(_ connection: AcceptedConnection, isLocal: Bool = false, nowSeconds: Int) {
+    mutating func note(
+        _ connection: AcceptedConnection,
+        isLocal: Bool = false,
+        source: ConnectionPosition? = nil,
+        nowSeconds: Int
+    ) {
         let old: Entry? = self.entries[connection.client]
         let knownEpoch: UInt64 = old?.epoch ?? (isLocal ? 0 : self.evictedEpoch)
         if connection.epoch > knownEpoch {
             self.serial += 1
-            self.order.append((connection.client, self.serial))
+            // A peer's receipt covers every direct entry, so one that may be unsent must have a direct replacement.
+            let mayBeUnsent: Bool =
+                old.map { $0.isDirect && nowSeconds - Int($0.notedAtSeconds) <= Self.sendingSeconds } ?? false
+            let source: ConnectionPosition? = mayBeUnsent ? nil : source
+            if source == nil { self.directSerial = self.serial }
+            self.order.append(Item(client: connection.client, serial: self.serial, source: source))
             self.entries[connection.client] = Entry(
                 epoch: connection.epoch,
                 previousEpoch: old?.epoch ?? 0,
                 serial: self.serial,
                 notedAtSeconds: UInt32(clamping: nowSeconds),
-                isLocal: old?.isLocal ?? false
+                isLocal: old?.isLocal ?? false,
+                isDirect: source == nil
             )
         }
         if isLocal { self.setLocal(connection.client, true) }
@@ -75,7 +99,7 @@ struct ConnectionLog: Sendable {
         return candidate > connection.epoch && candidate < epoch
     }
 
-    func page(after serial: UInt64, countMax: Int) -> ConnectionPage {
+    func page(after serial: UInt64, countMax: Int, selection: ConnectionSelection = .direct) -> ConnectionPage {
         var low: Int = 0
         var high: Int = self.order.count
         while low < high {
@@ -83,16 +107,28 @@ struct ConnectionLog: Sendable {
             if self.order[middle].serial <= serial { low = middle + 1 } else { high = middle }
         }
         var connections: [AcceptedConnection] = []
+        var end: UInt64 = self.directSerial
+        var receipts: [UInt64: UInt64] = [:]
+        if case .relayed(let through, let known) = selection { (end, receipts) = (min(self.serial, through), known) }
+        let isDirect: Bool = selection == .direct
+        // Entries arrive in pages, so consecutive ones usually have the same source.
+        var covered: ConnectionPosition?
         for item in self.order[low...] {
+            guard item.serial <= end else { break }
+            guard (item.source == nil) == isDirect else { continue }
+            if let source = item.source, source == covered || source.serial <= receipts[source.node, default: 0] {
+                covered = source
+                continue
+            }
             guard let entry = self.entries[item.client], entry.serial == item.serial else { continue }
             connections.append(AcceptedConnection(client: item.client, epoch: entry.epoch))
             if connections.count >= countMax { return ConnectionPage(connections: connections, serial: item.serial) }
         }
-        return ConnectionPage(connections: connections, serial: self.serial)
+        return ConnectionPage(connections: connections, serial: isDirect && connections.isEmpty ? self.serial : end)
     }
 
     private mutating func compact(to count: Int) {
-        var kept: [(client: UInt64, serial: UInt64)] = []
+        var kept: [Item] = []
         for item in self.order {
             guard let entry = self.entries[item.client], entry.serial == item.serial else { continue }
             if self.entries.count > count, !entry.isLocal {

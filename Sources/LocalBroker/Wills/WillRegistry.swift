@@ -110,22 +110,22 @@ final class WillRegistry: Sendable {
     }
 
     /// Records connections that a peer has announced.
-    func note(_ connections: [AcceptedConnection], nowSeconds: Int) {
+    func note(_ connections: [AcceptedConnection], source: ConnectionPosition? = nil, nowSeconds: Int) {
         self.state.withLock { state in
             for connection in connections {
                 if let known = state.log[connection.client], known.isLocal, known.epoch < connection.epoch {
                     state.contested.insert(connection.client)
                 }
-                state.log.note(connection, nowSeconds: nowSeconds)
+                state.log.note(connection, source: source, nowSeconds: nowSeconds)
             }
             self.lastSerial.store(state.log.serial, ordering: .releasing)
         }
     }
 
     /// Returns nil if the log ends at `serial`.
-    func page(after serial: UInt64, countMax: Int) -> ConnectionPage? {
+    func page(after serial: UInt64, countMax: Int, selection: ConnectionSelection = .direct) -> ConnectionPage? {
         guard serial != self.serial else { return nil }
-        return self.state.withLock { $0.log.page(after: serial, countMax: countMax) }
+        return self.state.withLock { $0.log.page(after: serial, countMax: countMax, selection: selection) }
     }
 
     // MARK: Wills

@@ -132,12 +132,12 @@ final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {
 
     let wills = WillRegistry()
 
-    func connections(after serial: UInt64, countMax: Int) -> ConnectionPage? {
-        self.wills.page(after: serial, countMax: countMax)
+    func connections(after serial: UInt64, countMax: Int, selection: ConnectionSelection) -> ConnectionPage? {
+        self.wills.page(after: serial, countMax: countMax, selection: selection)
     }
 
-    func noteConnections(_ connections: [AcceptedConnection]) {
-        self.wills.note(connections, nowSeconds: 0)
+    func noteConnections(_ connections: [AcceptedConnection], source: ConnectionPosition) {
+        self.wills.note(connections, source: source, nowSeconds: 0)
     }
 
     var clocks: LinkClocks {

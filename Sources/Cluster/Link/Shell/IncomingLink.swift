@@ -221,8 +221,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         case .clocks(let clocks):
             self.hub.onClocks(clocks, of: peer)
         case .connections(let page):
-            self.hub.host.noteConnections(page.connections)
-            peer.connectionSerial = page.serial
+            self.hub.host.noteConnections(page.connections, source: peer.connections.onPage(page))
         case .checkRequest(let request):
             for part in self.hub.requestHandler?.report(for: request).parts ?? [] { self.send(.checkReport(part)) }
         case .question(let number, let question):
@@ -238,7 +237,8 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     }
 
     private func onControl(_ body: ByteBuffer, from peer: LinkPeer) throws(LinkError) {
-        self.unacknowledged += 1
+        // Nobody waits for the acknowledgement of claims and their answers, so the next heartbeat's is soon enough.
+        if !TakeoverMessage.isBatch(body) { self.unacknowledged += 1 }
         switch try peer.receiver.onBatch(sequenced: 1) {
         case .take:
             guard body != RecordBatch.voidControl else { return }

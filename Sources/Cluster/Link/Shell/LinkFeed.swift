@@ -13,14 +13,13 @@ final class LinkFeed {
     private static let turnBytes = 2 << 20
     /// The size of a frame of table changes or retained messages, about.
     private static let frameBytes = 256 << 10
-    private static let connectionsPerFrame: Int = 2_048
 
     private let output: LinkOutput
     private unowned let host: any LinkHost
     /// The last change of this node's table that was sent to the peer.
     private var tableCursor: UInt64
-    /// How much of this node's log of client connections the peer has.
-    private var connectionSerial: UInt64
+    /// Nil below link version 3.
+    private let connections: ConnectionAnnouncer?
     private var snapshot: SnapshotCursor?
     private var retained: (any RetainedSource)?
     private let recordBytesMax: Int
@@ -35,7 +34,7 @@ final class LinkFeed {
         output: LinkOutput,
         host: any LinkHost,
         tableSequence: UInt64,
-        connectionSerial: UInt64,
+        connections: ConnectionAnnouncer,
         recordBytesMax: Int,
         version: UInt8
     ) {
@@ -43,7 +42,7 @@ final class LinkFeed {
         self.output = output
         self.host = host
         self.tableCursor = tableSequence
-        self.connectionSerial = connectionSerial
+        self.connections = version >= LinkProtocol.identitiesSince ? connections : nil
         self.recordBytesMax = recordBytesMax
     }
 
@@ -65,9 +64,10 @@ final class LinkFeed {
         var isOver = false
         while self.output.isWritable, !isOver {
             let before = self.output.bytesRaw
-            try self.sendConnections()
+            let batch: RecordBatch? = sender.next()
+            try self.connections?.send(before: batch?.isClaimBatch == false ? .messages : .other)
             try self.sendChanges(of: table)
-            if let batch = sender.next() { try self.output.send(self.forVersion(batch)) }
+            if let batch { try self.output.send(self.forVersion(batch)) }
             // These come last, as nobody waits for them as clients do for messages.
             let isPart = try self.sendSnapshotPart()
             isOver = try self.sendRetainedPart() || isPart || self.output.bytesRaw >= end
@@ -87,6 +87,10 @@ final class LinkFeed {
     /// For a node of link version 1, messages have no origin, and expire by the wall clock, which may have been set since
     /// this node started.
     private func forVersion(_ batch: RecordBatch) -> RecordBatch {
+        if self.version < LinkProtocol.identitiesSince, batch.isClaimBatch {
+            // It was queued for an earlier process of the peer, before a downgrade.
+            return RecordBatch(control: RecordBatch.voidControl)
+        }
         guard self.isDated, !batch.isControl else { return batch }
         var batch = batch
         batch.records = MessageRecord.withoutOrigins(batch.records)
@@ -98,18 +102,6 @@ final class LinkFeed {
     func sendClocks() throws(LinkError) {
         guard !self.isDated else { return }
         try self.output.send(.clocks(self.host.clocks))
-    }
-
-    /// Announces all client connections that the peer does not know from this node. No message may overtake them, so
-    /// they are written even if that fills the socket. The size of the log bounds them.
-    private func sendConnections() throws(LinkError) {
-        guard self.version >= LinkProtocol.identitiesSince else { return }
-        let countMax: Int = min(Self.connectionsPerFrame, self.recordBytesMax / 16)
-        while let page = self.host.connections(after: self.connectionSerial, countMax: countMax) {
-            try self.output.send(LinkFrame.connections(page))
-            self.connectionSerial = page.serial
-            if page.connections.count < countMax { return }
-        }
     }
 
     private func sendChanges(of table: OwnTable) throws(LinkError) {
@@ -153,7 +145,7 @@ final class LinkFeed {
             return false
         }
         // Another shard may have accepted a client and retained its message just before the part was read.
-        try self.sendConnections()
+        try self.connections?.send(before: .messages)
         let batch = RecordBatch(count: part.count, sequenced: 0, records: part.records)
         try self.output.send(.retainedRecords(self.forVersion(batch), isLast: part.isLast))
         self.retainedSent += UInt64(part.count)
@@ -166,7 +158,7 @@ final class LinkFeed {
         // Not while changes of the table wait to be sent: the peer would take its replica for wrong.
         guard self.output.isWritable, self.tableCursor == table.sequence else { return }
         let digest = self.host.retainedDigests(isDated: self.isDated).reduce(0, ^)
-        try self.sendConnections()
+        try self.connections?.send(before: .heartbeat)
         try self.sendClocks()
         try self.send(
             .heartbeat(

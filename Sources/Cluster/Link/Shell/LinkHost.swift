@@ -57,10 +57,10 @@ package protocol LinkHost: AnyObject {
     // MARK: Client connections
 
     /// The connections that this node has learned of after `serial`; nil if there are none.
-    func connections(after serial: UInt64, countMax: Int) -> ConnectionPage?
+    func connections(after serial: UInt64, countMax: Int, selection: ConnectionSelection) -> ConnectionPage?
 
     /// Records connections that a peer has announced. They supersede their clients' earlier wills.
-    func noteConnections(_ connections: [AcceptedConnection])
+    func noteConnections(_ connections: [AcceptedConnection], source: ConnectionPosition)
 
     // MARK: Retained messages
 

@@ -284,7 +284,7 @@ package final class LinkHub {
         peer.retainedSync.onDisconnected()
         accepting.sequence = sequence
         accepting.tableSequence = peer.table.sequence
-        accepting.connectionSerial = peer.connectionSerial
+        accepting.connectionSerial = peer.connections.serial
         return (accepting, peer)
     }
 

@@ -13,8 +13,7 @@ package final class LinkPeer {
     var table: PeerTable
     var departedShares: DepartedShares
     var retainedSync = RetainedSync()
-    /// The serial of the last `connections` frame from the peer.
-    var connectionSerial: UInt64 = 0
+    var connections: PeerConnections
     var incoming: IncomingLink?
     /// Routes from before the member's restart. The broker keeps them until the new table is here and the member takes messages.
     var oldRoutes: [TableChange] = []
@@ -43,6 +42,7 @@ package final class LinkPeer {
         self.outgoing = outgoing
         self.receiver = receiver
         self.table = table
+        self.connections = PeerConnections(NodeID(name: name, epoch: epoch))
         self.departedShares = DepartedShares(table: table.all)
     }
 

@@ -22,7 +22,7 @@ extension OutgoingLink {
         statistics.retainedSent = self.retainedSent + (self.feed?.retainedSent ?? 0)
         statistics.sender = self.sender.counters
         statistics.queuedBytes = self.sender.bytes
-        statistics.queuedMessages = self.sender.messages
+        statistics.queuedMessages = self.sender.outstandingMessages
         statistics.isCongested = self.sender.isCongested
         statistics.tableAcknowledged = self.tableAcknowledged
     }

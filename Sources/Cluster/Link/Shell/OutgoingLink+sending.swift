@@ -52,7 +52,7 @@ extension OutgoingLink {
     /// Whether the peer has taken in all messages so far, or cannot.
     func isDelivered() -> Bool {
         self.collect()
-        return self.phase != .up || self.sender.messages == 0
+        return self.phase != .up || self.sender.outstandingMessages == 0
     }
 
     /// Sends a control message, after all messages that the broker has collected so far.

@@ -278,7 +278,13 @@ package final class OutgoingLink: LinkOpener {
             output: output,
             host: self.hub.host,
             tableSequence: answer.tableSequence,
-            connectionSerial: answer.connectionSerial,
+            connections: ConnectionAnnouncer(
+                hub: self.hub,
+                peer: self.name,
+                output: output,
+                serial: answer.connectionSerial,
+                recordBytesMax: self.sender.limits.recordBytesMax
+            ),
             recordBytesMax: self.sender.limits.recordBytesMax,
             version: answer.version
         )
@@ -324,12 +330,16 @@ package final class OutgoingLink: LinkOpener {
     func stopGracefully() {
         self.isStopping = true
         self.collect()
+        // Unlike a batch of claims, a void message is acknowledged promptly.
+        if self.sender.outstandingMessages < self.sender.messages {
+            self.sender.enqueue(control: RecordBatch.voidControl)
+        }
         self.drain()
         self.stopIfDone()
     }
 
     private func stopIfDone() {
-        if self.phase != .up || self.sender.messages == 0 { self.stopNow() }
+        if self.phase != .up || self.sender.outstandingMessages == 0 { self.stopNow() }
     }
 
     /// Ends the link for good.

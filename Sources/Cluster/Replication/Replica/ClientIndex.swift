@@ -7,7 +7,8 @@ final class ClientIndex: Sendable {
     private let counts = Mutex<[UInt64: Int]>([:])
 
     static func hash(_ clientID: String) -> UInt64 {
-        Array(clientID.utf8).withUnsafeBytes { StableHash.hash($0) }
+        var text: String = clientID
+        return text.withUTF8 { StableHash.hash(UnsafeRawBufferPointer($0)) }
     }
 
     func add(_ client: UInt64) {

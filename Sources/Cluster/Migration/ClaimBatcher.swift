@@ -1,0 +1,125 @@
+import DunlinClusterCore
+import LocalBroker
+import NIOCore
+
+/// Sends and answers claims in batches, as `ClaimPacer` and `ClaimBatch` decide.
+///
+/// Owned by the link loop.
+final class ClaimBatcher {
+    private typealias Pacer = ClaimPacer<TakeoverShell.PendingClaim>
+
+    private unowned let shell: TakeoverShell
+    private var pacer: Pacer = Pacer()
+    /// Claims that the core has started. It is sent before any other action of the core is carried out.
+    private var batch: ClaimBatch = ClaimBatch()
+    private var isCollecting: Bool = false
+    private var lastNumber: UInt64 = 0
+    private var isTimerArmed: Bool = false
+
+    init(_ shell: TakeoverShell) {
+        self.shell = shell
+    }
+
+    var isEmpty: Bool { self.pacer.isEmpty }
+
+    private var load: Pacer.Load {
+        let awaited: Int = self.shell.core.claims[self.lastNumber]?.awaited.count ?? 0
+        return Pacer.Load(peers: self.shell.hub.peers.count, awaited: awaited)
+    }
+
+    // MARK: This node's claims
+
+    /// Starts a client's claim, now or with the next batch.
+    func add(_ pending: TakeoverShell.PendingClaim) {
+        let clientID: String = pending.claim.clientID
+        let now: NIODeadline = self.shell.loop.now
+        self.shell.expedite(clientID)
+        guard self.shell.broker.adaptsToLoad, self.pacer.holds(pending, of: clientID, load: self.load, now: now) else {
+            return self.collect { self.shell.startInTurn(pending) }
+        }
+        self.startDue(now: now)
+    }
+
+    func take(_ clientID: String) -> TakeoverShell.PendingClaim? { self.pacer.take(clientID) }
+
+    /// Sends the claims that `body` starts together.
+    func collect(_ body: () -> Void) {
+        self.isCollecting = self.shell.broker.adaptsToLoad
+        body()
+        self.isCollecting = false
+        if !self.batch.claims.isEmpty { self.shell.carryOut([]) }
+    }
+
+    /// Carries out the actions with which the core has started a claim.
+    func onStarted(_ number: UInt64, _ actions: [TakeoverCore.Action]) {
+        self.lastNumber = number
+        if self.isCollecting, self.batch.add(actions) { return }
+        self.shell.carryOut(actions)
+    }
+
+    func flush() {
+        guard !self.batch.claims.isEmpty else { return }
+        let batch: ClaimBatch = exchange(&self.batch, with: ClaimBatch())
+        let hub: LinkHub = self.shell.hub
+        let body: ByteBuffer = TakeoverMessage.claims(batch.claims.map(self.shell.withCopyFlags)).encode()
+        for peer in batch.peers {
+            if hub.hasIdentities(peer) {
+                hub.send(control: body, to: peer)
+                continue
+            }
+            for claim in batch.claims {
+                hub.send(control: TakeoverMessage.claim(claim).encode(), to: peer, flushes: false)
+            }
+        }
+    }
+
+    private func startDue(now: NIODeadline) {
+        let due: [TakeoverShell.PendingClaim] = self.pacer.takeDue(load: self.load, now: now)
+        if !due.isEmpty { self.collect { for pending in due { self.shell.startInTurn(pending) } } }
+        guard !self.isTimerArmed, let deadline = self.pacer.nextDeadline(load: self.load, now: now) else { return }
+        self.isTimerArmed = true
+        self.shell.loop.assumeIsolated().scheduleTask(deadline: deadline) { [weak self] in
+            guard let self else { return }
+            self.isTimerArmed = false
+            self.startDue(now: self.shell.loop.now)
+        }
+    }
+
+    // MARK: Peers' claims
+
+    /// Gives one answer to each run of claims that do not concern this node, and passes on the others.
+    func onClaims(_ claims: [TakeoverMessage.Claim], from peer: String) throws(LinkError) {
+        let shell: TakeoverShell = self.shell
+        let node: NodeID? = shell.core.id(of: peer)
+        // A client that connects to another shard after the lookup must get a higher epoch.
+        shell.broker.observeEpoch(claims.reduce(0) { max($0, $1.epoch) })
+        var unrelated: [UInt64] = []
+        for claim in claims {
+            if let node, self.isUnrelated(claim) {
+                shell.tellOfCopies(claim, peer)
+                shell.core.onUnrelatedClaim(claim, from: node)
+                unrelated.append(claim.number)
+            } else {
+                self.answer(exchange(&unrelated, with: []), to: peer, flushes: false)
+                try shell.onMessage(.claim(claim), from: peer)
+            }
+        }
+        self.answer(unrelated, to: peer, flushes: true)
+    }
+
+    private func isUnrelated(_ claim: TakeoverMessage.Claim) -> Bool {
+        let shell: TakeoverShell = self.shell
+        // The session is checked first, because one that is ending on another shard may still publish a will.
+        return !claim.isTransfer && shell.copiedClients == nil && shell.core.isUninvolved(with: claim.clientID)
+            && !shell.broker.hasSession(of: claim.clientID) && !shell.broker.hasRecentWill(of: claim.clientID)
+    }
+
+    private func answer(_ numbers: [UInt64], to peer: String, flushes: Bool) {
+        guard !numbers.isEmpty else { return }
+        let message: TakeoverMessage = .noSessions(claims: numbers)
+        self.shell.hub.send(control: message.encode(), to: peer, isLasting: message.isLasting, flushes: flushes)
+    }
+}
+
+@available(*, unavailable)
+extension ClaimBatcher: Sendable {}

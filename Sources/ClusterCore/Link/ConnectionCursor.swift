@@ -1,0 +1,42 @@
+/// Tracks how much of the log of client connections one link has sent, and decides when to relay other nodes' entries.
+///
+/// If every node relayed every entry, the cost of a connection would grow with the square of the cluster size. Large
+/// clusters therefore wait for the peer to report that it has the entry from its source. Frames that can carry
+/// messages or sessions never overtake an entry.
+package struct ConnectionCursor: Sendable {
+    /// The frame that is about to be sent.
+    package enum Occasion: Sendable {
+        /// Messages, retained messages, or control messages other than batches of claims and their answers.
+        case messages
+        case heartbeat
+        case other
+    }
+
+    /// With fewer peers, all entries are relayed at once.
+    package static let deferringPeersMin: Int = 5
+    /// One for the source's announcement, one for the receipt, and one in reserve.
+    private static let deferredHeartbeats: Int = 3
+
+    /// The serial up to which direct entries have been sent.
+    package var direct: UInt64
+    /// The same for all entries.
+    package var relayed: UInt64
+    /// The values of `direct` at the last heartbeats, oldest first.
+    private var marks: [UInt64] = []
+    private var peers: Int?
+
+    package init(serial: UInt64) {
+        self.direct = serial
+        self.relayed = serial
+    }
+
+    /// The serial up to which entries must be relayed now. Call it after sending the direct entries.
+    package mutating func relayEnd(before occasion: Occasion, peers: Int) -> UInt64 {
+        // A peer on a new link may have restarted with stale wills, and a node that is gone announces nothing more.
+        let hasChanged: Bool = exchange(&self.peers, with: peers) != peers
+        if hasChanged || occasion == .messages || peers < Self.deferringPeersMin { return self.direct }
+        guard occasion == .heartbeat else { return self.relayed }
+        self.marks.append(self.direct)
+        return self.marks.count > Self.deferredHeartbeats ? max(self.relayed, self.marks.removeFirst()) : self.relayed
+    }
+}

@@ -1,0 +1,33 @@
+package import LocalBroker
+
+/// What the `connections` frames of one peer process have said.
+package struct PeerConnections: Sendable {
+    /// This node has all entries of the peer's log up to here.
+    package private(set) var serial: UInt64 = 0
+    /// This node has the direct entries up to here.
+    package private(set) var direct: ConnectionPosition
+    /// By node, how much of its log need not be relayed to the peer.
+    package private(set) var receipts: [UInt64: UInt64]
+
+    package init(_ peer: NodeID) {
+        let node: UInt64 = Array(peer.name.utf8).withUnsafeBytes { StableHash.hash($0) } ^ peer.epoch
+        self.direct = ConnectionPosition(node: node, serial: 0)
+        self.receipts = [node: UInt64.max]
+    }
+
+    /// Returns the source to record for the page's entries.
+    package mutating func onPage(_ page: ConnectionPage) -> ConnectionPosition {
+        if !page.receipts.isEmpty {
+            self.receipts.removeAll(keepingCapacity: true)
+            for receipt in page.receipts { self.receipts[receipt.node] = receipt.serial }
+            self.receipts[self.direct.node] = UInt64.max
+        }
+        guard page.isDirect else {
+            self.serial = page.serial
+            // No receipt of a third node covers relayed entries.
+            return ConnectionPosition(node: self.direct.node, serial: UInt64.max)
+        }
+        self.direct.serial = max(self.direct.serial, page.serial)
+        return self.direct
+    }
+}

@@ -1,0 +1,129 @@
+/// Decides when a claim may rely on `OwnerDirectory` instead of a silent peer's answer.
+///
+/// The directory is complete for a peer that has listed its sessions and awaits this node's answer before it accepts a
+/// client. If two nodes stopped waiting for each other, a client that moves between them would not find its session.
+/// A node therefore announces a bypass through a third node, the *witness*. The witness's notice precedes its answers to
+/// the silent node's later claims, so that node distrusts its directory in time, even if the direct link is stalled.
+///
+/// The round trip to the witness also keeps a node from mistaking its own stall for a peer's.
+package struct BypassCore: Sendable {
+    private struct Peer: Sendable {
+        /// The numbers of the latest queries.
+        var sentQuery: UInt64?
+        var receivedQuery: UInt64?
+        /// The peer has confirmed that this node knows of all its sessions.
+        var isComplete: Bool = false
+        var isLinked: Bool = false
+        /// The number of session lists that are being collected for the peer.
+        var pendingLists: Int = 0
+    }
+
+    private struct Bypass: Sendable {
+        let number: UInt64
+        let witness: String
+        var isGranted: Bool = false
+    }
+
+    private var peers: [String: Peer] = [:]
+    /// By silent peer.
+    private var bypasses: [String: Bypass] = [:]
+    private var lastNumber: UInt64
+
+    /// - Parameter epoch: this node's boot epoch, which keeps numbers unique across restarts.
+    init(epoch: UInt64) {
+        self.lastNumber = epoch << 16
+    }
+
+    var isIdle: Bool { self.bypasses.isEmpty }
+
+    func isBypassed(_ peer: String) -> Bool {
+        self.bypasses[peer]?.isGranted == true && self.peers[peer]?.isComplete == true
+    }
+
+    // MARK: Session lists
+
+    /// The link to a member with link version 3 is up. Call `onListBegun` first if the member needs a list.
+    package mutating func onLinkUp(_ peer: String) -> [TakeoverCore.Action] {
+        self.peers[peer, default: Peer()].isLinked = true
+        // If this node was cut off, the peers that are still unlinked have accepted clients without it.
+        for (name, other) in self.peers where !other.isLinked { self.peers[name]?.isComplete = false }
+        return self.query(peer) + self.respond(to: peer)
+    }
+
+    mutating func onLinkDown(_ peer: String) {
+        self.peers[peer]?.isLinked = false
+    }
+
+    package mutating func onListBegun(for peer: String) {
+        self.peers[peer, default: Peer()].pendingLists += 1
+    }
+
+    package mutating func onListSent(to peer: String) -> [TakeoverCore.Action] {
+        guard let count = self.peers[peer]?.pendingLists, count > 0 else { return [] }
+        self.peers[peer]?.pendingLists = count - 1
+        return self.respond(to: peer)
+    }
+
+    /// The peer's link is closed with it, so the peer sends another query if it returns.
+    mutating func onPeerGone(_ peer: String) {
+        let pendingLists: Int = self.peers.removeValue(forKey: peer)?.pendingLists ?? 0
+        if pendingLists > 0 { self.peers[peer] = Peer(pendingLists: pendingLists) }
+        self.bypasses = self.bypasses.filter { $0.key != peer && $0.value.witness != peer }
+    }
+
+    private mutating func query(_ peer: String) -> [TakeoverCore.Action] {
+        self.lastNumber += 1
+        self.peers[peer]?.sentQuery = self.lastNumber
+        self.peers[peer]?.isComplete = false
+        return [.send(.bypass(BypassMessage(.query, self.lastNumber)), to: peer)]
+    }
+
+    private func respond(to name: String) -> [TakeoverCore.Action] {
+        guard let peer = self.peers[name], peer.isLinked, let number = peer.receivedQuery else { return [] }
+        return [.send(.bypass(BypassMessage(peer.pendingLists == 0 ? .complete : .incomplete, number)), to: name)]
+    }
+
+    // MARK: Bypasses
+
+    /// A claim has been waiting for this peer alone.
+    mutating func onSilence(of peer: String) -> [TakeoverCore.Action] {
+        guard self.bypasses[peer] == nil, self.peers[peer]?.sentQuery != nil else { return [] }
+        let candidates: [String: Peer] = self.peers.filter {
+            $0.key != peer && $0.value.isLinked && self.bypasses[$0.key] == nil
+        }
+        guard let witness = candidates.keys.min() else { return [] }
+        self.lastNumber += 1
+        self.bypasses[peer] = Bypass(number: self.lastNumber, witness: witness)
+        return [.send(.bypass(BypassMessage(.request, self.lastNumber, node: peer)), to: witness)]
+    }
+
+    mutating func onMessage(_ message: BypassMessage, from sender: String) -> [TakeoverCore.Action] {
+        switch message.step {
+        case .query:
+            // A witness that has reconnected may have dropped a request.
+            self.bypasses = self.bypasses.filter { $0.key != sender && $0.value.witness != sender }
+            self.peers[sender, default: Peer()].receivedQuery = message.number
+            return self.respond(to: sender)
+        case .complete, .incomplete:
+            guard self.peers[sender]?.sentQuery == message.number else { return [] }
+            self.peers[sender]?.isComplete = message.step == .complete
+            return []
+        case .request:
+            guard self.peers[message.node]?.sentQuery != nil else { return [] }
+            return [
+                .send(.bypass(BypassMessage(.notice, 0, node: sender)), to: message.node),
+                .send(.bypass(BypassMessage(.grant, message.number, node: message.node)), to: sender),
+            ]
+        case .notice:
+            return self.peers[message.node]?.sentQuery == nil ? [] : self.query(message.node)
+        case .grant:
+            if self.bypasses[message.node]?.number == message.number { self.bypasses[message.node]?.isGranted = true }
+            return []
+        }
+    }
+
+    /// The peer has answered a claim. A request that its witness could not grant must not block later ones.
+    mutating func onHeard(_ peer: String) {
+        if !self.isIdle { self.bypasses[peer] = nil }
+    }
+}

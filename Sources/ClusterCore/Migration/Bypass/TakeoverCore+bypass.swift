@@ -1,0 +1,62 @@
+import LocalBroker
+import NIOCore
+
+/// Finishes claims without the answer of one silent peer that cannot have the session.
+extension TakeoverCore {
+    /// Exempts a claim from bypasses, for a reason that the directory does not show.
+    package mutating func requireAllAnswers(to number: UInt64) {
+        self.claims[number]?.requiresAllAnswers = true
+    }
+
+    /// Announces a bypass even for claims that cannot use it, because those stop waiting after `answerTimeout`.
+    mutating func requestBypasses(_ now: NIODeadline) -> [Action] {
+        let deadlineMax: NIODeadline = now + self.settings.answerTimeout - self.settings.bypassDelay
+        var silent: Set<String> = []
+        for claim in self.claims.values
+        where claim.deadline <= deadlineMax && !claim.isOverdue && claim.awaited.count == 1 && claim.asked.count > 1 {
+            silent.formUnion(claim.awaited)
+        }
+        return silent.sorted().flatMap { self.bypass.onSilence(of: $0) }
+    }
+
+    mutating func onBypassMessage(_ message: BypassMessage, from peer: String, now: NIODeadline) -> [Action] {
+        let actions: [Action] = self.bypass.onMessage(message, from: peer)
+        guard message.step == .grant else { return actions }
+        let ready: [UInt64] = self.claims.filter { self.canBypass($0.value) }.keys.sorted()
+        return actions + ready.flatMap { self.finishIfDone($0, now: now) }
+    }
+
+    func canBypass(_ claim: Claim) -> Bool {
+        guard !self.bypass.isIdle, claim.awaited.count == 1, let peer = claim.awaited.first,
+            self.bypass.isBypassed(peer), !claim.requiresAllAnswers
+        else { return false }
+        // Any other member could be the witness of a bypass in the opposite direction.
+        guard claim.asked.count > 1, self.alive.isSubset(of: claim.asked) else { return false }
+        guard self.standIns.isEmpty, claim.copies.isEmpty, claim.arrivals.isEmpty, claim.owners[peer] == nil,
+            !claim.isOvertaken, !claim.paging.isActive
+        else { return false }
+        return self.isUnrelated(peer, to: claim)
+    }
+
+    private func isUnrelated(_ peer: String, to claim: Claim) -> Bool {
+        let clientID: String = claim.message.clientID
+        if SessionClaim.isBridge(clientID) { return false }
+        // A node makes no claim for an identifier that it has just assigned.
+        if claim.isNew, self.directory.hasEvicted || SessionClaim.mayBeAssigned(clientID) { return false }
+        guard let owners = self.directory.owners(of: clientID) else { return true }
+        // Two refused connections are enough to displace the real owner from the directory.
+        if claim.isNew, !claim.message.discards, owners.previous != nil { return false }
+        // The peer may have adopted the sessions of a node that is gone.
+        return owners.last != peer && owners.previous != peer && claim.asked.contains(owners.last)
+    }
+
+    /// The epoch of a newer claim that bypassed the peer and crossed the peer's claim.
+    ///
+    /// The peer holds that claim until its own has finished. If this node yielded too, both connections would be closed.
+    func bypassingEpoch(superseding claim: TakeoverMessage.Claim, from peer: String) -> UInt64? {
+        guard !claim.isTransfer, let own = self.bypassingClaims[claim.clientID],
+            self.late[own.number]?.awaited.contains(peer) == true, (own.epoch, self.name) > (claim.epoch, peer)
+        else { return nil }
+        return own.epoch
+    }
+}

@@ -1,0 +1,74 @@
+package import NIOCore
+
+/// Collects the claims of clients that connect concurrently, so that they share one round trip to each peer.
+///
+/// A round trip costs far more CPU time than the claims in it, and every peer takes part, so batch sizes and delays
+/// grow with the cluster. Clients that connect one after another are not delayed.
+package struct ClaimPacer<Claim> {
+    /// The state of the cluster at the time of a decision.
+    package struct Load: Sendable {
+        let peers: Int
+        let awaited: Int
+
+        /// - Parameter awaited: the number of peers that have not answered the latest claim.
+        package init(peers: Int, awaited: Int) {
+            self.peers = peers
+            self.awaited = awaited
+        }
+
+        /// A minority of unresponsive peers must not slow down all clients.
+        var isRoundOpen: Bool { self.awaited * 2 > self.peers }
+        var batchSize: Int { min(64, max(8, 4 * self.peers)) }
+        var delayMax: TimeAmount { .milliseconds(Int64(min(200, 7 * self.peers))) }
+        /// A pause of this length ends a batch, because the next clients may be waiting for these to connect.
+        var pause: TimeAmount { .milliseconds(Int64(min(30, max(1, self.peers)))) }
+    }
+
+    private var waiting: [(clientID: String, claim: Claim)] = []
+    private var clients: Set<String> = []
+    private var firstArrival: NIODeadline = .distantPast
+    private var lastArrival: NIODeadline = .distantPast
+    /// More claims are expected until then, because the last batch had several.
+    private var burstEnd: NIODeadline = .distantPast
+
+    package init() {}
+
+    package var isEmpty: Bool { self.waiting.isEmpty }
+
+    /// Returns false if the claim should start at once. The client must have no other claim waiting.
+    package mutating func holds(_ claim: Claim, of clientID: String, load: Load, now: NIODeadline) -> Bool {
+        if self.waiting.isEmpty {
+            guard load.isRoundOpen || now < self.burstEnd else { return false }
+            self.firstArrival = now
+        }
+        self.lastArrival = now
+        self.waiting.append((clientID, claim))
+        self.clients.insert(clientID)
+        return true
+    }
+
+    /// Removes a client's claim before its batch is due.
+    package mutating func take(_ clientID: String) -> Claim? {
+        guard !self.waiting.isEmpty, self.clients.remove(clientID) != nil,
+            let index = self.waiting.firstIndex(where: { $0.clientID == clientID })
+        else { return nil }
+        return self.waiting.remove(at: index).claim
+    }
+
+    /// When to call `takeDue`; nil if no claim is waiting.
+    package func nextDeadline(load: Load, now: NIODeadline) -> NIODeadline? {
+        guard !self.waiting.isEmpty else { return nil }
+        guard self.waiting.count < load.batchSize else { return now }
+        return min(self.firstArrival + load.delayMax, (load.isRoundOpen ? now : self.lastArrival) + load.pause)
+    }
+
+    /// The claims to start now, in order of arrival.
+    package mutating func takeDue(load: Load, now: NIODeadline) -> [Claim] {
+        guard let deadline = self.nextDeadline(load: load, now: now), deadline <= now else { return [] }
+        let due: [Claim] = self.waiting.map { $0.claim }
+        self.waiting.removeAll(keepingCapacity: true)
+        self.clients.removeAll(keepingCapacity: true)
+        self.burstEnd = due.count > 1 ? now + load.delayMax : .distantPast
+        return due
+    }
+}

@@ -1,0 +1,75 @@
+import NIOCore
+import Testing
+
+@testable import DunlinClusterCore
+@testable import LocalBroker
+
+@Suite("Relaying client connections")
+struct ConnectionRelayTests {
+    private let connection = AcceptedConnection(client: 1, epoch: 1)
+
+    @Test("a large cluster relays before messages, after three heartbeats, and when its members change")
+    func occasions() {
+        var cursor = ConnectionCursor(serial: 0)
+        let steps: [(ConnectionCursor.Occasion, peers: Int, end: UInt64)] = [
+            (.other, 9, 1), (.other, 9, 1), (.messages, 9, 3), (.heartbeat, 9, 3), (.heartbeat, 9, 3),
+            (.heartbeat, 9, 3), (.heartbeat, 9, 4), (.other, 8, 8), (.other, 4, 9), (.other, 4, 10),
+        ]
+        for step in steps {
+            cursor.direct += 1
+            cursor.relayed = cursor.relayEnd(before: step.0, peers: step.peers)
+            #expect(cursor.relayed == step.end)
+        }
+    }
+
+    @Test("an entry never returns to its source, and receipts cover only direct entries", arguments: [true, false])
+    func receipts(isDirect: Bool) {
+        var source = PeerConnections(NodeID(name: "a", epoch: 1))
+        var target = PeerConnections(NodeID(name: "c", epoch: 1))
+        var page = ConnectionPage(connections: [self.connection], serial: 5)
+        page.isDirect = isDirect
+        var log = ConnectionLog()
+        log.note(self.connection, source: source.onPage(page), nowSeconds: 0)
+        func isRelayed(to peer: PeerConnections) -> Bool {
+            !log.page(after: 0, countMax: 9, selection: .relayed(through: 1, receipts: peer.receipts)).connections
+                .isEmpty
+        }
+        #expect(source.serial == (isDirect ? 0 : 5))
+        #expect(!isRelayed(to: source) && isRelayed(to: target))
+        for serial: UInt64 in [4, 5] {
+            var report = ConnectionPage(connections: [], serial: 0)
+            report.receipts = [ConnectionPosition(node: source.direct.node, serial: serial)]
+            _ = target.onPage(report)
+            #expect(isRelayed(to: target) == (serial == 4 || !isDirect))
+        }
+    }
+
+    @Test("the replacement of a recent direct entry is direct", arguments: [1, 60])
+    func replacement(seconds: Int) {
+        var log = ConnectionLog()
+        let later = AcceptedConnection(client: 1, epoch: 2)
+        log.note(self.connection, isLocal: true, nowSeconds: 0)
+        log.note(later, source: ConnectionPosition(node: 7, serial: 1), nowSeconds: seconds)
+        #expect(log.page(after: 0, countMax: 9).connections == (seconds == 1 ? [later] : []))
+    }
+
+    @Test("a direct page ends at the last direct entry")
+    func end() {
+        var log = ConnectionLog()
+        log.note(self.connection, isLocal: true, nowSeconds: 0)
+        log.note(AcceptedConnection(client: 2, epoch: 1), source: ConnectionPosition(node: 7, serial: 1), nowSeconds: 0)
+        #expect(log.page(after: 0, countMax: 9) == ConnectionPage(connections: [self.connection], serial: 1))
+        #expect(log.page(after: 1, countMax: 9) == ConnectionPage(connections: [], serial: 2))
+    }
+
+    @Test("the flag and the receipts survive encoding", arguments: [true, false], [0, 2])
+    func encoding(isDirect: Bool, count: Int) throws {
+        var page = ConnectionPage(connections: [self.connection], serial: 5)
+        page.isDirect = isDirect
+        page.receipts = Array(repeating: ConnectionPosition(node: .max, serial: 300), count: count)
+        var decoder = LinkFrameDecoder(frameBytesMax: 100)
+        LinkFrame.connections(page).encode(into: &decoder.buffer)
+        let decoded = try decoder.next()
+        #expect(decoded == .connections(page))
+    }
+}

@@ -1,0 +1,106 @@
+import NIOCore
+import Testing
+
+@testable import DunlinClusterCore
+
+@Suite("Batching claims")
+struct ClaimBatchTests {
+    private let idle = ClaimPacer<Int>.Load(peers: 10, awaited: 1)
+    private let busy = ClaimPacer<Int>.Load(peers: 10, awaited: 6)
+
+    private func at(_ milliseconds: Int64) -> NIODeadline { .uptimeNanoseconds(1) + .milliseconds(milliseconds) }
+
+    private func claim(_ number: UInt64, _ clientID: String = "c") -> TakeoverMessage.Claim {
+        TakeoverMessage.Claim(number: number, epoch: 7, discards: true, clientID: clientID, userName: nil)
+    }
+
+    @Test("a claim waits only during a burst, and not for a silent minority")
+    func burst() {
+        var pacer = ClaimPacer<Int>()
+        var held = [
+            pacer.holds(0, of: "a", load: self.idle, now: self.at(0)),
+            pacer.holds(1, of: "b", load: self.busy, now: self.at(0)),
+            pacer.holds(2, of: "c", load: self.idle, now: self.at(5)),
+        ]
+        var due = [pacer.takeDue(load: self.idle, now: self.at(14)), pacer.takeDue(load: self.idle, now: self.at(15))]
+        held.append(pacer.holds(3, of: "d", load: self.idle, now: self.at(20)))
+        due.append(pacer.takeDue(load: self.idle, now: self.at(30)))
+        held.append(pacer.holds(4, of: "e", load: self.idle, now: self.at(31)))
+        #expect(held == [false, true, true, true, false])
+        #expect(due == [[], [1, 2], [3]])
+    }
+
+    @Test("the delay and the size of a batch are bounded even if no peer answers")
+    func bounds() {
+        var pacer = ClaimPacer<Int>()
+        for number in 0..<40 { _ = pacer.holds(number, of: "\(number)", load: self.busy, now: self.at(0)) }
+        #expect(pacer.nextDeadline(load: self.busy, now: self.at(0)) == self.at(0))
+        let taken = [pacer.take("39"), pacer.take("39")]
+        let due = [pacer.takeDue(load: self.busy, now: self.at(69)), pacer.takeDue(load: self.busy, now: self.at(70))]
+        #expect(taken == [39, nil])
+        #expect(due == [[], Array(0..<39)])
+    }
+
+    @Test("a batch takes only claims to the same peers, up to its size limit")
+    func batch() {
+        var batch = ClaimBatch()
+        let results = [
+            batch.add([.send(.claim(self.claim(1)), to: "b")]),
+            batch.add([.send(.claim(self.claim(2)), to: "c")]),
+            batch.add([.send(.claim(self.claim(3)), to: "b"), .offersOver]),
+            batch.add([.send(.claim(self.claim(4, String(repeating: "x", count: 20_000))), to: "b")]),
+            batch.add([.send(.claim(self.claim(5)), to: "b")]),
+        ]
+        #expect(results == [true, false, false, true, false])
+        #expect(batch.claims.map(\.number) == [1, 4])
+    }
+
+    @Test("batches have a fixed encoding, and truncated ones are rejected")
+    func encoding() throws {
+        let fields = "00 00 00 00 00 00 00 07 01 01 63"
+        let samples: [(TakeoverMessage, String)] = [
+            (.claims([self.claim(5), self.claim(6)]), "1e 02 05 \(fields) 01 \(fields)"),
+            (.noSessions(claims: [5, 7, 6]), "28 03 05 02 ff ff ff ff ff ff ff ff ff 01"),
+        ]
+        for (message, text) in samples {
+            let body = ByteBuffer(hexadecimal: text)
+            #expect(message.encode() == body)
+            #expect(try TakeoverMessage.decode(body) == message)
+            for length in 0..<body.readableBytes {
+                let part = ByteBuffer(bytes: body.readableBytesView.prefix(length))
+                #expect(throws: LinkError.self) { try TakeoverMessage.decode(part) }
+            }
+        }
+    }
+
+    @Test("a batched answer has the same effect as single answers")
+    func answers() {
+        let now = self.at(0)
+        let peers = ["b", "c", "d", "e", "f"]
+        var core = TakeoverCore(name: "a", epoch: 1)
+        for peer in peers { _ = core.onKnown(peer, epoch: 1, now: now) + core.onLinkUp(peer, now: now) }
+        let numbers = ["x", "y"].map {
+            core.onConnect(clientID: $0, userName: nil, discards: false, epoch: 1, now: now).number
+        }
+        #expect(!core.isUninvolved(with: "x") && core.isUninvolved(with: "z"))
+        var single = core
+        for peer in ["b"] + peers {
+            let actions = core.onMessage(.noSessions(claims: numbers), from: peer, now: now)
+            let expected = numbers.flatMap { single.onAnswer($0, .none, epoch: 0, from: peer, now: now) }
+            #expect(actions == expected)
+            #expect(core.claims.mapValues(\.answered) == single.claims.mapValues(\.answered))
+        }
+        #expect(core.claims.isEmpty)
+    }
+
+    @Test("a batch that was sent is not outstanding, but is resent after a reconnect")
+    func outstanding() {
+        var sender = LinkSender(stream: 1)
+        sender.enqueue(control: TakeoverMessage.flush(1).encode())
+        sender.enqueue(control: TakeoverMessage.noSessions(claims: [1]).encode())
+        while sender.next() != nil {}
+        #expect(sender.outstandingMessages == 1)
+        sender.onDisconnected()
+        #expect(sender.outstandingMessages == 2)
+    }
+}
