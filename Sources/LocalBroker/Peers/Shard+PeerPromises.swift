@@ -61,7 +61,7 @@ extension Shard {
     /// Asks the link loop to say when the peers have this tick's messages.
     func requestPeerPromise() {
         defer {
-            self.peerPromises.peers.removeAll(keepingCapacity: true)
+            if !self.peerPromises.peers.isEmpty { self.peerPromises.peers.removeAll(keepingCapacity: true) }
             self.peerPromises.areAllMeant = false
             self.peerPromises.hasRetained = false
         }
