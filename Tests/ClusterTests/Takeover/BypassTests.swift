@@ -1,0 +1,178 @@
+import LocalBroker
+import NIOCore
+import Testing
+
+@testable import DunlinClusterCore
+
+@Suite("Bypassing a silent peer")
+struct BypassTests {
+    /// Cores whose brokers have no sessions, joined by ordered links. The link from `a` to `b` is named "ab".
+    private final class Nodes {
+        var cores: [String: TakeoverCore] = [:]
+        var stalled: Set<String> = []
+        var results: [UInt64: TakeoverCore.Refusal?] = [:]
+        var now = NIODeadline.uptimeNanoseconds(1_000_000_000_000)
+        private var queue: [(from: String, to: String, message: TakeoverMessage)] = []
+
+        init(_ names: [String] = ["a", "b", "c"]) {
+            for (index, name) in names.enumerated() {
+                self.cores[name] = TakeoverCore(name: name, epoch: UInt64(index))
+            }
+            for name in names {
+                for peer in names where peer != name {
+                    self.run(name) { $0.onKnown(peer, epoch: 1, now: self.now) }
+                    self.run(name) { $0.onLinkUp(peer, now: self.now) + $0.bypass.onLinkUp(peer) }
+                }
+            }
+        }
+
+        func run(_ name: String, _ event: (inout TakeoverCore) -> [TakeoverCore.Action]) {
+            self.apply(name, event)
+            while let index = self.queue.firstIndex(where: { !self.stalled.contains($0.from + $0.to) }) {
+                let next = self.queue.remove(at: index)
+                self.apply(next.to) { $0.onMessage(next.message, from: next.from, now: self.now) }
+            }
+        }
+
+        private func apply(_ name: String, _ event: (inout TakeoverCore) -> [TakeoverCore.Action]) {
+            guard var core = self.cores[name] else { return }
+            let actions = event(&core)
+            self.cores[name] = core
+            for action in actions {
+                switch action {
+                case .send(let message, let peer): self.queue.append((name, peer, message))
+                case .fence(let key, _): self.apply(name) { $0.onFenced(key, .none, now: self.now) }
+                case .finish(let number, _, let refusal): self.results.updateValue(refusal, forKey: number)
+                default: break
+                }
+            }
+        }
+
+        func freezeC() { self.stalled = ["ac", "bc", "ca", "cb"] }
+
+        func resume() {
+            self.stalled = []
+            self.run("a") { _ in [] }
+        }
+
+        func connect(_ client: String, to name: String = "a", discards: Bool = false, epoch: UInt64 = 5) -> UInt64 {
+            var number: UInt64 = 0
+            self.run(name) {
+                let claim = $0.onConnect(
+                    clientID: client,
+                    userName: nil,
+                    discards: discards,
+                    epoch: epoch,
+                    now: self.now
+                )
+                number = claim.number
+                return claim.actions
+            }
+            return number
+        }
+
+        func isAccepted(_ number: UInt64) -> Bool { self.results[number] == .some(nil) }
+
+        func isAcceptedSoon(_ number: UInt64, at name: String = "a") -> Bool {
+            self.now = self.now + .milliseconds(100)
+            self.run(name) { $0.onTime(self.now) }
+            return self.isAccepted(number)
+        }
+    }
+
+    @Test("only the first claim waits for a frozen peer, in each freeze", arguments: [false, true])
+    func frozen(discards: Bool) {
+        let nodes = Nodes()
+        for _ in 0..<2 {
+            nodes.freezeC()
+            let first = nodes.connect("s", discards: discards)
+            #expect(!nodes.isAccepted(first))
+            #expect(nodes.isAcceptedSoon(first))
+            #expect(nodes.isAccepted(nodes.connect("t", discards: discards)))
+            #expect(nodes.isAccepted(nodes.connect("s", discards: discards)))
+            nodes.resume()
+            #expect(nodes.cores.values.allSatisfy { $0.late.isEmpty && $0.bypassingClaims.isEmpty })
+        }
+    }
+
+    @Test("the bypass outlasts the link")
+    func linkTimeout() {
+        let nodes = Nodes()
+        nodes.freezeC()
+        nodes.cores["a"]?.onLinkDown("c", now: nodes.now)
+        #expect(nodes.isAcceptedSoon(nodes.connect("s")))
+    }
+
+    @Test("clients that may be on the peer wait", arguments: ["s", "2abcdefghijkl-7", "$bridge/x"], [false, true])
+    func related(client: String, discards: Bool) {
+        let nodes = Nodes()
+        #expect(nodes.isAccepted(nodes.connect("s", to: "c", epoch: 1)))
+        nodes.freezeC()
+        #expect(nodes.isAcceptedSoon(nodes.connect("temperature-1")))
+        #expect(!nodes.isAcceptedSoon(nodes.connect(client, discards: discards)))
+    }
+
+    @Test("a bypassed node waits for the claims that it has missed")
+    func stalledLink() {
+        let nodes = Nodes()
+        nodes.stalled = ["ac", "ca"]
+        #expect(nodes.isAcceptedSoon(nodes.connect("s")))
+        let moved = nodes.connect("s", to: "c", epoch: 6)
+        #expect(!nodes.isAcceptedSoon(moved, at: "c"))
+        nodes.resume()
+        #expect(nodes.isAccepted(moved))
+    }
+
+    @Test("an older claim of the frozen peer is refused when it resumes")
+    func crossingClaims() {
+        let nodes = Nodes()
+        nodes.freezeC()
+        let older = nodes.connect("s", to: "c", epoch: 1)
+        #expect(nodes.isAcceptedSoon(nodes.connect("s")))
+        nodes.resume()
+        #expect(nodes.results[older] == .some(.superseded))
+    }
+
+    @Test("a peer is awaited until it has listed its sessions", arguments: [false, true])
+    func sessionList(isSent: Bool) {
+        let nodes = Nodes()
+        nodes.cores["c"]?.bypass.onListBegun(for: "a")
+        nodes.run("c") { $0.bypass.onLinkUp("a") }
+        if isSent { nodes.run("c") { $0.bypass.onListSent(to: "a") } }
+        nodes.freezeC()
+        #expect(nodes.isAcceptedSoon(nodes.connect("s")) == isSent)
+    }
+
+    @Test("a node that was cut off waits for the peers that are still unlinked")
+    func rejoining() {
+        let nodes = Nodes()
+        nodes.freezeC()
+        for peer in ["b", "c"] { nodes.cores["a"]?.onLinkDown(peer, now: nodes.now) }
+        nodes.run("a") { $0.onLinkUp("b", now: nodes.now) + $0.bypass.onLinkUp("b") }
+        #expect(!nodes.isAcceptedSoon(nodes.connect("s")))
+    }
+
+    @Test("there is no bypass without a witness", arguments: [["a", "c"], ["a", "b", "c"]])
+    func noWitness(names: [String]) {
+        let nodes = Nodes(names)
+        nodes.stalled = ["ba", "ca"]
+        #expect(!nodes.isAcceptedSoon(nodes.connect("s")))
+    }
+
+    @Test("a directory that has evicted entries proves nothing")
+    func eviction() {
+        let nodes = Nodes()
+        nodes.cores["a"]?.directory = OwnerDirectory(countMin: 1)
+        for client in ["s", "t", "u"] { #expect(nodes.isAccepted(nodes.connect(client, to: "c"))) }
+        nodes.freezeC()
+        #expect(!nodes.isAcceptedSoon(nodes.connect("s")))
+    }
+
+    @Test("the wire format is stable, and unknown steps are rejected")
+    func encoding() throws {
+        let message = TakeoverMessage.bypass(BypassMessage(.request, 7, node: "c"))
+        #expect(message.encode() == ByteBuffer(bytes: [31, 7, 3, 1, 99]))
+        #expect(try TakeoverMessage.decode(message.encode()) == message)
+        #expect(throws: LinkError.self) { try TakeoverMessage.decode(ByteBuffer(bytes: [31, 7, 6, 0])) }
+    }
+}
