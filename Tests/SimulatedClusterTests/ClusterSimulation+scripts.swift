@@ -93,6 +93,8 @@ extension ClusterSimulation {
         case willsAfterUnreplicatedRestart
         /// The link that carries a will to a third node is delayed during a takeover.
         case willOnDelayedLink
+        /// Devices change nodes at the same moment, in a cluster that is large enough to defer relayed connections.
+        case reconnectStorm
         /// Two sessions change places while an isolated node has a backlog for them.
         case backlogAfterMigration
         /// A session migrates within 500 ms of the end of a partition.
@@ -138,7 +140,7 @@ extension ClusterSimulation {
 
         var needsAccurateClocks: Bool {
             switch self {
-            case .willsAfterStall, .willsBehindPartition, .willOnDelayedLink: true
+            case .willsAfterStall, .willsBehindPartition, .willOnDelayedLink, .reconnectStorm: true
             case .willsAfterRestart, .willsAfterUnreplicatedRestart: true
             default: false
             }
@@ -163,7 +165,7 @@ extension ClusterSimulation {
             case .remnantFailover, .remnantRestart, .remnantBesideSession, .remnantAfterCleanStart: .all
             case .remnantAtStop, .unconfirmedBacklog, .brokenChain: .all
             case .deathDuringDeferral, .deathAfterLazyWrite: .crashes
-            case .healthyPair: .links
+            case .healthyPair, .reconnectStorm: .links
             }
         }
     }
@@ -222,6 +224,7 @@ extension ClusterSimulation {
         case .willsAfterStall: self.resumeWithWills(roles)
         case .willsBehindPartition: self.publishWillsBehindPartition(roles)
         case .willsAfterRestart, .willsAfterUnreplicatedRestart: self.restartWithWills(roles)
+        case .reconnectStorm: self.reconnectAtOnce(roles)
         case .willOnDelayedLink: self.delayWillDuringTakeover(roles)
         case .backlogAfterMigration: self.migrateBothWays(roles)
         case .migrationAroundHeal: self.migrateAroundHeal(roles)

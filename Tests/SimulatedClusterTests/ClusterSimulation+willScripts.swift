@@ -58,6 +58,17 @@ extension ClusterSimulation {
         }
     }
 
+    func reconnectAtOnce(_ roles: Roles) {
+        self.ledger.reportsAllAnomalies = true
+        let watcher = self.join(roles.third, subscribing: ["\(Self.willTopic)#"])
+        let devices = (0..<8).map { self.addDevice(at: self.pick(self.nodes), isKept: $0 % 2 == 0) }
+        for node in [roles.owner, roles.backup] {
+            for device in devices { self.connect(device, to: node, closingFirst: self.chance(50)) }
+            self.wait("all devices are online") { devices.allSatisfy { $0.isOnline && !$0.hasUnacknowledged } }
+        }
+        self.expectPresence(of: Fleet(watchers: [watcher], returning: devices, gone: []))
+    }
+
     private func addDevice(at node: VirtualNode, isKept: Bool) -> VirtualClient {
         let device = self.join(node, isKept: isKept, hasWill: true, reportsPresence: true)
         self.wait("the birth message is acknowledged") { !device.hasUnacknowledged }

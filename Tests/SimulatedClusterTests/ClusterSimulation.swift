@@ -113,7 +113,7 @@ final class ClusterSimulation: @unchecked Sendable {
             self.ledger.isScripted = true
             self.ledger.areNodesSound = false
             let hasDisk = script?.needsDisks == true || seed % 2 == 0
-            let count: Int = script == .healthyPair ? 2 : 3
+            let count: Int = script == .healthyPair ? 2 : script == .reconnectStorm ? 6 : 3
             self.nodes = (0..<count).map { VirtualNode(index: $0, hasDisk: hasDisk, simulation: self) }
             return
         }
