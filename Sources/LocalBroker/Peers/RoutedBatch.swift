@@ -26,13 +26,14 @@ package struct RoutedBatch: Sendable {
     }
 
     /// Matching stops after this many routes, which bounds the size of the outboxes.
-    static let routesMax: Int = 64 << 10
+    package static let routesMax: Int = 64 << 10
 
     /// See `RoutingReader.sessionGeneration`.
     let generation: UInt64
     /// By shard.
     fileprivate(set) var outboxes: [Outbox]
     fileprivate(set) var steps: [Step] = []
+    package fileprivate(set) var routeCount: Int = 0
 
     /// Ends a run. The records in `unmatched` follow it.
     fileprivate mutating func finish(_ run: inout Run, before unmatched: Range<Int>) {
@@ -62,8 +63,7 @@ extension Delivery {
         var run: RoutedBatch.Run = RoutedBatch.Run()
         var start: Int = 0
         var end: Int = 0
-        var routeCount: Int = 0
-        while routeCount < RoutedBatch.routesMax, let message = MessageRecord.next(in: records, at: &end) {
+        while batch.routeCount < RoutedBatch.routesMax, let message = MessageRecord.next(in: records, at: &end) {
             defer { start = end }
             let origin: MessageOrigin? = message.origin.count > 0 ? MessageOrigin(message.origin) : nil
             // What happens to these messages depends on those before them.
@@ -75,7 +75,7 @@ extension Delivery {
             if let origin { run.origins.append(origin) }
             if message.qos == .exactlyOnce { run.hasExactlyOnce = true }
             self.reader.match(topic: message.topic, into: &self.matches)
-            routeCount += self.matches.routeCount
+            batch.routeCount += self.matches.routeCount
             run.storingShards |= self.addMatchedSessions(of: message, to: &batch.outboxes)
         }
         batch.finish(&run, before: start..<records.count)

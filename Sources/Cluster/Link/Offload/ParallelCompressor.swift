@@ -63,7 +63,8 @@ final class ParallelCompressor {
     }
 
     private func continueStream(into output: inout ByteBuffer) throws(LinkError) {
-        defer { self.input.clear() }
+        // The input may be a slice of a large message, whose whole capacity `clear()` would allocate and keep.
+        defer { self.input.clear(minimumCapacity: 0) }
         self.isStreamOpen = true
         guard !self.jobs.isEmpty else { return try self.stream.compress(self.input, flush: true, into: &output) }
         var compressed: ByteBuffer = ByteBuffer()

@@ -56,7 +56,13 @@ final class ParallelMatcher {
                 return try decoder.next()
             }
             while !self.jobs.isFull, try self.readGroup(from: &decoder) {}
-            guard let group = self.jobs.next() else { return nil }
+            guard let group = self.jobs.next() else {
+                // The waiting frames share the decoder's storage, so its next write would copy the whole capacity.
+                if !self.jobs.isEmpty, decoder.buffer.readerIndex > 0 {
+                    decoder.buffer = ByteBuffer(bytes: decoder.buffer.readableBytesView)
+                }
+                return nil
+            }
             self.current = group
             if case let batch?? = group.routed.first(where: { $0 != nil }) {
                 self.backoff.onResult(isCurrent: self.broker.isCurrent(batch))
@@ -87,10 +93,15 @@ final class ParallelMatcher {
         }
         let shift: Int64 = self.expiryShift()
         self.jobs.submit(bytes: bytes) { [frames, broker = self.broker] worker in
+            var routeCount: Int = 0
             let routed: [RoutedBatch?] = frames.map { frame in
-                guard var records = frame.publishedBatch?.records else { return nil }
+                guard routeCount < RoutedBatch.routesMax, var records = frame.publishedBatch?.records else {
+                    return nil
+                }
                 MessageRecord.shiftExpiry(in: &records, by: shift)
-                return broker.route(records, onShard: worker.shard)
+                let batch: RoutedBatch = broker.route(records, onShard: worker.shard)
+                routeCount += batch.routeCount
+                return batch
             }
             return Group(frames: frames, routed: routed, expiryShift: shift)
         }
