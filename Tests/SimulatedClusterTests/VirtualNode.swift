@@ -29,6 +29,8 @@ final class VirtualNode: @unchecked Sendable {
     unowned let simulation: ClusterSimulation
     let clock: VirtualClock
     private(set) var process: Process?
+    /// The number of link jobs that ended processes gave to other loops.
+    private(set) var offloadedCount: UInt64 = 0
     /// Set while a new process reads its storage and does not take part yet.
     private(set) var start: (loop: VirtualLoop, executor: VirtualExecutor)?
     /// Ended processes. Their loops may still hold tasks, which must not be freed earlier.
@@ -337,6 +339,7 @@ final class VirtualNode: @unchecked Sendable {
         self.isServing = false
         self.isClosingLinks = false
         self.hasLeft = false
+        self.offloadedCount += process.hub.workers?.offloadedCount ?? 0
         self.earlierProcesses.append(process)
         self.process = nil
     }
@@ -367,13 +370,13 @@ final class VirtualNode: @unchecked Sendable {
     var clusterConfiguration: ClusterConfiguration {
         var configuration = ClusterConfiguration(name: self.name, bootEpoch: self.epoch, logger: self.logger)
         configuration.links.compressionLevel = self.simulation.isCompressed ? 1 : nil
-        // SUBACKs must wait for all peers here, also on a slow network: the rules rely on it.
         // Simulated batches are small. These limits send some of them to other loops, and keep some on the link loop.
         configuration.links.offload.messagesMin = 1 + Int(self.simulation.seed % 3) / 2
         configuration.links.offload.segmentBytesMin = 40
         configuration.links.offload.busyBytes = 0
         // Shorter than a stall, so that the link loop takes jobs back.
         if self.simulation.seed % 4 < 2 { configuration.links.offload.patience = .milliseconds(2) }
+        // SUBACKs must wait for all peers here, also on a slow network: the rules rely on it.
         configuration.links.tableAppliedTimeout = .seconds(30)
         configuration.paging = self.simulation.pagingSettings
         return configuration
