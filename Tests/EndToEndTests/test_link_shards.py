@@ -26,6 +26,9 @@ FLAGS = {"key": KEY, "plain": [], "uncompressed": UNCOMPRESSED, "key-uncompresse
 if "DUNLIN_OLD_NODE" in os.environ:
     FLAGS["old"] = []
 VARIANTS = [name if name == "key" else full_only(name) for name in FLAGS]
+# These exceed `messagesMin` and `busyBytes` of `OffloadLimits`. Below those, the link loop does all the work.
+OFFLOADED_BURST = 40
+OFFLOADED_BYTES = 700_000
 
 
 def start_nodes(cluster, variant, directory):
@@ -70,11 +73,15 @@ class Publisher:
         half = self._sizes[number % len(self._sizes)] // 2
         return b"%d " % number + random.Random(f"{self.topic} {number}").randbytes(half) + bytes(half)
 
-    def send(self, count):
+    def send(self, count, per_write=1):
         """Sends all messages, and then waits for their acknowledgements."""
+        packets = []
         for identifier in range(1, count + 1):
             payload = self.payload(self.count)
-            self.flow.send(publish(self.topic, payload, self._qos, identifier, retain=self._retain, version=4))
+            packets.append(publish(self.topic, payload, self._qos, identifier, retain=self._retain, version=4))
+            if len(packets) == per_write or identifier == count:
+                self.flow.send(b"".join(packets))
+                packets.clear()
             self.count += 1
         acknowledged = []
         for _ in range(count * self._qos):
@@ -173,8 +180,8 @@ class Traffic:
 
         until(is_met, what, 2 * PATIENCE)
 
-    def send(self, count):
-        list(self._pool.map(lambda publisher: publisher.send(count), self.publishers))
+    def send(self, count, per_write=1):
+        list(self._pool.map(lambda publisher: publisher.send(count, per_write), self.publishers))
 
     @contextlib.contextmanager
     def flowing(self, burst=10):
@@ -234,7 +241,7 @@ def test_messages_of_every_qos_arrive_once_and_in_order(nodes, traffic):
         traffic.add_publishers(nodes, qos)
     wait_for_routes(*nodes)
     for burst in (1, 80, 2, 20) * scaled(1, 4):
-        traffic.send(burst)
+        traffic.send(burst, per_write=burst)
     traffic.check()
 
 
@@ -243,6 +250,23 @@ def test_small_messages_do_not_overtake_large_ones(nodes, traffic):
     traffic.add_publishers(nodes * 2, 1, sizes=(scaled(600_000, 1_000_000), 0, 70_000, 10, 10, 17_000))
     wait_for_routes(*nodes)
     traffic.send(11)
+    traffic.check()
+
+
+def test_bursts_that_other_shards_compress_and_match_arrive_once_and_in_order(nodes, traffic):
+    # The large message switches the link to segments, and the small ones follow in the same write.
+    sizes = (10, OFFLOADED_BYTES, *[300] * (3 * OFFLOADED_BURST))
+    traffic.add_subscribers(nodes * 2)
+    traffic.add_publishers(nodes, 2, sizes=sizes)
+    wait_for_routes(*nodes)
+    traffic.send(len(sizes), per_write=len(sizes))
+    traffic.check()
+    # Migration markers must keep their place among the messages that are being matched.
+    targets = (nodes[1:] + nodes[:1]) * 2
+    for subscriber, target in zip(traffic.subscribers, targets, strict=True):
+        subscriber.target = target
+    traffic.send(2 * OFFLOADED_BURST, per_write=OFFLOADED_BURST)
+    traffic.move(targets)
     traffic.check()
 
 
