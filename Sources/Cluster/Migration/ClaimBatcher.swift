@@ -15,6 +15,7 @@ final class ClaimBatcher {
     private var isCollecting: Bool = false
     private var lastNumber: UInt64 = 0
     private var isTimerArmed: Bool = false
+    private var isSilenceCheckScheduled: Bool = false
 
     init(_ shell: TakeoverShell) {
         self.shell = shell
@@ -53,6 +54,7 @@ final class ClaimBatcher {
     /// Carries out the actions with which the core has started a claim.
     func onStarted(_ number: UInt64, _ actions: [TakeoverCore.Action]) {
         self.lastNumber = number
+        self.scheduleSilenceCheck()
         if self.isCollecting, self.batch.add(actions) { return }
         self.shell.carryOut(actions)
     }
@@ -82,6 +84,22 @@ final class ClaimBatcher {
             guard let self else { return }
             self.isTimerArmed = false
             self.startDue(now: self.shell.loop.now)
+        }
+    }
+
+    /// The shell's timer is too coarse for this, and its rounds are too costly to run more often.
+    private func scheduleSilenceCheck() {
+        let shell: TakeoverShell = self.shell
+        guard !self.isSilenceCheckScheduled, shell.hub.peers.count > 1, shell.broker.adaptsToLoad,
+            shell.core.needsSilenceCheck
+        else { return }
+        self.isSilenceCheckScheduled = true
+        shell.loop.assumeIsolated().scheduleTask(in: shell.core.settings.silenceCheckInterval) { [weak self] in
+            guard let self else { return }
+            self.isSilenceCheckScheduled = false
+            let actions: [TakeoverCore.Action] = self.shell.core.onSilenceCheck()
+            if !actions.isEmpty { self.shell.carryOut(actions) }
+            self.scheduleSilenceCheck()
         }
     }
 

@@ -19,7 +19,9 @@ package struct ClaimPacer<Claim> {
         /// A minority of unresponsive peers must not slow down all clients.
         var isRoundOpen: Bool { self.awaited * 2 > self.peers }
         var batchSize: Int { min(64, max(8, 4 * self.peers)) }
-        var delayMax: TimeAmount { .milliseconds(Int64(min(200, 7 * self.peers))) }
+        /// Unless the cluster is overloaded, this delay and the wait for a bypass add up to less than 250 ms.
+        var delayMax: TimeAmount { self.isRoundOpen ? self.burstDuration : min(self.burstDuration, .milliseconds(120)) }
+        var burstDuration: TimeAmount { .milliseconds(Int64(min(200, 7 * self.peers))) }
         /// A pause of this length ends a batch, because the next clients may be waiting for these to connect.
         var pause: TimeAmount { .milliseconds(Int64(min(30, max(1, self.peers)))) }
     }
@@ -68,7 +70,7 @@ package struct ClaimPacer<Claim> {
         let due: [Claim] = self.waiting.map { $0.claim }
         self.waiting.removeAll(keepingCapacity: true)
         self.clients.removeAll(keepingCapacity: true)
-        self.burstEnd = due.count > 1 ? now + load.delayMax : .distantPast
+        self.burstEnd = due.count > 1 ? now + load.burstDuration : .distantPast
         return due
     }
 }

@@ -24,9 +24,8 @@ package struct TakeoverCore: Sendable {
     package struct Settings: Hashable, Sendable {
         /// How long a new owner waits for a node that does not answer, unless that node may have the session.
         package var answerTimeout = TimeAmount.seconds(1)
-        /// How long a claim waits for its last answer before it asks to bypass that peer. It has no deadline of its own,
-        /// because the shell calls `onTime` at least every 100 ms while there are claims.
-        package var bypassDelay: TimeAmount = .milliseconds(70)
+        /// The interval between calls of `onSilenceCheck`.
+        package var silenceCheckInterval: TimeAmount = .milliseconds(30)
         /// How long a new owner waits for a silent node that may have the session. It counts from when the node fell
         /// silent, and ends when the node is declared dead.
         package var ownerTimeout = TimeAmount.seconds(11)
@@ -169,7 +168,7 @@ package struct TakeoverCore: Sendable {
     }
 
     let name: String
-    let settings: Settings
+    package let settings: Settings
     /// Peers that this node has a link to.
     var linked: Set<String> = []
     /// Members that are not declared dead, linked or not.
@@ -416,7 +415,6 @@ package struct TakeoverCore: Sendable {
                 if mayTakeBack || !self.linked.contains(key.newOwner) { actions += self.cancel(key, now: now) }
             }
         }
-        actions += self.requestBypasses(now)
         // Only claims that are due: many clients may wait for one node.
         let due = self.claims.filter { $0.value.nextDeadline.map { $0 <= now } == true }
         for number in due.keys.sorted() { actions += self.onTime(number, now) }

@@ -65,6 +65,7 @@ extension Broker {
             peer.isRedundant = false
             return
         }
+        peer.hasConfirmed = false
         if peer.awaitedUntil == nil { peer.releaseAll() }
         self.setLinked(peer.slot, true)
     }

@@ -36,6 +36,8 @@ package final class PeerOutlet {
     var waits: CircularBuffer<PeerWait.Entry> = CircularBuffer()
     /// The number of stall checks that the peer has failed since it last confirmed a message.
     var failedStallChecks: Int = 0
+    /// `finished` comes from the peer's confirmation, and the peer has not been away since.
+    var hasConfirmed: Bool = false
     /// The last publish that reached this peer: it gets one copy, however many of its filters match.
     var lastPublish: UInt64 = 0
     var isDirty = false

@@ -8,7 +8,7 @@ struct PeerQuorum: Sendable {
     private var optional: Int = 0
     private var stalled: Int = 0
     /// Another node has confirmed the messages.
-    private(set) var hasSecondCopy: Bool = false
+    var hasSecondCopy: Bool = false
     /// No peer was given up on, other than optional ones after `hasSecondCopy`.
     var isConfirmed: Bool = true
 

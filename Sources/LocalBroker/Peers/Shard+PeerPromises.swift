@@ -129,6 +129,11 @@ extension Shard {
             let isOptional: Bool = hasRetained && peers?.contains(outlet.slot) == false
             outlet.add(wait, isOptional: isOptional, isCopy: hasRetained && self.storesRetained(outlet))
         }
+        // Another shard posts its messages before its request, so a peer may have confirmed them in between.
+        if hasRetained, outlets.contains(where: { !$0.isBehind && $0.hasConfirmed && self.storesRetained($0) }) {
+            wait.quorum.hasSecondCopy = true
+            wait.review()
+        }
     }
 
     /// Whether the peer's confirmation proves that a second node has a retained message.
@@ -235,7 +240,10 @@ extension PeerOutlet {
 
     /// The peer has the first `count` of the QoS 1 and 2 messages that were collected for it, or will never get them.
     package func onFinished(_ count: UInt64) {
-        if count > self.finished { self.failedStallChecks = 0 }
+        if count > self.finished {
+            self.failedStallChecks = 0
+            self.hasConfirmed = true
+        }
         self.finished = count
         self.release(through: count, isConfirmed: true)
     }
@@ -243,6 +251,7 @@ extension PeerOutlet {
     /// Gives up all waits for the peer.
     func releaseAll() {
         self.failedStallChecks = 0
+        self.hasConfirmed = false
         self.finished = self.appended
         self.release(through: self.appended, isConfirmed: false)
     }

@@ -75,7 +75,7 @@ struct BypassTests {
 
         func isAcceptedSoon(_ number: UInt64, at name: String = "a") -> Bool {
             self.now = self.now + .milliseconds(100)
-            self.run(name) { $0.onTime(self.now) }
+            for _ in 0..<3 { self.run(name) { $0.onSilenceCheck() } }
             return self.isAccepted(number)
         }
     }
@@ -93,6 +93,31 @@ struct BypassTests {
             nodes.resume()
             #expect(nodes.cores.values.allSatisfy { $0.late.isEmpty && $0.bypassingClaims.isEmpty })
         }
+    }
+
+    @Test("a peer that lags but keeps answering is not bypassed")
+    func laggingPeer() {
+        let nodes = Nodes()
+        nodes.freezeC()
+        let numbers = (0..<5).map { nodes.connect("s\($0)") }
+        for number in numbers {
+            for _ in 0..<2 { nodes.run("a") { $0.onSilenceCheck() } }
+            #expect(nodes.cores["a"]?.bypass.isIdle == true)
+            nodes.run("a") { $0.onNoSessions([number], from: "c", now: nodes.now) }
+        }
+        #expect(nodes.cores["a"]?.needsSilenceCheck == false)
+    }
+
+    @Test("the last of several slow peers is not bypassed at once")
+    func slowCluster() {
+        let nodes = Nodes()
+        nodes.stalled = ["ba", "ca"]
+        let number = nodes.connect("s")
+        #expect(!nodes.isAcceptedSoon(number))
+        nodes.stalled = ["ca"]
+        for _ in 0..<2 { nodes.run("a") { $0.onSilenceCheck() } }
+        #expect(nodes.cores["a"]?.bypass.isIdle == true)
+        #expect(nodes.isAcceptedSoon(number))
     }
 
     @Test("the bypass outlasts the link")

@@ -41,6 +41,15 @@ struct ClaimBatchTests {
         #expect(due == [[], Array(0..<39)])
     }
 
+    @Test("steady arrivals in a large, responsive cluster leave time for a bypass")
+    func steadyArrivals() {
+        var pacer = ClaimPacer<Int>()
+        let open = ClaimPacer<Int>.Load(peers: 29, awaited: 29)
+        for number in 0..<12 { _ = pacer.holds(number, of: "\(number)", load: open, now: self.at(Int64(number) * 10)) }
+        #expect(pacer.nextDeadline(load: open, now: self.at(190)) == self.at(200))
+        #expect(pacer.nextDeadline(load: .init(peers: 29, awaited: 1), now: self.at(110)) == self.at(120))
+    }
+
     @Test("a batch takes only claims to the same peers, up to its size limit")
     func batch() {
         var batch = ClaimBatch()

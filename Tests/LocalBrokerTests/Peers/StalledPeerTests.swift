@@ -33,6 +33,21 @@ struct StalledPeerTests {
         }
     }
 
+    @Test("a confirmation that precedes the wait counts as the second copy")
+    func earlyConfirmation() async throws {
+        try await TestBroker.run(.test { $0.peerStallCheckInterval = .milliseconds(1) }) { broker in
+            let healthy = try await broker.attachPeer("b", confirms: false)
+            let stalled = try await broker.attachPeer("c", confirms: false)
+            let client = try await broker.connect("p")
+            for count in 1...2 {
+                try await healthy.confirm(UInt64(count))
+                try await client.send(.message("t", "x", .atLeastOnce, retain: true, id: 7))
+                try await client.expect(.ack(Ack(.pubAck, packetID: 7)))
+                #expect(try await self.waitCount(of: stalled) == count)
+            }
+        }
+    }
+
     @Test("only a separate node's confirmation replaces a stalled peer's", arguments: [false, true], [false, true])
     func secondCopy(isConfirmed: Bool, isCopy: Bool) {
         var quorum = PeerQuorum()

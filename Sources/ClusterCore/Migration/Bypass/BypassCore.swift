@@ -24,6 +24,10 @@ package struct BypassCore: Sendable {
         var isGranted: Bool = false
     }
 
+    private static let failedChecksMax: Int = 3
+
+    /// By peer, the consecutive checks at which a claim awaited it alone, since its last answer.
+    private var failedChecks: [String: Int] = [:]
     private var peers: [String: Peer] = [:]
     /// By silent peer.
     private var bypasses: [String: Bypass] = [:]
@@ -35,6 +39,8 @@ package struct BypassCore: Sendable {
     }
 
     var isIdle: Bool { self.bypasses.isEmpty }
+
+    var hasSuspects: Bool { !self.failedChecks.isEmpty }
 
     func isBypassed(_ peer: String) -> Bool {
         self.bypasses[peer]?.isGranted == true && self.peers[peer]?.isComplete == true
@@ -85,8 +91,21 @@ package struct BypassCore: Sendable {
 
     // MARK: Bypasses
 
-    /// A claim has been waiting for this peer alone.
-    mutating func onSilence(of peer: String) -> [TakeoverCore.Action] {
+    /// A claim's age is no evidence: under load all answers are late, and some peer is always the last.
+    ///
+    /// - Parameter silent: the peers whose answer is the only one that some claim lacks.
+    mutating func onCheck(silent: Set<String>) -> [TakeoverCore.Action] {
+        let previous: [String: Int] = exchange(&self.failedChecks, with: [:])
+        var actions: [TakeoverCore.Action] = []
+        for peer in silent.sorted() {
+            let count: Int = previous[peer, default: 0] + 1
+            self.failedChecks[peer] = count
+            if count >= Self.failedChecksMax { actions += self.onSilence(of: peer) }
+        }
+        return actions
+    }
+
+    private mutating func onSilence(of peer: String) -> [TakeoverCore.Action] {
         guard self.bypasses[peer] == nil, self.peers[peer]?.sentQuery != nil else { return [] }
         let candidates: [String: Peer] = self.peers.filter {
             $0.key != peer && $0.value.isLinked && self.bypasses[$0.key] == nil
@@ -124,6 +143,7 @@ package struct BypassCore: Sendable {
 
     /// The peer has answered a claim. A request that its witness could not grant must not block later ones.
     mutating func onHeard(_ peer: String) {
+        if self.hasSuspects { self.failedChecks[peer] = nil }
         if !self.isIdle { self.bypasses[peer] = nil }
     }
 }

@@ -8,15 +8,18 @@ extension TakeoverCore {
         self.claims[number]?.requiresAllAnswers = true
     }
 
+    /// Whether to schedule a call of `onSilenceCheck`.
+    package var needsSilenceCheck: Bool {
+        self.bypass.hasSuspects || self.claims.values.contains { $0.mayRequestBypass }
+    }
+
     /// Announces a bypass even for claims that cannot use it, because those stop waiting after `answerTimeout`.
-    mutating func requestBypasses(_ now: NIODeadline) -> [Action] {
-        let deadlineMax: NIODeadline = now + self.settings.answerTimeout - self.settings.bypassDelay
+    package mutating func onSilenceCheck() -> [Action] {
         var silent: Set<String> = []
-        for claim in self.claims.values
-        where claim.deadline <= deadlineMax && !claim.isOverdue && claim.awaited.count == 1 && claim.asked.count > 1 {
+        for claim in self.claims.values where claim.awaited.count == 1 && claim.mayRequestBypass {
             silent.formUnion(claim.awaited)
         }
-        return silent.sorted().flatMap { self.bypass.onSilence(of: $0) }
+        return self.bypass.onCheck(silent: silent)
     }
 
     mutating func onBypassMessage(_ message: BypassMessage, from peer: String, now: NIODeadline) -> [Action] {
@@ -59,4 +62,8 @@ extension TakeoverCore {
         else { return nil }
         return own.epoch
     }
+}
+
+extension TakeoverCore.Claim {
+    fileprivate var mayRequestBypass: Bool { !self.isOverdue && !self.awaited.isEmpty && self.asked.count > 1 }
 }
