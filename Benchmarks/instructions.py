@@ -7,6 +7,7 @@
 Build both with the same options. The count covers user space in all threads of all nodes. Each scenario is run with a
 small and a large number of messages, and the difference is reported, which leaves out startup and connections.
 In the connect scenarios, the unit is one client that connects and disconnects. Every node has one shard.
+Use an idle machine: periodic work also counts, and under callgrind a busy machine makes links time out.
 
 The exit status is 0 if no scenario rises by more than the bound, 3 if one does, and 1 if a run fails.
 """
@@ -31,8 +32,7 @@ from storm import Storm
 
 TIMEOUT_SECONDS: int = 600
 BASELINE_MESSAGES: int = 1_000
-# Stays below the usual limit of 1,024 open files.
-OPEN_CONNECTIONS: int = 500
+BASELINE_CONNECTS: int = 20
 # A node reads DUNLIN_ variables as settings. Fixed hash seeds make the counts repeatable.
 ENVIRONMENT: dict[str, str] = {name: value for name, value in os.environ.items() if not name.startswith("DUNLIN_")} | {
     "SWIFT_DETERMINISTIC_HASHING": "1"
@@ -59,8 +59,8 @@ SCENARIOS: list[Scenario] = [
     # At QoS 1 a local subscriber may acknowledge before the message is stored, so that the count depends on timing.
     Scenario("persistent-q2", qos=2, messages=4_000, is_persistent=True),
     Scenario("persistent-replicated-q1", qos=1, messages=4_000, nodes=2, is_persistent=True),
-    Scenario("connect-local", qos=0, messages=1_000, is_connect=True),
-    Scenario("connect-cluster", qos=0, messages=1_000, nodes=2, is_connect=True),
+    Scenario("connect-local", qos=0, messages=200, is_connect=True),
+    Scenario("connect-cluster", qos=0, messages=200, nodes=2, is_connect=True),
 ]
 
 
@@ -132,10 +132,9 @@ def start_node(program: str, scenario: Scenario, peers: list[ProfiledNode]) -> I
 def connect_and_disconnect(node: ProfiledNode, clients: int) -> None:
     host, port = node.addresses["mqtt"].rsplit(":", 1)
     storm = Storm()
-    for first in range(0, clients, OPEN_CONNECTIONS):
-        storm.connect(
-            [(host, int(port))], f"run{node.dumps}-{first}", min(OPEN_CONNECTIONS, clients - first), window=64
-        )
+    # One client at a time, so that the count does not depend on how the node batches them.
+    for number in range(clients):
+        storm.connect([(host, int(port))], f"run{node.dumps}-{number}", count=1, window=1)
         storm.disconnect()
 
 
@@ -166,9 +165,10 @@ def measure(program: str, scenario: Scenario, profiles: Path | None) -> float:
             nodes.append(stack.enter_context(start_node(program, scenario, nodes)))
         for node in nodes if len(nodes) > 1 else []:
             node.wait_for_peer(needs_replica=scenario.is_persistent)
-        count(nodes, scenario, BASELINE_MESSAGES)  # Warm-up: includes startup and lazy initialization.
-        baseline = count(nodes, scenario, BASELINE_MESSAGES)
-        total = count(nodes, scenario, BASELINE_MESSAGES + scenario.messages)
+        few = BASELINE_CONNECTS if scenario.is_connect else BASELINE_MESSAGES
+        count(nodes, scenario, few)  # Warm-up: includes startup and lazy initialization.
+        baseline = count(nodes, scenario, few)
+        total = count(nodes, scenario, few + scenario.messages)
         if profiles:
             profiles.mkdir(parents=True, exist_ok=True)
             for node in nodes:
