@@ -11,6 +11,7 @@ from documentation import fields, names, section
 from dunlin import ROOT, Client, settle, unique, until
 from serf import SerfAgent
 from test_members import command
+from test_node_status import status as node_status
 from test_node_status import wait_for_links
 
 
@@ -20,6 +21,14 @@ def check(node, status=0):
     answer = json.loads(done.stdout)
     assert answer["equal"] == (status == 0)
     return answer
+
+
+def wait_for_retained(nodes, counts):
+    """PUBACK does not wait for a third node that has stalled."""
+    until(
+        lambda: [node_status(node)["broker"]["retained_messages"] for node in nodes] == counts,
+        "the retained messages have reached all nodes",
+    )
 
 
 def tally(good, all_of=None):
@@ -34,6 +43,7 @@ def test_three_equal_nodes_are_equal_from_each(cluster):
         client.subscribe(f"{topic}/+", 1)
         client.publish(f"{topic}/kept", "1", qos=1, retain=True)
         settle(client, f"{topic}/now", [nodes[0]])
+        wait_for_retained(nodes, [1, 1, 1])
         for node in nodes:
             answer = check(node)
             assert answer["node"] == node.name
@@ -82,6 +92,7 @@ def test_retained_messages_that_a_node_has_no_room_for_are_a_difference(cluster)
     with Client(first) as client:
         for number in range(20):
             client.publish(f"many/{number}", "1", qos=1, retain=True)
+    wait_for_retained([second, full], [20, 10])
     answer = check(second, status=1)
     assert answer["retained"] == tally(2, 3)
     (difference,) = answer["differences"]

@@ -95,6 +95,8 @@ extension ClusterSimulation {
         case willOnDelayedLink
         /// Devices change nodes at the same moment, in a cluster that is large enough to defer relayed connections.
         case reconnectStorm
+        /// Clients connect, migrate and publish retained messages while a node without sessions is frozen.
+        case frozenUnrelatedNode
         /// Two sessions change places while an isolated node has a backlog for them.
         case backlogAfterMigration
         /// A session migrates within 500 ms of the end of a partition.
@@ -141,6 +143,7 @@ extension ClusterSimulation {
         var needsAccurateClocks: Bool {
             switch self {
             case .willsAfterStall, .willsBehindPartition, .willOnDelayedLink, .reconnectStorm: true
+            case .frozenUnrelatedNode: true
             case .willsAfterRestart, .willsAfterUnreplicatedRestart: true
             default: false
             }
@@ -158,7 +161,7 @@ extension ClusterSimulation {
             case .changeOfSides, .moveBeforeCut, .groupsInCut, .earlyMarker, .lostAnswer: .partitions
             case .oldCopy, .formerBackup, .groupsInLongSilence: .all
             case .acknowledgedBeforeDetection, .willsBehindPartition, .willOnDelayedLink: .partitions
-            case .drainDuringStall, .willsAfterStall: .pauses
+            case .drainDuringStall, .willsAfterStall, .frozenUnrelatedNode: .pauses
             case .failureAfterDrain, .joinDuringLongOutage, .orderlyRestarts, .slowOrderlyRestarts: .all
             case .willsAfterRestart, .willsAfterUnreplicatedRestart: .all
             case .backlogAfterMigration, .migrationAroundHeal, .delayedForwarding, .manyRemnants: .partitions
@@ -224,6 +227,7 @@ extension ClusterSimulation {
         case .willsAfterStall: self.resumeWithWills(roles)
         case .willsBehindPartition: self.publishWillsBehindPartition(roles)
         case .willsAfterRestart, .willsAfterUnreplicatedRestart: self.restartWithWills(roles)
+        case .frozenUnrelatedNode: self.freezeUnrelatedNode(roles)
         case .reconnectStorm: self.reconnectAtOnce(roles)
         case .willOnDelayedLink: self.delayWillDuringTakeover(roles)
         case .backlogAfterMigration: self.migrateBothWays(roles)
