@@ -63,7 +63,7 @@ final class VirtualNode: @unchecked Sendable {
             self.loop = loop
             self.executor = executor
             self.broker = broker
-            self.shards = broker.shards.map(\.value)
+            self.shards = loop.time.onAllLoops { broker.shards.map(\.value) }
             self.links = service.state.value
             self.service = service
             self.members = broker.keptMembers
@@ -178,7 +178,7 @@ final class VirtualNode: @unchecked Sendable {
             seed: self.simulation.generator.next()
         )
         try await storage?.loadRetained(into: shared)
-        let shards = loops.indices.map { Broker.makeShard($0, on: loops[$0], shared) }
+        let shards = loop.time.onAllLoops { loops.indices.map { Broker.makeShard($0, on: loops[$0], shared) } }
         // Otherwise the other nodes are asked first.
         if configuration.standsIn != nil || storage?.hasHadCopies != true {
             try await storage?.loadSessions(into: shards, shared)

@@ -107,6 +107,13 @@ final class VirtualTime {
         self.now = max(self.now, end)
     }
 
+    /// Runs `body` now, with access to the state of every loop.
+    func onAllLoops<Value>(_ body: () -> Value) -> Value {
+        let current = exchange(&self.currentLoop, with: nil)
+        defer { self.currentLoop = current }
+        return body()
+    }
+
     /// Nothing happens any more.
     func end() {
         while let next = self.plans.first {
