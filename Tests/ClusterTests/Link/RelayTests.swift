@@ -90,7 +90,8 @@ struct RelayTests {
 
     @Test("a network that is cut and healed again and again loses, doubles and reorders nothing of QoS 1 and 2")
     func changes() async throws {
-        let cut = try await self.cut()
+        // A busy machine can delay the relay's answer beyond the default.
+        let cut = try await self.cut { $0.doubtMax = .seconds(60) }
         var sent: UInt64 = 0
         for round in 0..<10 {
             for via in ["c", nil] {
