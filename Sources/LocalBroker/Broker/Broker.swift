@@ -272,13 +272,14 @@ public final class Broker: Sendable {
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .serverChannelOption(.maxMessagesPerRead, value: 64)
             .serverChannelOption(.autoRead, value: false)
-            .serverChannelInitializer { channel in
+            .serverChannelInitializer { [group = self.group, shared = self.shared] channel in
                 channel.eventLoop.makeCompletedFuture {
                     try AcceptPause.add(to: channel, logger: logger)
                     let pipeline: ChannelPipeline.SynchronousOperations = channel.pipeline.syncOperations
                     if let rate: BrokerConfiguration.Rate = listener.configuration.connectRate {
                         try pipeline.addHandler(ConnectPacer(rate, shard: shard(of: channel)))
                     }
+                    if let balancer = ShardBalancer(group: group, shared: shared) { try pipeline.addHandler(balancer) }
                     try pipeline.addHandler(Acceptor { try listener.addHandlers(to: $0, shard: shard(of: $0)) })
                 }
             }
