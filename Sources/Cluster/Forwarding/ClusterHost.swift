@@ -146,6 +146,10 @@ final class ClusterHost: LinkHost {
         )
     }
 
+    func whenWrittenLocally(_ done: @escaping () -> Void) {
+        self.broker.whenWrittenLocally(done)
+    }
+
     // MARK: Time
 
     var coalescesAcknowledgements: Bool { self.broker.adaptsToLoad }

@@ -17,6 +17,7 @@ extension LinkFrame {
         case .heartbeat: LinkFrameType.heartbeat.rawValue
         case .acknowledgement: LinkFrameType.acknowledgement.rawValue
         case .held: LinkFrameType.held.rawValue
+        case .written: LinkFrameType.written.rawValue
         case .snapshotRequest: LinkFrameType.snapshotRequest.rawValue
         case .retainedRequest: LinkFrameType.retainedRequest.rawValue
         case .goodbye: LinkFrameType.goodbye.rawValue
@@ -101,7 +102,7 @@ extension LinkFrame {
             body.writeLinkInteger(beat.tableSequence)
             body.writeInteger(beat.tableDigest)
             body.writeInteger(beat.retainedDigest)
-        case .held(let sequence):
+        case .held(let sequence), .written(let sequence):
             body.writeLinkInteger(sequence)
         case .acknowledgement(let sequence, let tableSequence):
             body.writeLinkInteger(sequence)

@@ -30,6 +30,7 @@ package enum LinkFrameType: UInt8, CaseIterable, Sendable {
     case question = 130
     case answer = 131
     case held = 132
+    case written = 133
 
     /// From this number on, unknown frames are skipped, so that later releases can add frames that earlier ones may
     /// ignore.
@@ -145,6 +146,8 @@ package enum LinkFrame: Hashable, Sendable {
     case acknowledgement(sequence: UInt64, tableSequence: UInt64)
     /// Up to here it has the messages, though its backup may not. As the opener keeps them too, publishers need not wait.
     case held(sequence: UInt64)
+    /// The retained messages up to here are in its storage, but the acknowledgement is waiting for its replica.
+    case written(sequence: UInt64)
     case snapshotRequest
     case retainedRequest(digests: [UInt64])
     case checkReport(CheckReport)

@@ -119,6 +119,8 @@ package struct LinkFrameDecoder: Sendable {
                     retainedDigest: try reader.integer()
                 )
             )
+        case .written:
+            return .written(sequence: try reader.linkInteger())
         case .held:
             return .held(sequence: try reader.linkInteger())
         case .acknowledgement:

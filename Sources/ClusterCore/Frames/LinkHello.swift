@@ -16,6 +16,8 @@ package enum LinkProtocol {
     package static let identitiesSince: UInt8 = 3
     /// From this version on, a compressed connection may consist of several zstd frames.
     package static let segmentsSince: UInt8 = 3
+    /// The first version with the *written* frame.
+    package static let writtenSince: UInt8 = 3
     /// What a connection is for: messages, or copies of what its opener stores.
     package static let messageLane: UInt8 = 0
     package static let copyLane: UInt8 = 1

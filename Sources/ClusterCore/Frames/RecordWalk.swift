@@ -11,9 +11,11 @@ enum RecordWalk {
     struct Step {
         /// The offset after its last byte.
         var end: Int
-        var qos: UInt8
+        var flags: UInt8
+
+        var qos: UInt8 { self.flags & 3 }
         /// The record is only for the share groups that it names.
-        var namesGroups: Bool
+        var namesGroups: Bool { self.flags & MessageRecord.groupsFlag != 0 }
     }
 
     /// The record whose length is at `offset`.
@@ -27,7 +29,7 @@ enum RecordWalk {
         }
         let flags = span.unsafeLoad(fromByteOffset: start, as: UInt8.self)
         guard flags & 3 < 3 else { throw LinkError(.malformed, "a record has QoS 3") }
-        return Step(end: start + Int(length), qos: flags & 3, namesGroups: flags & MessageRecord.groupsFlag != 0)
+        return Step(end: start + Int(length), flags: flags)
     }
 
     /// A record, with its length, that names no share group and so is for nobody.
@@ -48,5 +50,19 @@ enum RecordWalk {
             if step.qos > 0 { sequenced += 1 }
         }
         return RecordBatch(count: count, sequenced: sequenced, records: records)
+    }
+}
+
+extension RecordBatch {
+    /// Whether any record is a retained message.
+    package var hasRetained: Bool {
+        let records: ByteBuffer = self.records
+        let span: RawSpan = records.readableBytesSpan
+        var offset: Int = 0
+        while offset < span.byteCount, let step = try? RecordWalk.step(span, at: offset) {
+            if step.flags & MessageRecord.retainFlag != 0 { return true }
+            offset = step.end
+        }
+        return false
     }
 }

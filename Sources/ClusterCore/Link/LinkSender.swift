@@ -309,8 +309,12 @@ package struct LinkSender: Sendable {
 
     /// The peer has everything up to `sequence`, and it is kept here until it is acknowledged: two nodes have it.
     package mutating func onHeld(_ sequence: UInt64) {
-        guard let batch = self.unacknowledged.last(where: { $0.last <= sequence }) else { return }
-        self.finished = max(self.finished, batch.takenThrough)
+        self.finished = max(self.finished, self.taken(through: sequence))
+    }
+
+    /// The value of `taken` at the end of the last unacknowledged batch up to `sequence`; 0 if there is none.
+    package func taken(through sequence: UInt64) -> UInt64 {
+        self.unacknowledged.last { $0.last <= sequence }?.takenThrough ?? 0
     }
 
     /// The connection is gone. Unacknowledged batches will be sent again, before all others.

@@ -18,7 +18,7 @@ package import Protocol
 /// their `RetainedPublisher` and `PublicationTime`.
 /// `docs/internals/link-protocol.md` describes the format.
 package enum MessageRecord {
-    private static let retainFlag: UInt8 = 0x04
+    package static let retainFlag: UInt8 = 0x04
     private static let propertiesFlag: UInt8 = 0x08
     private static let expiryFlag: UInt8 = 0x10
     private static let stampFlag: UInt8 = 0x20

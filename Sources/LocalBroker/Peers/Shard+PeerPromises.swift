@@ -248,6 +248,15 @@ extension PeerOutlet {
         self.release(through: count, isConfirmed: true)
     }
 
+    /// The peer has stored the retained messages among the first `count`, but cannot confirm them yet.
+    package func onWritten(_ count: UInt64) {
+        guard !self.isPromotedReplica else { return }
+        for entry in self.waits.filter({ $0.position <= count && $0.isCopy && !$0.wait.quorum.hasSecondCopy }) {
+            entry.wait.quorum.hasSecondCopy = true
+            entry.wait.review()
+        }
+    }
+
     /// Gives up all waits for the peer.
     func releaseAll() {
         self.failedStallChecks = 0

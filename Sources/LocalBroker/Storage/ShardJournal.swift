@@ -70,6 +70,7 @@ struct ShardJournal {
     /// Shards that must store this tick's messages for their sessions; one bit for each.
     var awaitedShards: UInt64 = 0
     var skipsWriteDelay: Bool = false
+    var writeObservers: [@Sendable () -> Void] = []
     /// Arriving sessions that have got messages.
     var arriving: Set<UInt32> = []
     /// Sessions whose histories have changed since the last submission.
@@ -163,6 +164,7 @@ struct ShardJournal {
         if isBarrier { self.barrier = self.lastNumber }
         self.open[self.lastNumber] = promises
         submission.tickets = [StorageWriter.Ticket(shard: shard, number: self.lastNumber)]
+        swap(&submission.tickets[0].writeObservers, &self.writeObservers)
         return submission
     }
 }

@@ -125,6 +125,16 @@ extension Broker {
         return done.futureResult
     }
 
+    /// Calls `done` on the link loop when the link shard's changes so far are written, without waiting for replicas. It is
+    /// not called if the write fails, or if the node has no replicas.
+    package func whenWrittenLocally(_ done: @escaping () -> Void) {
+        guard self.storage?.host.writer.hasCopies == true, !self.linkShard.isStopping else { return }
+        let bound: NIOLoopBound<() -> Void> = NIOLoopBound(done, eventLoop: self.linkLoop)
+        self.linkShard.journal.writeObservers.append { bound.eventLoop.execute { bound.value() } }
+        // This gives the next submission a ticket.
+        self.linkShard.afterStorage(ifNeeded: true) {}
+    }
+
     /// Calls `done` when an attempt has been made to store what each shard has.
     private func askShards(_ done: @escaping @Sendable () -> Void) {
         let rest = Countdown(self.shards.count)

@@ -17,6 +17,8 @@ final class StorageWriter: Sendable {
         /// Set if the write omits messages for lack of disk space. This ticket or a later one of the same shard is
         /// reported again, without this mark, when they are written.
         var postponed: Postponed?
+        /// Called on the writer's task after a complete write, before it is replicated.
+        var writeObservers: [@Sendable () -> Void] = []
     }
 
     enum Postponed: Sendable {
@@ -338,6 +340,9 @@ final class StorageWriter: Sendable {
         _ onDone: @escaping @Sendable ([Ticket], _ isStored: Bool) -> Void
     ) async {
         if isStored, let feed = batch.feed {
+            for ticket in batch.tickets where ticket.postponed == nil {
+                for observer in ticket.writeObservers { observer() }
+            }
             await feed.onWritten(batch.copied, batch.tickets, onDone)
         } else if !batch.tickets.isEmpty {
             onDone(batch.tickets, isStored)

@@ -186,6 +186,9 @@ final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {
         }
     }
 
+    /// This node has no replicas.
+    func whenWrittenLocally(_ done: @escaping () -> Void) {}
+
     func applyRetained(_ batch: RecordBatch, from peer: String) {
         for (number, _) in TestRecord.numbers(in: batch) { self.retained.insert(number) }
         let all = self.retained.sorted()

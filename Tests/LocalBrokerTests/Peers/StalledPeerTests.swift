@@ -33,6 +33,28 @@ struct StalledPeerTests {
         }
     }
 
+    @Test("a peer's write counts as the second copy, but only of earlier messages without persistent subscribers")
+    func written() async throws {
+        try await TestBroker.run(.test { $0.peerStallCheckInterval = .milliseconds(1) }) { broker in
+            let peer = try await broker.attachPeer("b", confirms: false)
+            try await peer.subscribe("persistent", isKept: true)
+            let client = try await broker.connect("p")
+            for (index, topic) in ["t", "t", "persistent"].enumerated() {
+                try await client.send(.message(topic, "x", .atLeastOnce, retain: true, id: 7))
+                #expect(try await eventually { try await self.waitCount(of: peer) == index + 1 })
+                for count in [UInt64(index), UInt64(index) + 1] {
+                    try await client.expectNothing()
+                    try await peer.broker.linkLoop.submit { peer.outlet.value.onWritten(count) }.get()
+                }
+                if topic == "persistent" {
+                    try await client.expectNothing()
+                    try await peer.confirm(3)
+                }
+                try await client.expect(.ack(Ack(.pubAck, packetID: 7)))
+            }
+        }
+    }
+
     @Test("a confirmation that precedes the wait counts as the second copy")
     func earlyConfirmation() async throws {
         try await TestBroker.run(.test { $0.peerStallCheckInterval = .milliseconds(1) }) { broker in

@@ -22,10 +22,11 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     /// The member that carries the link; nil for a direct one.
     private(set) var via: String?
     /// Whether the last heartbeat on this connection confirmed the replica of the peer's table.
-    private var isTableCurrent: Bool = false
+    private(set) var isTableCurrent: Bool = false
     /// The protocol version of this link.
     private(set) var version = LinkProtocol.versionMin
     private(set) var input: LinkInput = LinkInput()
+    private var writeReporter: WriteReporter?
     private var hasRest = false
     private var isTakingIn: Bool = false
     private var isReadHeld = false
@@ -231,7 +232,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         case .skipped:
             break
         case .hello, .helloAnswer, .acknowledgement, .snapshotRequest, .retainedRequest, .checkReport, .answer, .relay,
-            .relayAnswer, .copy, .copied, .held:
+            .relayAnswer, .copy, .copied, .held, .written:
             throw LinkError(.unexpectedFrame, "frame type \(frame.type) from the initiator")
         }
     }
@@ -259,7 +260,10 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         let areStored = self.publish(batch, from: peer, position: position) { [weak hub] in
             hub?.onStored(first: first, position)
         }
-        if !areStored { peer.receiver.onStoring(first: first) }
+        if !areStored {
+            peer.receiver.onStoring(first: first)
+            if !self.tellsHeld { self.writeReporter?.onStoring(batch) }
+        }
         // An acknowledgement that says nothing new would only put off the next one.
         if areStored || self.tellsHeld { self.unacknowledged += batch.sequenced }
     }
@@ -317,6 +321,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         self.via = hello.via
         self.hub.onIdentified(self.source)
         self.input.decoder.frameBytesMax = self.hub.configuration.frameBytesMax
+        self.writeReporter = self.peer.flatMap { WriteReporter(link: self, peer: $0) }
         try self.setUpInput(isCompressed: answer.compression == .zstd)
         guard let owner = self.owner else { return }
         self.hub.copyReceiver?.onConnected(self, from: owner, epoch: hello.originEpoch)
@@ -372,41 +377,6 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         // Answer every heartbeat, also if there is nothing to acknowledge, so that the opener knows that this node is
         // alive.
         self.acknowledge()
-    }
-
-    private func carryOut(_ outcome: PeerTable.Outcome, for peer: LinkPeer) {
-        switch outcome {
-        case .nothing: break
-        case .changed(let changes):
-            let applicable: [TableChange] = self.hub.routePolicy?.applicableChanges(changes, of: peer) ?? changes
-            let routes: [TableChange] = peer.departedShares.routes(forChanges: applicable) {
-                self.keepsDepartedShares(of: peer)
-            }
-            self.hub.host.applyRoutes(routes, of: peer.outlet)
-            self.hub.observer?.tableAdvanced(peer: peer.name, to: peer.table.sequence)
-        case .replaced(let all):
-            self.replaceRoutes(all, of: peer)
-            self.hub.observer?.tableAdvanced(peer: peer.name, to: peer.table.sequence)
-        case .snapshotWanted: self.send(.snapshotRequest)
-        }
-    }
-
-    private func replaceRoutes(_ all: [TableChange], of peer: LinkPeer) {
-        let policy: (any PeerRoutePolicy)? = self.hub.routePolicy
-        // The route of a share group would take messages from its other members.
-        peer.oldRoutes = policy?.keepsOldRoutes(of: peer) == true ? peer.oldRoutes.filter { !$0.isShared } : []
-        let all: [TableChange] = policy?.applicableChanges(all, of: peer) ?? all
-        let routes: [TableChange] = all + (policy?.additionalRoutes(of: peer, besides: all) ?? [])
-        let departed: [TableChange] = peer.departedShares.routes(besides: all) { self.keepsDepartedShares(of: peer) }
-        self.hub.host.replaceRoutes(routes + departed + peer.oldRoutes(besides: routes), of: peer.outlet)
-    }
-
-    /// Whether sessions that have left the peer may be on a node whose table is out of date here.
-    private func keepsDepartedShares(of peer: LinkPeer) -> Bool {
-        // The routes of a promoted replica can pass to its primary, and nothing would release them there.
-        guard peer.outgoing.owner == nil, self.hub.admission?.isMember(peer.name) != false else { return false }
-        if self.hub.gone.values.contains(where: \.isSilent) { return true }
-        return self.hub.peers.values.contains { $0 !== peer && $0.incoming?.isTableCurrent != true }
     }
 
     // MARK: Answering
@@ -485,6 +455,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         guard !self.isClosed else { return }
         self.isClosed = true
         self.input = LinkInput()
+        self.writeReporter = nil
         if !self.isIdentified { self.hub.onIdentified(self.source) }
         self.peer?.onIncomingClosed(self)
         if let owner = self.owner { self.hub.copyReceiver?.onClosed(self, from: owner) }

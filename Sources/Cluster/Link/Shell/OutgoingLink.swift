@@ -229,6 +229,8 @@ package final class OutgoingLink: LinkOpener {
         case (.up, .held(let sequence)):
             self.sender.onHeld(sequence)
             self.reportProgress()
+        case (.up, .written(let sequence)):
+            self.outlet.onWritten(max(self.sender.taken(through: sequence), self.takenBefore) - self.takenBefore)
         case (.up, .snapshotRequest):
             self.feed?.startSnapshot(of: self.hub.ownTable)
             self.drain()
