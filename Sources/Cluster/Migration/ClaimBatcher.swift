@@ -55,7 +55,11 @@ final class ClaimBatcher {
     func onStarted(_ number: UInt64, _ actions: [TakeoverCore.Action]) {
         self.lastNumber = number
         self.scheduleSilenceCheck()
-        if self.isCollecting, self.batch.add(actions) { return }
+        if self.isCollecting {
+            if self.batch.add(actions) { return }
+            self.flush()
+            if self.batch.add(actions) { return }
+        }
         self.shell.carryOut(actions)
     }
 
@@ -113,22 +117,22 @@ final class ClaimBatcher {
         shell.broker.observeEpoch(claims.reduce(0) { max($0, $1.epoch) })
         var unrelated: [UInt64] = []
         for claim in claims {
-            if let node, self.isUnrelated(claim) {
+            if let node, Self.isUnrelated(claim, to: shell), shell.core.takeUnrelatedClaim(claim, from: node) {
                 shell.tellOfCopies(claim, peer)
-                shell.core.onUnrelatedClaim(claim, from: node)
                 unrelated.append(claim.number)
             } else {
                 self.answer(exchange(&unrelated, with: []), to: peer, flushes: false)
                 try shell.onMessage(.claim(claim), from: peer)
             }
         }
-        self.answer(unrelated, to: peer, flushes: true)
+        // Holding answers back for a batch that is not yet due would make this node appear silent.
+        let sharesWrite: Bool = !self.pacer.isEmpty && self.pacer.isDue(load: self.load, now: shell.loop.now)
+        self.answer(unrelated, to: peer, flushes: !sharesWrite)
     }
 
-    private func isUnrelated(_ claim: TakeoverMessage.Claim) -> Bool {
-        let shell: TakeoverShell = self.shell
+    private static func isUnrelated(_ claim: TakeoverMessage.Claim, to shell: TakeoverShell) -> Bool {
         // The session is checked first, because one that is ending on another shard may still publish a will.
-        return !claim.isTransfer && shell.copiedClients == nil && shell.core.isUninvolved(with: claim.clientID)
+        !claim.isTransfer && shell.copiedClients == nil
             && !shell.broker.hasSession(of: claim.clientID) && !shell.broker.hasRecentWill(of: claim.clientID)
     }
 

@@ -96,6 +96,15 @@ struct BodyReader {
         return bytes
     }
 
+    /// Reads nothing unless all bytes are ASCII. Much faster than `String(validating:as:)`, which is not specialized.
+    mutating func asciiText(_ length: Int) -> String? {
+        guard let text = self.buffer.getString(at: self.buffer.readerIndex, length: length),
+            text.utf8.allSatisfy({ $0 < 0x80 })
+        else { return nil }
+        self.buffer.moveReaderIndex(forwardBy: length)
+        return text
+    }
+
     mutating func name() throws(LinkError) -> String {
         let length = Int(try self.integer(as: UInt8.self))
         let bytes = try self.bytes(length)

@@ -18,7 +18,8 @@ package struct ClaimPacer<Claim> {
 
         /// A minority of unresponsive peers must not slow down all clients.
         var isRoundOpen: Bool { self.awaited * 2 > self.peers }
-        var batchSize: Int { min(64, max(8, 4 * self.peers)) }
+        /// Peers that are still busy with the last batch would not answer another one sooner.
+        var batchSize: Int { self.isRoundOpen ? 512 : min(64, max(8, 4 * self.peers)) }
         /// Unless the cluster is overloaded, this delay and the wait for a bypass add up to less than 250 ms.
         var delayMax: TimeAmount { self.isRoundOpen ? self.burstDuration : min(self.burstDuration, .milliseconds(120)) }
         var burstDuration: TimeAmount { .milliseconds(Int64(min(200, 7 * self.peers))) }
@@ -64,9 +65,13 @@ package struct ClaimPacer<Claim> {
         return min(self.firstArrival + load.delayMax, (load.isRoundOpen ? now : self.lastArrival) + load.pause)
     }
 
+    package func isDue(load: Load, now: NIODeadline) -> Bool {
+        self.nextDeadline(load: load, now: now).map { $0 <= now } ?? false
+    }
+
     /// The claims to start now, in order of arrival.
     package mutating func takeDue(load: Load, now: NIODeadline) -> [Claim] {
-        guard let deadline = self.nextDeadline(load: load, now: now), deadline <= now else { return [] }
+        guard self.isDue(load: load, now: now) else { return [] }
         let due: [Claim] = self.waiting.map { $0.claim }
         self.waiting.removeAll(keepingCapacity: true)
         self.clients.removeAll(keepingCapacity: true)

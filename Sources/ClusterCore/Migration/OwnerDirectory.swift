@@ -30,6 +30,8 @@ package struct OwnerDirectory: Sendable {
     private var older: [UInt64: Entry] = [:]
     private var numbers: [String: UInt16] = [:]
     private var names: [String] = [""]
+    /// Claims arrive in batches, so consecutive entries usually name the same node.
+    private var lastNumber: UInt16 = 0
     /// Entries were dropped for lack of room, so a client without one may have a session at any node.
     private(set) var hasEvicted: Bool = false
 
@@ -43,8 +45,9 @@ package struct OwnerDirectory: Sendable {
     /// A client has connected to a node, or the node says that it has the client's session.
     mutating func note(_ clientID: String, at node: String, epoch: UInt64) {
         let number = self.number(of: node)
+        self.lastNumber = number
         let key = Self.key(clientID)
-        guard var entry = self.recent[key] ?? self.older.removeValue(forKey: key) else {
+        guard var entry = self.recent[key] ?? (self.older.isEmpty ? nil : self.older.removeValue(forKey: key)) else {
             return self.put(Entry(epoch: epoch, last: number), key)
         }
         if entry.last == number {
@@ -89,6 +92,7 @@ package struct OwnerDirectory: Sendable {
     private static func key(_ clientID: String) -> UInt64 { UInt64(bitPattern: Int64(clientID.hashValue)) }
 
     private mutating func number(of node: String) -> UInt16 {
+        if self.lastNumber != 0, self.names[Int(self.lastNumber)] == node { return self.lastNumber }
         if let number = self.numbers[node] { return number }
         // Node names come and go. When the numbers are used up, start anew.
         if self.names.count > Int(UInt16.max) {

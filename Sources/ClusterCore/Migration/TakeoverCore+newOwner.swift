@@ -43,7 +43,9 @@ extension TakeoverCore {
         for owner in copies { _ = self.onCopy(message.number, of: owner, now: now) }
         self.claimsByClient[clientID] = message.number
         for peer in asked where self.silentSince[peer] == nil { self.silentSince[peer] = now }
-        let sends = asked.sorted().map { Action.send(.claim(message), to: $0) }
+        if asked != self.lastAsked.peers { self.lastAsked.sorted = asked.sorted() }
+        self.lastAsked.peers = asked
+        let sends = self.lastAsked.sorted.map { Action.send(.claim(message), to: $0) }
         return (message.number, sends + self.finishIfDone(message.number, now: now))
     }
 

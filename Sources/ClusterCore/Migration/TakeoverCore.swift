@@ -171,6 +171,8 @@ package struct TakeoverCore: Sendable {
     package let settings: Settings
     /// Peers that this node has a link to.
     var linked: Set<String> = []
+    /// The recipients of the latest claim, cached because they rarely change.
+    var lastAsked: (peers: Set<String>, sorted: [String]) = ([], [])
     /// Members that are not declared dead, linked or not.
     var alive: Set<String> = []
     /// Since when peers owe an answer. Any answer ends the silence.

@@ -97,6 +97,7 @@ extension BodyReader {
 
     mutating func text() throws(LinkError) -> String {
         let length = try self.count(bytesEach: 1)
+        if let text = self.asciiText(length) { return text }
         guard let text = String(validating: try self.bytes(length), as: UTF8.self) else {
             throw LinkError(.malformed, "name is not valid UTF-8")
         }

@@ -29,6 +29,8 @@ struct ConnectionLog: Sendable {
     private var entries: [UInt64: Entry] = [:]
     /// Sorted by serial. Replaced entries remain until the next compaction.
     private var order: [Item] = []
+    /// The direct items of `order`, so that links need not scan those of all other nodes.
+    private var directOrder: [Item] = []
     private var localCount: Int = 0
     /// The highest epoch that was evicted. Without it, nodes could pass evicted entries to each other indefinitely.
     private var evictedEpoch: UInt64 = 0
@@ -44,12 +46,15 @@ struct ConnectionLog: Sendable {
     subscript(client: UInt64) -> Entry? { self.entries[client] }
 
     /// Records a connection, unless the same or a later one is known.
+    ///
+    /// - Returns: the client's entry before the call.
+    @discardableResult
     mutating func note(
         _ connection: AcceptedConnection,
         isLocal: Bool = false,
         source: ConnectionPosition? = nil,
         nowSeconds: Int
-    ) {
+    ) -> Entry? {
         let old: Entry? = self.entries[connection.client]
         let knownEpoch: UInt64 = old?.epoch ?? (isLocal ? 0 : self.evictedEpoch)
         if connection.epoch > knownEpoch {
@@ -58,8 +63,12 @@ struct ConnectionLog: Sendable {
             let mayBeUnsent: Bool =
                 old.map { $0.isDirect && nowSeconds - Int($0.notedAtSeconds) <= Self.sendingSeconds } ?? false
             let source: ConnectionPosition? = mayBeUnsent ? nil : source
-            if source == nil { self.directSerial = self.serial }
-            self.order.append(Item(client: connection.client, serial: self.serial, source: source))
+            let item: Item = Item(client: connection.client, serial: self.serial, source: source)
+            self.order.append(item)
+            if source == nil {
+                self.directSerial = self.serial
+                self.directOrder.append(item)
+            }
             self.entries[connection.client] = Entry(
                 epoch: connection.epoch,
                 previousEpoch: old?.epoch ?? 0,
@@ -76,6 +85,7 @@ struct ConnectionLog: Sendable {
         } else if self.order.count > 2 * self.entries.count {
             self.compact(to: capacity)
         }
+        return old
     }
 
     mutating func setLocal(_ client: UInt64, _ isLocal: Bool) {
@@ -100,20 +110,21 @@ struct ConnectionLog: Sendable {
     }
 
     func page(after serial: UInt64, countMax: Int, selection: ConnectionSelection = .direct) -> ConnectionPage {
+        let isDirect: Bool = selection == .direct
+        let order: [Item] = isDirect ? self.directOrder : self.order
         var low: Int = 0
-        var high: Int = self.order.count
+        var high: Int = order.count
         while low < high {
             let middle: Int = (low + high) / 2
-            if self.order[middle].serial <= serial { low = middle + 1 } else { high = middle }
+            if order[middle].serial <= serial { low = middle + 1 } else { high = middle }
         }
         var connections: [AcceptedConnection] = []
         var end: UInt64 = self.directSerial
         var receipts: [UInt64: UInt64] = [:]
         if case .relayed(let through, let known) = selection { (end, receipts) = (min(self.serial, through), known) }
-        let isDirect: Bool = selection == .direct
         // Entries arrive in pages, so consecutive ones usually have the same source.
         var covered: ConnectionPosition?
-        for item in self.order[low...] {
+        for item in order[low...] {
             guard item.serial <= end else { break }
             guard (item.source == nil) == isDirect else { continue }
             if let source = item.source, source == covered || source.serial <= receipts[source.node, default: 0] {
@@ -139,5 +150,6 @@ struct ConnectionLog: Sendable {
             }
         }
         self.order = kept
+        self.directOrder = kept.filter { $0.source == nil }
     }
 }

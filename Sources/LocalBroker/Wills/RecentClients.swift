@@ -6,6 +6,8 @@ struct RecentClients: Sendable {
     private var previous: Set<UInt64> = []
     private var period: Int = 0
 
+    var isEmpty: Bool { self.current.isEmpty && self.previous.isEmpty }
+
     mutating func insert(_ client: UInt64, nowSeconds: Int) {
         self.expire(nowSeconds)
         self.current.insert(client)

@@ -113,10 +113,10 @@ final class WillRegistry: Sendable {
     func note(_ connections: [AcceptedConnection], source: ConnectionPosition? = nil, nowSeconds: Int) {
         self.state.withLock { state in
             for connection in connections {
-                if let known = state.log[connection.client], known.isLocal, known.epoch < connection.epoch {
+                let known: ConnectionLog.Entry? = state.log.note(connection, source: source, nowSeconds: nowSeconds)
+                if let known, known.isLocal, known.epoch < connection.epoch {
                     state.contested.insert(connection.client)
                 }
-                state.log.note(connection, source: source, nowSeconds: nowSeconds)
             }
             self.lastSerial.store(state.log.serial, ordering: .releasing)
         }
@@ -143,9 +143,11 @@ final class WillRegistry: Sendable {
         }
     }
 
-    func hasRecentlyPublished(willOf clientID: ClientID, nowSeconds: Int) -> Bool {
+    func hasRecentlyPublished(willOf clientID: ClientID, nowSeconds: @autoclosure () -> Int) -> Bool {
+        if self.state.withLock({ $0.published.isEmpty }) { return false }
         let client: UInt64 = AcceptedConnection(clientID).client
-        return self.state.withLock { $0.published.contains(client, nowSeconds: nowSeconds) }
+        let now: Int = nowSeconds()
+        return self.state.withLock { $0.published.contains(client, nowSeconds: now) }
     }
 
     func isSuperseded(_ will: MessageID, asOf serial: UInt64) -> Bool {

@@ -33,12 +33,13 @@ struct ClaimBatchTests {
     @Test("the delay and the size of a batch are bounded even if no peer answers")
     func bounds() {
         var pacer = ClaimPacer<Int>()
-        for number in 0..<40 { _ = pacer.holds(number, of: "\(number)", load: self.busy, now: self.at(0)) }
+        for number in 0..<512 { _ = pacer.holds(number, of: "\(number)", load: self.busy, now: self.at(0)) }
         #expect(pacer.nextDeadline(load: self.busy, now: self.at(0)) == self.at(0))
-        let taken = [pacer.take("39"), pacer.take("39")]
+        let taken = [pacer.take("511"), pacer.take("511")]
+        #expect(pacer.isDue(load: self.idle, now: self.at(0)))
         let due = [pacer.takeDue(load: self.busy, now: self.at(69)), pacer.takeDue(load: self.busy, now: self.at(70))]
-        #expect(taken == [39, nil])
-        #expect(due == [[], Array(0..<39)])
+        #expect(taken == [511, nil])
+        #expect(due == [[], Array(0..<511)])
     }
 
     @Test("steady arrivals in a large, responsive cluster leave time for a bypass")
@@ -82,21 +83,25 @@ struct ClaimBatchTests {
         }
     }
 
-    @Test("a batched answer has the same effect as single answers")
-    func answers() {
+    @Test("a batched answer has the same effect as single answers", arguments: [1, 20])
+    func answers(others: Int) {
         let now = self.at(0)
         let peers = ["b", "c", "d", "e", "f"]
         var core = TakeoverCore(name: "a", epoch: 1)
         for peer in peers { _ = core.onKnown(peer, epoch: 1, now: now) + core.onLinkUp(peer, now: now) }
-        let numbers = ["x", "y"].map {
+        let numbers = (["x"] + (0..<others).map { String($0) }).map {
             core.onConnect(clientID: $0, userName: nil, discards: false, epoch: 1, now: now).number
         }
         #expect(!core.isUninvolved(with: "x") && core.isUninvolved(with: "z"))
+        let taken = ["x", "z"].map { core.takeUnrelatedClaim(self.claim(1, $0), from: NodeID(name: "b", epoch: 1)) }
+        #expect(taken == [false, true])
+        _ = core.onAnswer(numbers[others / 2], .none, epoch: 0, from: "d", now: now)
         var single = core
         for peer in ["b"] + peers {
             let actions = core.onMessage(.noSessions(claims: numbers), from: peer, now: now)
             let expected = numbers.flatMap { single.onAnswer($0, .none, epoch: 0, from: peer, now: now) }
             #expect(actions == expected)
+            #expect(core.claims.mapValues(\.awaited) == single.claims.mapValues(\.awaited))
             #expect(core.claims.mapValues(\.answered) == single.claims.mapValues(\.answered))
         }
         #expect(core.claims.isEmpty)
