@@ -3,6 +3,7 @@
 /// When nodes are silent, a client should wait only for those that may have its session. Every node knows which these
 /// are without asking: it hears of each connection, as that node claims the session, and of all sessions of a peer when
 /// a link is made. It is a hint: a session may have ended since, and clients that connected long ago are forgotten.
+/// `BypassCore` decides when it is complete enough to replace a peer's answer.
 package struct OwnerDirectory: Sendable {
     package struct Owners: Hashable, Sendable {
         /// Where the client connected last.
