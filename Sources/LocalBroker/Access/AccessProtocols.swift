@@ -53,8 +53,12 @@ public struct AuthenticationRequest: Sendable {
         self.certificateName = certificateName
         self.certificate = certificate
         self.authenticationMethod = authenticationMethod
-        self.connect = connect ?? Connect(version: version, clientIdentifier: clientID, userName: userName)
-        if connect == nil { self.connect.properties.authenticationMethod = authenticationMethod }
+        if let connect {
+            self.connect = connect
+        } else {
+            self.connect = Connect(version: version, clientIdentifier: clientID, userName: userName)
+            self.connect.properties.authenticationMethod = authenticationMethod
+        }
         self.connect.password = nil
     }
 

@@ -65,12 +65,14 @@ extension Connection {
     /// Packets that are rare enough to be decoded as values.
     private func onControl(_ packet: Packet) throws(ProtocolError) {
         switch packet {
-        case .connect(var connect):
-            if let mountPoint = self.listener.configuration.mountPoint, let topic = connect.will?.topic {
-                connect.will?.topic = mountPoint + topic
-            }
+        case .connect(let connect):
             self.expectHooks()
-            try self.onConnect(connect)
+            guard let mountPoint = self.listener.configuration.mountPoint, let topic = connect.will?.topic else {
+                return try self.onConnect(connect)
+            }
+            var mounted: Connect = connect
+            mounted.will?.topic = mountPoint + topic
+            try self.onConnect(mounted)
         case .disconnect(let disconnect): try self.onDisconnect(disconnect)
         case .auth(let auth): try self.onAuth(auth)
         default: preconditionFailure("the core let through a packet that nobody handles: \(packet)")

@@ -46,6 +46,8 @@ struct OutboundLog: Sendable {
     /// Messages in flight count only from here on: most are soon gone, and each page of such a buffer costs a fault. Those
     /// of a client that does not read stay.
     private static let largeInFlightBytes = 96 * 1024
+    /// Shared by all logs until their first message, because even an empty `CircularBuffer` allocates.
+    private static let noEntries: CircularBuffer<Entry> = CircularBuffer(initialCapacity: 1)
 
     /// Begins with the oldest unfinished entry. The first `inFlight` have been sent.
     var entries: CircularBuffer<Entry>
@@ -78,7 +80,7 @@ struct OutboundLog: Sendable {
     var hasGaps = false
 
     init() {
-        self.entries = CircularBuffer(initialCapacity: 1)
+        self.entries = Self.noEntries
     }
 
     var isEmpty: Bool { self.entries.isEmpty }

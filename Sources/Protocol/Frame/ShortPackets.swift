@@ -40,7 +40,9 @@ package enum ShortPackets {
         let present: UInt8 = sessionPresent && reason == .success && version != .v31 ? 1 : 0
         let isV5 = version == .v5
         let code: UInt8 = isV5 ? reason.rawValue : reason.connectReturnCode
-        buffer.writeMultipleIntegers(PacketType.connAck.firstByte, (isV5 ? 3 : 2) as UInt8, present, code)
+        let header: UInt32 = UInt32(PacketType.connAck.firstByte) << 8 | (isV5 ? 3 : 2)
+        let body: UInt32 = UInt32(present) << 8 | UInt32(code)
+        buffer.writeInteger(header << 16 | body)
         if isV5 { buffer.writeInteger(0 as UInt8) }
     }
 
