@@ -118,6 +118,7 @@ def storm(options: argparse.Namespace) -> Iterator[str]:
     """The cost of a connect for the whole cluster, less the idle cost, by cluster size.
 
     New clients connect one at a time (sequential, at most 200), or concurrently to one node or to all nodes (spread).
+    Without --window, all TCP connections are opened before the first CONNECT, and times count from the storm's start.
     The ratio compares CPU time with that of the smallest cluster. The bound does not apply to sequential connects.
     """
     raise_file_limit(options.connects + 1000)
@@ -139,12 +140,16 @@ def storm(options: argparse.Namespace) -> Iterator[str]:
             idle_percent = idle.cpu_microseconds / 1e4 / idle.seconds / size
             idle_rows.append((size, f"{idle_percent:.2f}", f"{idle.link_bytes / idle.seconds / size:,.0f}"))
             for name in options.scenarios:
-                count, window = options.connects, options.window or options.connects
+                count, window = options.connects, options.window
+                targets = addresses if name == "spread" else addresses[:1]
                 if name == "sequential":
                     count, window = min(count, SEQUENTIAL_CONNECTS), 1
                 with measure(nodes) as connects:
                     began = time.monotonic()
-                    times = clients.connect(addresses if name == "spread" else addresses[:1], name, count, window)
+                    if window:
+                        times = clients.connect(targets, name, count, window)
+                    else:
+                        times = clients.connect_at_once(targets, name, count)
                     rate = count / (time.monotonic() - began)
                     time.sleep(SETTLE_SECONDS)
                 with measure(nodes) as disconnects:

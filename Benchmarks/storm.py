@@ -1,6 +1,8 @@
 """Connects many MQTT 3.1.1 clients concurrently and keeps them connected, so that disconnects are measured apart."""
 
 import contextlib
+import multiprocessing
+import os
 import selectors
 import socket
 import sys
@@ -54,6 +56,35 @@ class Storm:
                 times += self._read_replies(selector, timeout=0)
                 while number + 1 - len(times) >= window:
                     times += self._read_replies(selector, TIMEOUT_SECONDS)
+            while len(times) < count:
+                times += self._read_replies(selector, TIMEOUT_SECONDS)
+        return times
+
+    def connect_at_once(self, addresses: list[tuple[str, int]], prefix: str, count: int) -> list[float]:
+        """Opens all connections, then sends all CONNECTs. Returns the seconds from the start until each reply."""
+        connections = [socket.socket() for _ in range(count)]
+        self._connections += connections
+        packets = [connect_packet(f"{prefix}-{number}", self.is_persistent, self.has_will) for number in range(count)]
+
+        def send() -> None:
+            # With autogroup scheduling, a session's share of the CPU does not depend on the number of nodes.
+            os.setsid()
+            for number, connection in enumerate(connections):
+                connection.connect(addresses[number % len(addresses)])
+            for connection, request in zip(connections, packets, strict=True):
+                connection.sendall(request)
+
+        for connection in connections:
+            connection.settimeout(TIMEOUT_SECONDS)
+        sender, began = multiprocessing.get_context("fork").Process(target=send, daemon=True), time.monotonic()
+        sender.start()
+        sender.join()
+        if sender.exitcode:
+            sys.exit("the clients could not connect; lower --connects or set --window")
+        times: list[float] = []
+        with selectors.DefaultSelector() as selector:
+            for number, connection in enumerate(connections):
+                selector.register(connection, selectors.EVENT_READ, (connection, f"{prefix}-{number}", began, CONNACK))
             while len(times) < count:
                 times += self._read_replies(selector, TIMEOUT_SECONDS)
         return times
