@@ -28,14 +28,14 @@ package struct SessionClaim: Sendable {
     /// Called on the target's shard.
     let reply: @Sendable (Shard, ClaimReply) -> Void
 
-    /// An assigned client ID starts with one of these numbers, which all have 13 digits in base 36, and a hyphen.
+    /// An assigned client ID is the listener's prefix, one of these numbers (13 digits in base 36), a hyphen and a counter.
     static let assignedPrefixes: ClosedRange<UInt64> = (1 << 63)...UInt64.max
 
     /// Whether the client ID has the form of those that nodes assign.
     package static func mayBeAssigned(_ clientID: String) -> Bool {
-        guard let hyphen = clientID.firstIndex(of: "-"), let prefix = UInt64(clientID[..<hyphen], radix: 36) else {
-            return false
-        }
+        guard let hyphen = clientID.utf8.lastIndex(of: UInt8(ascii: "-")) else { return false }
+        let digits: String = String(decoding: clientID.utf8[..<hyphen].suffix(13), as: UTF8.self)
+        guard let prefix = UInt64(digits, radix: 36) else { return false }
         return Self.assignedPrefixes.contains(prefix)
     }
 

@@ -1,0 +1,18 @@
+import Testing
+
+@testable import LocalBroker
+
+@Suite("Assigned client IDs")
+struct AssignedClientIDTests {
+    @Test("they are recognized with any listener prefix", arguments: ["dunlin-", "", "auto", "site-7-"])
+    func assigned(prefix: String) {
+        for number in [SessionClaim.assignedPrefixes.lowerBound, SessionClaim.assignedPrefixes.upperBound] {
+            #expect(SessionClaim.mayBeAssigned("\(prefix)\(String(number, radix: 36))-42"))
+        }
+    }
+
+    @Test("other IDs are not", arguments: ["", "-", "sensor", "dunlin-42", "temperaturesensor-1"])
+    func chosen(clientID: String) {
+        #expect(!SessionClaim.mayBeAssigned(clientID))
+    }
+}
