@@ -437,8 +437,12 @@ package struct LinkSender: Sendable {
 }
 
 extension RecordBatch {
-    /// Whether this is a control message with a batch of claims, or with the answer to one.
-    package var isClaimBatch: Bool { self.isControl && TakeoverMessage.isBatch(self.records) }
+    /// Whether this is a control message with a batch of claims (kind 30), or with the answer to one (kind 40).
+    package var isClaimBatch: Bool {
+        guard self.isControl else { return false }
+        let kind: UInt8? = self.records.getInteger(at: self.records.readerIndex)
+        return kind == 30 || kind == 40
+    }
 
     /// The number of messages of QoS 1 and 2.
     fileprivate var messages: UInt64 { self.isControl ? 0 : UInt64(self.sequenced) }

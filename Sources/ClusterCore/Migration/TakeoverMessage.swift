@@ -186,12 +186,6 @@ extension TakeoverMessage {
         case bypass = 31
     }
 
-    /// Whether an encoded message is `claims` or `noSessions`.
-    package static func isBatch(_ body: ByteBuffer) -> Bool {
-        let code: UInt8? = body.getInteger(at: body.readerIndex)
-        return code == Kind.claims.rawValue || code == Kind.noSessions.rawValue
-    }
-
     // MARK: Writing
 
     package func encode() -> ByteBuffer {

@@ -14,6 +14,13 @@ struct ClaimBatchTests {
         TakeoverMessage.Claim(number: number, epoch: 7, discards: true, clientID: clientID, userName: nil)
     }
 
+    @Test("links recognize batches of claims and their answers")
+    func kinds() {
+        let messages: [TakeoverMessage] = [.claims([self.claim(1)]), .noSessions(claims: [1]), .claim(self.claim(1))]
+        let areBatches = messages.map { RecordBatch(control: $0.encode()).isClaimBatch }
+        #expect(areBatches == [true, true, false])
+    }
+
     @Test("a claim waits only during a burst, and not for a silent minority")
     func burst() {
         var pacer = ClaimPacer<Int>()
