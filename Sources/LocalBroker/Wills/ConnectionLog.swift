@@ -20,6 +20,8 @@ struct ConnectionLog: Sendable {
         let serial: UInt64
         /// Where the entry came from; nil for a direct entry.
         let source: ConnectionPosition?
+        /// Shared by consecutive items with the same source, and higher for later ones.
+        let run: UInt64
     }
 
     /// Longer than a working link takes to send a direct entry.
@@ -63,7 +65,8 @@ struct ConnectionLog: Sendable {
             let mayBeUnsent: Bool =
                 old.map { $0.isDirect && nowSeconds - Int($0.notedAtSeconds) <= Self.sendingSeconds } ?? false
             let source: ConnectionPosition? = mayBeUnsent ? nil : source
-            let item: Item = Item(client: connection.client, serial: self.serial, source: source)
+            let run: UInt64 = self.order.last.flatMap { $0.source == source ? $0.run : nil } ?? self.serial
+            let item: Item = Item(client: connection.client, serial: self.serial, source: source, run: run)
             self.order.append(item)
             if source == nil {
                 self.directSerial = self.serial
@@ -112,23 +115,17 @@ struct ConnectionLog: Sendable {
     func page(after serial: UInt64, countMax: Int, selection: ConnectionSelection = .direct) -> ConnectionPage {
         let isDirect: Bool = selection == .direct
         let order: [Item] = isDirect ? self.directOrder : self.order
-        var low: Int = 0
-        var high: Int = order.count
-        while low < high {
-            let middle: Int = (low + high) / 2
-            if order[middle].serial <= serial { low = middle + 1 } else { high = middle }
-        }
+        var index: Int = Self.firstIndex(in: order, from: 0) { $0.serial > serial }
         var connections: [AcceptedConnection] = []
         var end: UInt64 = self.directSerial
         var receipts: [UInt64: UInt64] = [:]
         if case .relayed(let through, let known) = selection { (end, receipts) = (min(self.serial, through), known) }
-        // Entries arrive in pages, so consecutive ones usually have the same source.
-        var covered: ConnectionPosition?
-        for item in order[low...] {
-            guard item.serial <= end else { break }
-            guard (item.source == nil) == isDirect else { continue }
-            if let source = item.source, source == covered || source.serial <= receipts[source.node, default: 0] {
-                covered = source
+        while index < order.count, order[index].serial <= end {
+            let item: Item = order[index]
+            index += 1
+            guard item.source.map({ $0.serial > receipts[$0.node, default: 0] }) ?? isDirect else {
+                // Every link reads the entries of every node, so skipping them one by one would cost N² steps per connect.
+                index = Self.firstIndex(in: order, from: index) { $0.run > item.run }
                 continue
             }
             guard let entry = self.entries[item.client], entry.serial == item.serial else { continue }
@@ -136,6 +133,18 @@ struct ConnectionLog: Sendable {
             if connections.count >= countMax { return ConnectionPage(connections: connections, serial: item.serial) }
         }
         return ConnectionPage(connections: connections, serial: isDirect && connections.isEmpty ? self.serial : end)
+    }
+
+    /// Binary search. `isAfter` must hold for all items that follow one for which it holds.
+    private static func firstIndex(in order: [Item], from start: Int, where isAfter: (Item) -> Bool) -> Int {
+        guard start < order.count, !isAfter(order[start]) else { return start }
+        var low: Int = start
+        var high: Int = order.count
+        while low < high {
+            let middle: Int = (low + high) / 2
+            if isAfter(order[middle]) { high = middle } else { low = middle + 1 }
+        }
+        return low
     }
 
     private mutating func compact(to count: Int) {

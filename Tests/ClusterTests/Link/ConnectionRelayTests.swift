@@ -22,6 +22,22 @@ struct ConnectionRelayTests {
         }
     }
 
+    @Test("only the entries that a receipt covers are skipped", arguments: [1, 2, 7])
+    func interleavedSources(runLength: UInt64) {
+        var log = ConnectionLog()
+        // Node 0 stands for this node, node 1 is covered, and node 2 is not.
+        func node(of client: UInt64) -> UInt64 { [1, 2, 1, 0, 2][Int(client / runLength % 5)] }
+        for client: UInt64 in 1...100 {
+            let source = node(of: client) == 0 ? nil : ConnectionPosition(node: node(of: client), serial: 5)
+            log.note(AcceptedConnection(client: client, epoch: 1), source: source, nowSeconds: 0)
+        }
+        for start: UInt64 in 0..<90 {
+            let page = log.page(after: start, countMax: 100, selection: .relayed(through: 90, receipts: [1: 5, 2: 4]))
+            let expected: [UInt64] = ((start + 1)...90).filter { node(of: $0) == 2 }
+            #expect(page.connections.map(\.client) == expected)
+        }
+    }
+
     @Test("an entry never returns to its source, and receipts cover only direct entries", arguments: [true, false])
     func receipts(isDirect: Bool) {
         var source = PeerConnections(NodeID(name: "a", epoch: 1))
