@@ -10,6 +10,7 @@ package struct PeerConnections: Sendable {
     package private(set) var receipts: [UInt64: UInt64]
 
     package init(_ peer: NodeID) {
+        // `StableHash` takes a raw buffer, and does not keep it.
         let node: UInt64 = Array(peer.name.utf8).withUnsafeBytes { StableHash.hash($0) } ^ peer.epoch
         self.direct = ConnectionPosition(node: node, serial: 0)
         self.receipts = [node: UInt64.max]

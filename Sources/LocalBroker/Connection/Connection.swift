@@ -57,6 +57,7 @@ final class Connection: ChannelInboundHandler {
     /// Judges queued messages as they are sent; nil if all of them were judged by the present rules.
     @exclusivity(unchecked) var queueFilter: ReadFilter?
     @exclusivity(unchecked) var core = ConnectionCore()
+    /// Used for every read, so it is exempt from the exclusivity check. Its methods call nothing else.
     @exclusivity(unchecked) var ackBatching: AckBatching = AckBatching()
 
     // All else.

@@ -36,7 +36,7 @@ enum DirectSocket {
 
     private static func descriptor(in core: some NIOTransportAccessibleChannelCore) -> CInt? {
         var descriptor: CInt?
-        // This throws only if the channel is closed.
+        // NIO still owns the descriptor, so callers must not close it. This throws only if the channel is closed.
         try? core.withUnsafeTransport { descriptor = $0 as? CInt }
         return descriptor
     }

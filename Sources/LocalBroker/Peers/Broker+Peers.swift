@@ -234,6 +234,7 @@ extension Shard {
         }
     }
 
+    /// - Parameter records: read in place; whatever keeps a message copies it.
     private func publish(records: UnsafeRawBufferPointer, _ intake: inout PeerIntake) {
         let count: Int = MessageRecord.forEach(in: records) { message in
             if message.qos == .exactlyOnce { intake.isExact = true }

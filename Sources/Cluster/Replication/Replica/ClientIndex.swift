@@ -8,6 +8,7 @@ final class ClientIndex: Sendable {
 
     static func hash(_ clientID: String) -> UInt64 {
         var text: String = clientID
+        // Hashing in place avoids a copy. The pointer does not leave the closure.
         return text.withUTF8 { StableHash.hash(UnsafeRawBufferPointer($0)) }
     }
 
