@@ -15,19 +15,17 @@ struct ParallelMatcherTests {
         configuration.shards = 2
         configuration.listeners = [.init(host: "127.0.0.1", port: 0)]
         configuration.logger.logLevel = .critical
-        let broker = try await Broker.start(configuration: configuration)
         let operations: [RouteOperation] = (0..<routes).map { slot in
             let subscriber = SubscriberID(shard: 1, slot: slot, kind: .session)
             return .subscribe(filter: Array("t".utf8), Route(subscriber: subscriber, options: .init(qos: 0)))
         }
-        broker.shared.routes.apply(operations)
-        #expect(try await eventually { broker.shared.routes.poll() })
-        let result = broker.linkLoop.submit {
-            try body(#require(LinkWorkers(loops: broker.shardLoops, broker: broker, limits: OffloadLimits())))
+        try await Broker.withBroker(configuration) { broker in
+            broker.shared.routes.apply(operations)
+            #expect(try await eventually { broker.shared.routes.poll() })
+            try await broker.linkLoop.submit {
+                try body(#require(LinkWorkers(loops: broker.shardLoops, broker: broker, limits: OffloadLimits())))
+            }.get()
         }
-        _ = try? await result.get()
-        await broker.stop()
-        try await result.get()
     }
 
     private static func publish(_ count: UInt64) -> LinkFrame {
