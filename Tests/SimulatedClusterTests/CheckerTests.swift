@@ -105,6 +105,34 @@ struct CheckerTests {
         #expect(simulation.findings.isEmpty == hasMoved)
     }
 
+    @Test("only a shared subscription's QoS 0 message may overtake a will", arguments: [false, true], [false, true])
+    func overtakenWill(isShared: Bool, isAtMostOnce: Bool) throws {
+        let simulation = try self.simulation(qos: isAtMostOnce ? .atMostOnce : .atLeastOnce)
+        simulation.ledger.clients[1].visits[0].connectedAt = simulation.time.now
+        simulation.ledger.messages[1].connection = 2
+        if isShared { simulation.ledger.subscriptions[0].group = "g" }
+        self.receive(1, in: simulation)
+        simulation.checkWillOrder(self.receive(0, in: simulation), of: 0)
+        #expect(simulation.findings.map { $0.cause == .unqueued } == [isShared && isAtMostOnce])
+    }
+
+    @Test("a crash without a replica explains a QoS 2 duplicate only up to the PUBREL", arguments: [false, true])
+    func unfinishedExchange(isUnfinished: Bool) throws {
+        let simulation = try self.simulation()
+        var first = self.receive(0, in: simulation)
+        var second = first
+        let death = first.time + Self.second
+        first.releasedAt = isUnfinished ? death : first.time
+        second.visit = 1
+        simulation.ledger.areNodesSound = false
+        simulation.ledger.opened.insert(0)
+        simulation.ledger.clients[0].visits.append(.init(node: 0, epoch: 2, time: death + 1))
+        simulation.faults.exits = [
+            .init(node: 0, time: death, isGraceful: false, replicas: [], clients: [0], otherCopies: [:])
+        ]
+        #expect(simulation.historyGap(of: 0, first, second) == (isUnfinished ? .historyLost : nil))
+    }
+
     @Test("a handover explains reordering only if the publisher's node missed it", arguments: [false, true])
     func handover(isMissed: Bool) throws {
         let simulation = try self.simulation()

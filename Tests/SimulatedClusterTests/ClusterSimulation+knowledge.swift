@@ -93,7 +93,8 @@ extension ClusterSimulation {
             let usesSameDisk: Bool = self.nodes[exit.node].disk != nil && later.first?.node == exit.node
             if heirs.isEmpty, !later.isEmpty, !usesSameDisk { return .historyLost }
             // The disk has no record of an unfinished exchange, and a merge into an old replica renumbers the message.
-            let isUnfinished: Bool = first.qos == .exactlyOnce && (first.releasedAt ?? UInt64.max) > exit.time
+            // A node that fails at the moment its PUBREL arrives has not received PUBCOMP either.
+            let isUnfinished: Bool = first.qos == .exactlyOnce && (first.releasedAt ?? UInt64.max) >= exit.time
             let wasPromoted: Bool = exit.node == path[0].node && self.ledger.opened.contains(path[0].epoch)
             if heirs.isEmpty, isUnfinished, wasPromoted { return .historyLost }
             if let next = later.first, next.time < exit.time + Self.failoverTime {

@@ -45,14 +45,17 @@ extension ClusterSimulation {
     /// Checks the client's latest receipt, which is of a will.
     func checkWillOrder(_ receipt: ClusterLedger.Receipt, of client: Int) {
         let will = self.ledger.messages[receipt.message]
-        let newer = self.ledger.clients[client].received.last { (other: ClusterLedger.Receipt) -> Bool in
+        let overtakers = self.ledger.clients[client].received.filter { (other: ClusterLedger.Receipt) -> Bool in
             let message = self.ledger.messages[other.message]
             return message.publisher == will.publisher && message.connection > will.connection && !message.isWill
         }
-        guard let newer else { return }
+        let ordered = overtakers.last { (other: ClusterLedger.Receipt) -> Bool in
+            other.qos != .atMostOnce || !self.ledger.isShared(self.ledger.messages[other.message].topic, by: client)
+        }
+        guard let newer = ordered ?? overtakers.last else { return }
         self.report(
             .staleWill,
-            cause: self.causeOfStaleWill(receipt, after: newer, of: client),
+            cause: ordered == nil ? .unqueued : self.causeOfStaleWill(receipt, after: newer, of: client),
             self.describeOrder(receipt, after: newer, of: client)
         )
     }

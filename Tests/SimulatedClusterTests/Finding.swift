@@ -35,6 +35,8 @@ struct Finding {
         case clockSkew
         /// The node could not hear from any process that knew of the later connection.
         case uninformed
+        /// Only QoS 0 messages of shared subscriptions overtook a will. They never wait in a subscriber's queue.
+        case unqueued
         /// A node may have read the old connection's retained message after the new connection's.
         case lateWrite
         /// The publisher's node missed a failover or handover, so newer messages may have overtaken its redirected backlog.
