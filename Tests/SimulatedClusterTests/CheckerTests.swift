@@ -133,6 +133,26 @@ struct CheckerTests {
         #expect(simulation.historyGap(of: 0, first, second) == (isUnfinished ? .historyLost : nil))
     }
 
+    @Test(
+        "an abandoned CONNECT explains a second will only across a partition with a promoted replica",
+        arguments: ["presumed", "connected", "linked", "not promoted", "no will"]
+    )
+    func presumedWill(variant: String) throws {
+        let simulation = try self.simulation()
+        let now = simulation.time.now
+        let connectedAt = variant == "connected" ? now - 2 : nil
+        simulation.ledger.clients[1].visits.insert(.init(node: 0, epoch: 0, time: now - 2), at: 0)
+        simulation.ledger.clients[1].visits[0].connectedAt = connectedAt
+        simulation.ledger.messages[0].visit = 1
+        simulation.ledger.messages[0].isWill = variant != "no will"
+        if variant != "not promoted" { simulation.ledger.opened.insert(1) }
+        simulation.faults.noteSeparation(of: variant == "linked" ? 2 : 0, from: 1, isDeclared: true, at: now)
+        self.receive(0, in: simulation)
+        _ = simulation.checkDuplicate(self.receive(0, in: simulation), of: 0)
+        let expected: Finding.Cause? = variant == "presumed" ? .acceptedLate : nil
+        #expect(simulation.findings.map(\.cause) == [expected])
+    }
+
     @Test("a handover explains reordering only if the publisher's node missed it", arguments: [false, true])
     func handover(isMissed: Bool) throws {
         let simulation = try self.simulation()

@@ -41,11 +41,21 @@ extension ClusterSimulation {
         }
         if first.qos == .atMostOnce, message.qos != .atMostOnce { return .downgraded }
         if message.isWill, !self.hasReplicas || !self.clients[client].isKept { return .willUnrecorded }
+        if self.mayBePresumed(message) { return .acceptedLate }
         // These scripts fail a node whose replica is in sync.
         if self.ledger.isScripted, self.ledger.areDeathsCertain, !self.ledger.wasShortOfCopies { return nil }
         if self.ledger.isShared(message.topic, by: client) { return .reassigned }
         guard self.hasReplicas else { return self.ledger.clients[client].isSplit ? .historyLost : nil }
         return self.historyGap(of: client, first, second)
+    }
+
+    /// Whether the client's previous, abandoned CONNECT may have claimed its session from a promoted replica. That node
+    /// publishes the will without proof that its connection has ended, and so with an identity of its own.
+    private func mayBePresumed(_ will: ClusterLedger.Message) -> Bool {
+        guard will.isWill, will.visit > 0, self.ledger.opened.contains(will.epoch) else { return false }
+        let previous: ClusterLedger.Visit = self.ledger.clients[will.publisher].visits[will.visit - 1]
+        return !previous.isConnected
+            && self.faults.wasSeparated(previous.node, will.node, from: previous.time, to: will.sentAt)
     }
 
     /// Whether a message may have been queued both in the client's new session and by the `OrphanedRoutes` of its former
