@@ -122,7 +122,10 @@ def test_commands_show_who_is_busy_and_what_a_client_sends(pair):
         command = [BINARY, "trace", name, "--node", pair[0].name, "--count", "2"]
         with Tool(command, env=around(pair[0])) as trace:
             until(lambda: client.publish("t", "x" * 1000, qos=1) or trace.has_line(), "the trace has begun")
-            assert "PUBLISH  t  QoS 1" in trace.line()
+            # The trace can begin between a PUBLISH and its PUBACK, and then ends with the next PUBLISH.
+            client.publish("t", "x" * 1000, qos=1)
+            packets = trace.line() + trace.line()
+            assert "PUBLISH  t  QoS 1" in packets and "PUBACK" in packets
         top = subprocess.run(
             [BINARY, "top", "--node", pair[0].name], check=True, capture_output=True, text=True, env=around(pair[0])
         ).stdout.splitlines()
