@@ -5,8 +5,9 @@ import contextlib
 import pytest
 
 import test_directory_replication
+import test_user_import
 from directory_support import ACCEPTED, PENDING, Login, add_user, change, log_in, login_code, set_role
-from dunlin import until
+from dunlin import scaled, until
 from test_node_status import wait_for_links
 from tiers import full_only
 
@@ -25,7 +26,7 @@ def resume(node, user, client_id):
 
 
 @pytest.mark.parametrize("is_old_session_newer", [False, full_only(True)])
-def test_a_user_that_is_added_again_inherits_nothing(network, hosts, is_old_session_newer):
+def test_a_user_that_is_added_again_inherits_nothing(network, hosts, tmp_path, is_old_session_newer):
     first, second = hosts
     ids = [f"device-{number}" for number in range(5)]
 
@@ -40,6 +41,9 @@ def test_a_user_that_is_added_again_inherits_nothing(network, hosts, is_old_sess
     add_user(first, "ann", roles=["all"])
     fill(second, "old")
     network.isolate(network.hosts[1])
+    # These records reach the other node before the deletion does, so the sessions meet first.
+    others = [test_user_import.client(f"other-{number}") for number in range(scaled(500, full=10_000))]
+    test_user_import.run_import(first, test_user_import.write(tmp_path, clients=others), status=PENDING)
     change(first, "user", "delete", "ann", status=PENDING)
     add_user(first, "ann", roles=["all"], status=PENDING)
     fill(first, "new")

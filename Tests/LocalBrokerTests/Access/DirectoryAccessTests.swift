@@ -224,6 +224,33 @@ struct DirectoryAccessTests {
         }
     }
 
+    @Test("a session moves only between nodes that know of the same deletions of its user", arguments: [-1, 0, 1])
+    func claimAfterDeletion(difference: Int64) async throws {
+        try await self.run { test in
+            try await test.change(.deleteUser(name: "alice"), .user("alice"), at: 1000)
+            try await test.user("alice", id: "c", keeps: true).disconnect()
+            try await test.waitUntilOffline("c")
+            let broker = test.broker
+            let outcome = broker.linkLoop.makePromise(of: String.self)
+            broker.linkLoop.execute {
+                broker.fence(
+                    clientID: "c",
+                    userName: "alice",
+                    deletionStamp: 1000 + difference,
+                    discards: false,
+                    by: "other"
+                ) {
+                    guard case .held(let session) = $0 else { return outcome.succeed("\($0)") }
+                    session.leave(keepsRoutes: false)
+                    outcome.succeed("held")
+                }
+            }
+            #expect(
+                try await outcome.futureResult.get() == [-1: "notAuthorized", 0: "held", 1: "claiming"][difference]
+            )
+        }
+    }
+
     @Test("a disabled user's session keeps queueing what its roles allow")
     func disabledSession() async throws {
         try await self.run { broker in
