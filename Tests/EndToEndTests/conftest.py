@@ -7,6 +7,7 @@ import pytest
 from dunlin import BINARY, FULL, ROOT, Load, Node, require
 from network import Network, enter_own_namespace, namespaces_possible
 from node_process import take_failures
+from tiers import default_tier
 
 
 def pytest_configure(config):
@@ -24,10 +25,10 @@ def pytest_xdist_auto_num_workers():
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Leaves out the tests marked `full` unless this is a run of `scripts/test --full`."""
     if not FULL:
-        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("full")])
-        items[:] = [item for item in items if not item.get_closest_marker("full")]
+        selected = default_tier(items)
+        config.hook.pytest_deselected(items=list(set(items) - set(selected)))
+        items[:] = selected
 
 
 @pytest.hookimpl(wrapper=True)

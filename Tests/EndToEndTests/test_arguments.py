@@ -29,6 +29,7 @@ def test_flags_hold_though_a_library_has_set_a_variable_before(cluster, tmp_path
         assert (first, body[1]) == (CONNACK, NOT_AUTHORIZED)
 
 
+@pytest.mark.full
 def test_arguments_may_be_empty_or_no_text(agent):
     """They are found in another way than usual, and come to the same."""
     for arguments in [["--mqtt-port", "4711"], ["--name", ""], [b"--name=\xff\xfe"], [""], ["--no-such-flag"]]:

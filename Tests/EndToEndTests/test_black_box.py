@@ -201,6 +201,7 @@ def test_a_message_names_the_subscriptions_it_comes_for(endpoint):
 
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
+@pytest.mark.matrix(every=5)
 def test_a_shared_subscription_gives_each_message_to_one(endpoint, qos):
     topic = unique("work")
     with Peer(endpoint) as first, Peer(endpoint) as second, Peer(endpoint) as all_of_it, Peer(endpoint) as publisher:
@@ -218,6 +219,7 @@ def test_a_shared_subscription_gives_each_message_to_one(endpoint, qos):
         assert all(len(share) >= 20 and share == sorted(share, key=int) for share in shares)
 
 
+@pytest.mark.matrix(every=3)
 def test_work_of_a_member_that_leaves_goes_to_the_others(endpoint):
     topic = unique("work")
     with Peer(endpoint) as stays, Peer(endpoint) as publisher:

@@ -88,6 +88,7 @@ def test_backlog_survives_kills_and_power_losses(cluster, tmp_path, seed, kind, 
         ("dunlin", "process"),
     ],
 )
+@pytest.mark.matrix(every=2)
 def test_backlog_survives_the_destruction_of_the_active_gateway(
     cluster, network, tmp_path, seed, kind, failure, direction
 ):

@@ -81,6 +81,7 @@ def test_the_examples_in_the_guide_are_valid(run):
         (f"\n  b: {{to: '{ADDRESS}', out: a, client-id: g7}}", "line 7: bridges.b.client-id:", "its own client-id"),
     ],
 )
+@pytest.mark.matrix(every=3)
 def test_an_invalid_key_is_refused_with_its_line_and_the_fix(run, extra, place, fix):
     error = refusal(run(f"{MINIMAL}    {extra}\n"))
     assert place in error
@@ -101,6 +102,7 @@ def test_an_invalid_key_is_refused_with_its_line_and_the_fix(run, extra, place, 
         (MINIMAL.replace("hq:", "uplink:"), UPLINK, "already defined"),
     ],
 )
+@pytest.mark.matrix(every=3)
 def test_an_invalid_definition_prevents_the_start(run, yaml, flags, message):
     assert message in refusal(run(yaml, flags, command=[BINARY]))
 

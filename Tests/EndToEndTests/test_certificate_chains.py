@@ -204,6 +204,7 @@ def test_a_doubtful_list_applies_with_a_warning(cluster, pki, authorities, optio
     [("MASK:0x4", True, "zähler_1"), ("MASK:0x4", False, "zähler_2"), ("MASK:0x800", True, "счётчик 3")],
     ids=["teletex", "utf8-in-teletex", "bmp"],
 )
+@pytest.mark.matrix(every=3)
 def test_user_names_in_older_string_types(cluster, pki, tmp_path, mask, utf8, name, whole_subject):
     pki.issue("meter", "root", subject=f"/C=DE/O=Müller, Inc./dnQualifier=a/CN={name}", mask=mask, utf8=utf8)
     flags = ["--tls-user-name", "--acl-file", str(tmp_path / "acl")]

@@ -63,6 +63,7 @@ def node(*arguments):
 
 @pytest.mark.parametrize("version", [full_only("31"), "311", "5"])
 @pytest.mark.parametrize("place", ["tcp", "unix", "tls", "ws", "wss"])
+@pytest.mark.matrix(every=4)
 def test_messages_go_there_and_come_back(broker, place, version):
     common = [*broker.places[place], "-V", version, "-t", f"{place}/{version}", "-u", "anna", "-P", "secret"]
     for qos in "012":

@@ -56,6 +56,7 @@ def test_every_address_of_a_name_is_tried(tmp_path):
                 client.kill()
 
 
+@pytest.mark.full
 def test_a_busy_publisher_leaves_an_unresponsive_server():
     with (
         listen() as server,
@@ -86,6 +87,7 @@ def test_a_topic_alias_never_exceeds_the_packet_limit(limit, spare):
         assert len(wire.packet(first, body)) <= limit
 
 
+@pytest.mark.full
 def test_more_retained_messages_than_the_default_queue_holds_are_removed():
     topics = [f"r/{number}" for number in range(25_000)]
     words = ["-t", "#", "--remove-retained", "--retained-only", "-N", "-F", "%r"]

@@ -7,6 +7,7 @@ from dunlin import Subscriber, mosquitto_pub, settle_subscriber, unique
 
 @pytest.mark.parametrize("version", ["31", "311", "5"])
 @pytest.mark.parametrize("qos", [0, 1, 2])
+@pytest.mark.matrix(every=4)
 def test_a_message_reaches_a_subscriber_on_every_node(three, qos, version):
     topic = unique("plant/line") + "/temperature"
     publisher_node, *other_nodes = three

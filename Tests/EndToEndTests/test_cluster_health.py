@@ -56,6 +56,7 @@ def test_a_dead_member_fails_the_check_on_every_node_until_it_is_replaced_or_for
     assert check(replacement)["members"] == tally(2)
 
 
+@pytest.mark.full
 def test_a_restarted_survivor_is_ready_and_distinguishes_dead_members_from_those_that_left(cluster, tmp_path):
     first, dead, left = start(cluster, 3, replicas=0, data=tmp_path)
     assert left.terminate() == 0
@@ -88,6 +89,7 @@ def test_a_node_with_an_outdated_key_is_not_ready_until_it_has_the_current_one(c
 
 
 @pytest.mark.parametrize("seed_has_key", [True, False])
+@pytest.mark.matrix(every=2)
 def test_a_node_is_not_ready_if_only_one_side_has_a_key(cluster, tmp_path, seed_has_key):
     flags = key_file(tmp_path / "keys", new_key()).flags
     first = cluster.node(ports=FREE, flags=flags if seed_has_key else [])
@@ -97,6 +99,7 @@ def test_a_node_is_not_ready_if_only_one_side_has_a_key(cluster, tmp_path, seed_
 
 
 @pytest.mark.parametrize("has_certificate", [True, False])
+@pytest.mark.matrix(every=2)
 def test_a_node_with_a_wrong_or_missing_link_certificate_is_not_ready(cluster, tmp_path, has_certificate):
     def certificate(name):
         (tmp_path / name).mkdir()
@@ -152,6 +155,7 @@ def test_a_seed_or_replica_that_stays_away_causes_a_warning(cluster):
     alone.wait_for_log(" warning .*cannot join through seed")
 
 
+@pytest.mark.full
 def test_large_messages_survive_failover_to_nodes_with_a_lower_packet_limit(cluster, tmp_path):
     def node(name, limit, *join):
         flags = ["--max-packet-size", str(limit), "--replicas", "1", "--data", str(tmp_path / name)]

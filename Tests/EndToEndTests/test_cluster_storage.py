@@ -83,6 +83,7 @@ def test_what_is_acknowledged_at_another_node_outlives_kills_of_the_subscribers_
     assert firsts == sorted(firsts), f"seed {seed}: QoS 1 is out of order"
 
 
+@pytest.mark.full
 def test_what_a_killed_node_could_not_send_on_is_sent_on_when_its_publisher_repeats_it(cluster, tmp_path):
     # A silent node is declared dead after twenty seconds, so not while this runs.
     patient = ["--gossip-profile", "wan"]

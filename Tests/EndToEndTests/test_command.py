@@ -244,6 +244,7 @@ def test_flags_in_the_documentation_are_real():
     ],
     ids=lambda value: value[0] if isinstance(value, list) else "",
 )
+@pytest.mark.matrix(every=4)
 def test_a_bad_flag_is_named_and_refused(arguments, culprit):
     done = run(*arguments)
     assert done.returncode == 64

@@ -36,6 +36,7 @@ def check(*arguments):
         (["--control-socket", "{file}/"], "not a directory"),
     ],
 )
+@pytest.mark.matrix(every=3)
 def test_a_check_ends_as_the_start_would_for_what_is_no_file_of_settings(tmp_path, flags, culprit):
     (tmp_path / "file").write_text("x")
     started, checked = start_and_check(*(flag.format(file=tmp_path / "file", folder=tmp_path) for flag in flags))
@@ -55,6 +56,7 @@ def test_a_check_ends_as_the_start_would_for_what_is_no_file_of_settings(tmp_pat
         ("gossip", socket.SOCK_DGRAM, []),
     ],
 )
+@pytest.mark.matrix(every=4)
 def test_a_check_finds_a_port_taken_as_the_start_would(listener, kind, others):
     with socket.socket(socket.AF_INET, kind) as holder:
         holder.bind(("127.0.0.1", 0))

@@ -42,6 +42,7 @@ CASES = {
 
 
 @pytest.mark.parametrize("case", CASES)
+@pytest.mark.matrix(every=5)
 def test_a_costly_file(tmp_path, case):
     flag, content, expected = CASES[case]
     (tmp_path / "file").write_text(content)

@@ -94,6 +94,7 @@ def test_queues_move_completely(scenario, sessions):
         full_only("stop", "destination"),
     ],
 )
+@pytest.mark.matrix(every=2)
 def test_killing_a_node_midway_loses_nothing(scenario, victim):
     megabytes = scaled(12, 120)
     results = benchmark(scenario, "--kill", victim, "--megabytes", megabytes)
@@ -156,6 +157,7 @@ def test_qos_2_stays_exactly_once_and_in_order_during_a_paged_migration(cluster,
 
 
 @two_hosts
+@pytest.mark.full
 def test_live_traffic_continues_on_a_slow_link(cluster, network, tmp_path):
     source, destination = nodes = Hosts(cluster, network, tmp_path).start(2)
     count = scaled(160, 800)
@@ -201,6 +203,7 @@ def test_a_client_that_gives_up_and_retries_gets_its_queue(cluster, network, tmp
 
 
 @two_hosts
+@pytest.mark.full
 def test_a_replica_is_filled_over_a_slow_link(cluster, network, tmp_path):
     hosts = Hosts(cluster, network, tmp_path)
     primary = hosts.add()

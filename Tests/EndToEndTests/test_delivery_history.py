@@ -48,6 +48,7 @@ def test_a_healthy_cluster_stores_no_history(pair, tmp_path):
     assert history_rows(tmp_path / "data0") == history_rows(tmp_path / "data1") == set()
 
 
+@pytest.mark.full
 def test_the_history_survives_orderly_restarts(pair):
     primary, replica = pair
     drain_alone(primary, replica)
@@ -60,6 +61,7 @@ def test_the_history_survives_orderly_restarts(pair):
 
 
 @pytest.mark.parametrize("stop", [full_only("terminate"), "kill"])
+@pytest.mark.full
 def test_the_survivor_restarts_before_a_frozen_node_resumes(pair, stop):
     primary, survivor = pair
     primary.pause()

@@ -1,5 +1,6 @@
 """A node that stops sends its clients to the others."""
 
+import pytest
 import json
 import signal
 import threading
@@ -37,6 +38,7 @@ def test_clients_are_sent_to_the_other_nodes_in_turn(cluster):
     assert all(session.at_end() for session in sessions)
 
 
+@pytest.mark.full
 def test_they_are_spread_over_a_time_and_nobody_is_sent_to_a_node_that_stops_too(cluster):
     first = cluster.node(flags=["--drain-time", "2"])
     second = cluster.node(join=[first], flags=["--drain-time", "2"])
@@ -145,6 +147,7 @@ def test_sessions_of_clients_that_are_away_are_given_to_the_other_nodes(cluster)
             assert client.payloads(101) == [*map(str, range(100)), "afterwards"]
 
 
+@pytest.mark.full
 def test_a_will_that_waits_for_its_delay_goes_with_its_session(cluster):
     first, second = cluster.grow(2)
     will, heir, stays = unique("will"), unique("heir"), unique("stays")

@@ -20,6 +20,7 @@ def reconnect(node, options):
 
 @pytest.mark.parametrize("session", SESSIONS)
 @pytest.mark.parametrize("size", [1, 2])
+@pytest.mark.matrix(every=3)
 def test_repeated_takeovers_are_summarized(cluster, size, session):
     nodes = cluster.grow(size)
     with ThreadPoolExecutor() as pool:

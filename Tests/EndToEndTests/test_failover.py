@@ -67,6 +67,7 @@ def test_a_client_of_a_killed_node_finds_its_session_at_any_other(nodes):
         assert subscriber.messages.empty()
 
 
+@pytest.mark.matrix(every=2)
 def test_what_others_publish_while_the_node_dies_reaches_its_sessions_once_and_in_order(nodes):
     first, *others = nodes
     topic = unique("flow")
@@ -95,6 +96,7 @@ def test_what_others_publish_while_the_node_dies_reaches_its_sessions_once_and_i
         assert subscriber.messages.empty()
 
 
+@pytest.mark.matrix(every=2)
 def test_a_node_that_is_back_has_nothing_old_and_loses_nothing_new(nodes):
     first, *others = nodes
     topic = unique("back")
@@ -120,6 +122,7 @@ def test_a_node_that_is_back_has_nothing_old_and_loses_nothing_new(nodes):
         assert subscriber.payloads(1) == ["end"]
 
 
+@pytest.mark.matrix(every=2)
 def test_wills_of_a_killed_nodes_clients_are_published_once(nodes):
     first, *others = nodes
     topic = unique("will")
@@ -164,6 +167,7 @@ def test_the_will_of_a_client_without_a_session_comes_before_it_says_that_it_is_
         client.close()
 
 
+@pytest.mark.full
 def test_a_delayed_will_is_no_longer_postponed_once_its_node_is_known_to_be_dead(cluster):
     first = cluster.node(flags=["--replicas", "1"])
     second = cluster.node(join=[first], flags=["--replicas", "1"])

@@ -107,6 +107,7 @@ def test_all_nodes_are_killed_under_load_and_their_copies_are_old(cluster, tmp_p
     print(crowd.figures())
 
 
+@pytest.mark.full
 def test_a_node_that_starts_first_keeps_messages_for_the_sessions_of_others_that_it_has_copies_of(cluster, tmp_path):
     first, second = cluster_with_copies(cluster, tmp_path, True, [None] * 2)
     with Client(first, "away", clean=False, expiry=3600, manual_ack=True) as subscriber:

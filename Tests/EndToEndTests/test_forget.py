@@ -5,6 +5,8 @@ import signal
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from conftest import Cluster
 from documentation import names, section
 from dunlin import Node, until
@@ -58,6 +60,7 @@ def test_a_dead_member_is_removed_everywhere_and_can_rejoin(cluster: Cluster) ->
         wait_for_state(node, third.name, "alive")
 
 
+@pytest.mark.full
 def test_a_live_member_the_node_itself_and_an_unknown_name_are_refused(cluster: Cluster) -> None:
     first, second = start(cluster, 2)
     for name, error in [
@@ -72,6 +75,7 @@ def test_a_live_member_the_node_itself_and_an_unknown_name_are_refused(cluster: 
     assert check(first)["members"] == tally(2)
 
 
+@pytest.mark.full
 def test_a_stored_member_stays_forgotten_after_a_restart(cluster: Cluster, tmp_path: Path) -> None:
     first, second = start(cluster, 2, replicas=0, data=tmp_path)
     kill(second, first)
@@ -110,6 +114,7 @@ def test_the_api_requires_a_login(cluster: Cluster) -> None:
     validate_response("DELETE", "/members", code, answer)
 
 
+@pytest.mark.full
 def test_the_survivor_of_a_pair_is_reported_until_its_forgotten_partner_resumes(cluster: Cluster) -> None:
     first, second = start(cluster, 2)
     keep_session(second)

@@ -80,6 +80,7 @@ def test_a_new_key_has_32_bytes_and_is_another_each_time():
     assert first != second
 
 
+@pytest.mark.full
 def test_an_agent_with_the_key_is_in_the_ring_and_sees_leave_and_death(cluster, ring):
     first, second = cluster.nodes
     third = cluster.node(join=[first], flags=first.flags)

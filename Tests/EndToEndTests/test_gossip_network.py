@@ -77,6 +77,7 @@ def test_a_ring_of_both_kinds_is_torn_and_heals(network, mixed):
 
 
 @pytest.mark.parametrize("network", [2], indirect=True)
+@pytest.mark.full
 def test_a_seeds_name_is_looked_up_anew_and_all_its_addresses_are_used(cluster, network):
     first, second = network.hosts
     # Nobody is at these.

@@ -47,6 +47,7 @@ def test_help_lists_every_command_before_the_common_options():
 
 
 @pytest.mark.parametrize("arguments", ["-h", "help", "--mqtt-port 0 --help"])
+@pytest.mark.matrix(every=3)
 def test_every_way_to_request_help_prints_the_short_help(arguments):
     assert output(*arguments.split()) == output("--help")
 

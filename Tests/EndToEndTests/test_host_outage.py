@@ -50,6 +50,7 @@ def test_messages_survive_a_restart_of_the_node_that_acknowledged_them(cluster, 
 
 
 @pytest.mark.parametrize("network", [4], indirect=True)
+@pytest.mark.full
 def test_a_replacement_node_routes_to_the_sessions_of_the_unreachable_host(cluster, network, tmp_path):
     hosts = Hosts(cluster, network, tmp_path)
     primary, _, third = nodes = hosts.start(3)
@@ -66,6 +67,7 @@ def test_a_replacement_node_routes_to_the_sessions_of_the_unreachable_host(clust
 
 @pytest.mark.parametrize("network", [4], indirect=True)
 @pytest.mark.parametrize("when", ["declared dead", full_only("immediately")])
+@pytest.mark.full
 def test_sessions_survive_a_drain_of_their_replica_node(cluster, network, tmp_path, when):
     hosts = Hosts(cluster, network, tmp_path)
     primary, replica, *survivors = nodes = hosts.start(4)

@@ -180,6 +180,7 @@ def test_keys_are_named_by_fingerprints(nodes):
     assert (done.returncode, done.stdout) == (0, f"{old} removed on 2 of 2 members\n")
 
 
+@pytest.mark.full
 def test_what_makes_no_sense_is_refused_and_changes_nothing(nodes, files, key):
     first, second = nodes
     before = lists(first)
@@ -244,6 +245,7 @@ def test_a_file_that_cannot_be_written_is_told_and_nothing_changes_there(cluster
     assert done.returncode == 1 and "nothing was changed" in done.stderr
 
 
+@pytest.mark.full
 def test_a_member_that_does_not_answer_is_named(cluster, files):
     # With this profile the paused node is still a member when the command starts.
     first = cluster.node(flags=[*files[0].flags, "--gossip-profile", "wan"])

@@ -104,6 +104,7 @@ def test_what_crosses_a_link_cannot_be_read_on_the_way_with_a_key(cluster, keys,
         assert any(text.encode() in packet for packet in packets) == (not has_key), text
 
 
+@pytest.mark.full
 def test_keys_change_while_links_are_reset_and_nothing_is_lost(cluster, keys):
     require(resets_possible(), "resetting connections needs root (or sudo) and a kernel with INET_DIAG_DESTROY")
     other = Keys(keys.path.with_name("other.keys"))
@@ -181,6 +182,7 @@ def test_links_with_certificates_carry_messages_and_new_ones_are_read(cluster, k
     first.wait_for_log("link certificate.*n1.key contains no PEM private key", start=seen)
 
 
+@pytest.mark.full
 def test_nodes_that_protect_links_differently_get_no_link_and_both_logs_say_why(cluster, keys, authority, tmp_path):
     strange = tmp_path / "strange"
     strange.mkdir()

@@ -40,6 +40,7 @@ def accepts(host, port):
         ("listener PORT lo\nprotocol websockets\nsocket_domain ipv4", [V4]),
     ],
 )
+@pytest.mark.matrix(every=3)
 def test_addresses(tmp_path, lines, expected):
     require(has_ipv6(), "the loopback interface has no IPv6 address")
     site = Installation(tmp_path, False)

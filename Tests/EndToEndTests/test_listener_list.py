@@ -112,6 +112,7 @@ def test_a_socket_is_taken_from_a_dead_node_only(start, tmp_path):
         ("mqtt-bind: 127.0.0.1\nlisteners: [{port: 1}]", "mqtt-bind has no effect with a listeners list"),
     ],
 )
+@pytest.mark.matrix(every=3)
 def test_a_mistake_is_named(tmp_path, yaml, words):
     (tmp_path / "n.yaml").write_text(yaml)
     done = run(BINARY, "config", "--config", tmp_path / "n.yaml")

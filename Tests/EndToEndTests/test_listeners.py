@@ -154,6 +154,7 @@ def start_and_check(*flags):
     return [(end.returncode, end.stderr) for end in ends]
 
 
+@pytest.mark.full
 def test_a_check_ends_as_the_start_would_for_each_kind_of_file(tmp_path, certificate):
     def file(name, text):
         (tmp_path / name).write_text(text)

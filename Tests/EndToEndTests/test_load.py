@@ -28,6 +28,7 @@ def test_one_node_delivers_everything_once_and_in_order(one, mqload, scenario, q
 
 @SCENARIOS
 @QUALITIES
+@pytest.mark.matrix(every=2)
 def test_two_nodes_deliver_everything_once_and_in_order(two, mqload, scenario, qos):
     # Every message crosses a link. Pairs go both ways: clients go through the lists by their number.
     publishing, subscribing = [two[0].host], [two[1].host]

@@ -266,6 +266,7 @@ def both(node, file, line):
 
 
 @pytest.mark.parametrize("line", lines(PUBLISHED))
+@pytest.mark.matrix(every=6)
 def test_what_is_published_is_the_same(one, file, line):
     model, own = both(one, file, line)
     assert own[:3] == model[:3], own[3]
@@ -273,12 +274,14 @@ def test_what_is_published_is_the_same(one, file, line):
 
 
 @pytest.mark.parametrize("line", lines(PRINTED))
+@pytest.mark.matrix(every=6)
 def test_what_is_printed_is_the_same(one, file, line):
     model, own = both(one, file, line)
     assert own[:3] == model[:3], own[3]
 
 
 @pytest.mark.parametrize("line", lines(REFUSED))
+@pytest.mark.matrix(every=4)
 def test_mistakes_end_with_the_same_status_and_say_why(one, file, line):
     model, own = both(one, file, line)
     # mosquitto prints its manual to standard output.

@@ -97,6 +97,7 @@ def exchange(*brokers):
 
 
 @pytest.mark.parametrize("version", ["mqttv31", "mqttv311", "mqttv50"])
+@pytest.mark.matrix(every=3)
 def test_each_message_arrives_once_on_either_side(cluster, tmp_path, version):
     first = cluster.node()
     second = cluster.node(join=[first])

@@ -19,6 +19,7 @@ CASES = {
 
 
 @pytest.mark.parametrize("name", CASES)
+@pytest.mark.matrix(every=3)
 def test_the_output_is_short_and_escaped(tmp_path, name):
     text, status, words = CASES[name]
     (tmp_path / "empty.conf").touch()

@@ -98,6 +98,7 @@ def test_port_and_bind_address(site):
 
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
+@pytest.mark.matrix(every=3)
 def test_a_subscription_brings_what_the_rules_allow_of_it(site, qos):
     rules = site.rules("topic read plant/#", "topic deny plant/safe/#", "user anna", "topic #")
     site.open(site.passwords("anna"), rules)
@@ -249,6 +250,7 @@ def test_queue_qos0_messages(site):
         assert reader.topics("a") == []
 
 
+@pytest.mark.matrix(every=2)
 def test_sys_interval(site):
     site.open("sys_interval 1")
     with Raw(site.address) as client:
@@ -292,6 +294,7 @@ def test_tls_version(site, tls):
         ("use_subject_as_username true", r"emailAddress=a@example.org,CN=press 1,O=M\C3\BCller\, Inc.,C=DE"),
     ],
 )
+@pytest.mark.matrix(every=3)
 def test_user_names_from_certificates(site, tls, line, user):
     flags = certificate(site.folder, "press", "/C=DE/O=Müller, Inc./CN=press 1/emailAddress=a@example.org")
     site.serve(site.listener(), *tls, "require_certificate true", line, site.rules(f"user {user}", "topic a"))
@@ -341,6 +344,7 @@ def test_persistent_client_expiration(site):
     assert b"\x11" + u32(14 * 86400) in answer(site, "a", props=b"\x11" + u32(0xFFFFFFFF))[1]
 
 
+@pytest.mark.matrix(every=2)
 def test_a_plant_with_tls_two_listeners_twenty_users_and_rules(site, tls):
     users = [f"press{number}" for number in range(19)]
     site.passwords(*users[:9], kind="sha512")

@@ -90,6 +90,7 @@ def test_debians_configuration_serves_its_own_host_only(translate, tmp_path):
         ("protocol websockets\nwebsockets_origin https://a.example", "listeners.ws.ws-origin", "https://a.example"),
     ],
 )
+@pytest.mark.matrix(every=5)
 def test_values(translate, lines, key, value):
     assert translate(OPEN + lines)[1][key] == value
 
@@ -120,6 +121,7 @@ def test_included_files_count_in_mosquittos_order(translate, tmp_path):
         "protocol http_api",
     ],
 )
+@pytest.mark.matrix(every=3)
 def test_a_listener_that_would_be_more_open_stays_closed(translate, lines):
     yaml, settings = translate(f"per_listener_settings true\n{OPEN}acl_file /acl\n{OPEN.replace('3', '4')}{lines}")
     assert [value for key, value in settings.items() if key.endswith(".port")] == ["1883"]

@@ -61,6 +61,7 @@ def test_links_are_reset_and_nodes_killed_and_no_message_is_lost_or_doubled(clus
     print(journey.figures())
 
 
+@pytest.mark.full
 def test_each_node_is_restarted_in_turn_and_no_message_is_lost_or_doubled(cluster, seed):
     # They keep nothing on disk: a session is at another node before its own ends.
     nodes = []

@@ -231,6 +231,7 @@ def test_a_command_that_is_killed_leaves_nothing_that_looks_whole(node, tmp_path
     assert "again" in names(place)
 
 
+@pytest.mark.full
 def test_two_copies_at_once_are_both_whole(node, tmp_path):
     with Client(node) as client:
         client.publish("kept", "value", qos=1, retain=True)

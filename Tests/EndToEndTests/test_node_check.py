@@ -84,6 +84,7 @@ def test_what_is_on_its_way_is_no_difference(cluster):
     assert min(counts) >= 200
 
 
+@pytest.mark.full
 def test_retained_messages_that_a_node_has_no_room_for_are_a_difference(cluster):
     first, second = cluster.grow(2)
     # From its peers a node takes twice as many as it would from its clients.
@@ -105,6 +106,7 @@ def test_retained_messages_that_a_node_has_no_room_for_are_a_difference(cluster)
     assert f"\nretained messages differ between {first.name} (20 messages) and {full.name} (" in text.stdout
 
 
+@pytest.mark.full
 def test_a_member_that_hangs_or_is_out_of_reach_is_said(cluster, tmp_path):
     # It stays a member for longer than the check takes.
     nodes = [cluster.node(flags=["--gossip-profile", "wan"])]

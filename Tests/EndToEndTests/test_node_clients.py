@@ -118,6 +118,7 @@ def test_those_that_are_looked_for_are_found(cluster):
         assert ids(node, "--search", "PRESS") == []
 
 
+@pytest.mark.full
 def test_pages_have_each_client_once_while_others_come_and_go(cluster):
     node = cluster.node(flags=["--shards", "3"])
     kept = [f"c{number}" for number in range(10, 30)]
@@ -147,6 +148,7 @@ def test_pages_have_each_client_once_while_others_come_and_go(cluster):
             thread.join()
 
 
+@pytest.mark.full
 def test_the_longest_identifiers_neither_end_the_list_nor_fill_it(cluster):
     node = cluster.node()
     names = [f"{letter}{'é' * 32_767}" for letter in "abc"]

@@ -89,6 +89,7 @@ def check_until(page, text):
     until(is_shown, text)
 
 
+@pytest.mark.full
 def test_why_a_message_does_not_arrive(pair, page):
     sender, topic = unique("sensor"), f"{unique('plant')}/temperature"
     page.goto(address(pair[0]))

@@ -99,6 +99,7 @@ def test_a_viewer_is_offered_no_changes(node, page):
 
 
 @WIDE
+@pytest.mark.full
 def test_a_search_reads_beyond_the_first_page(node, page):
     def respond(route):
         is_last = "after=" in route.request.url

@@ -62,6 +62,7 @@ def expect_current(page):
 @pytest.mark.parametrize(
     "view", ["overview", *(pytest.param(view, marks=pytest.mark.full) for view in ["clients", "topics", "log"])]
 )
+@pytest.mark.full
 def test_hung_node_is_marked_within_ten_seconds_and_recovers(node, page, view):
     page.clock.install()
     page.add_init_script(RECORD_RESPONSES)

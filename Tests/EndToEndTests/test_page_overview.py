@@ -92,6 +92,7 @@ def test_a_node_without_history_can_be_drained(node, page):
     expect(page.get_by_role("button", name="Drain and stop")).to_be_visible()
 
 
+@pytest.mark.full
 def test_charts_have_axes_gaps_a_cursor_and_two_ranges(node, page):
     real = found(node, "history")
     for name, interval, values in [("hour", 10, [7] * 200 + [None] * 60 + [38] * 100), ("day", 300, [900] * 288)]:

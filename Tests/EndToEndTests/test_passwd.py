@@ -86,6 +86,7 @@ def test_a_user_is_deleted(file):
     ],
     ids=["unknown user", "no input", "empty password", "colon in the name", "endless input"],
 )
+@pytest.mark.matrix(every=3)
 def test_what_is_wrong_is_told_and_the_file_stays(file, arguments, typed, culprit):
     passwd(file, "bert", typed="1\n")
     before = file.read_text()

@@ -187,6 +187,7 @@ class Foreground(Node):
     ids=["six commands", "pair of services"],
     indirect=["network"],
 )
+@pytest.mark.full
 def test_the_recipe_secures_a_cluster(servers, as_service, shell, cluster, tmp_path):
     """Only scp, systemd, host names and the typing of secrets are simulated."""
     path = f"{shell.folder}/.build/release:{ENVIRONMENT['PATH']}"

@@ -171,6 +171,7 @@ def test_without_a_backup_nothing_that_must_be_kept_is_acknowledged(cluster, tmp
     first.stop()
 
 
+@pytest.mark.full
 def test_a_node_that_wants_a_backup_and_has_none_serves_clients_and_any_node_says_so(cluster):
     first = cluster.node(flags=["--replicas", "1"])
     keep_session(first)

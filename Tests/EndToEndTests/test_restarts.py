@@ -105,6 +105,7 @@ def three_nodes(cluster, tmp_path, knows):
 
 
 @pytest.mark.parametrize("knows", [full_only("list"), "data", full_only("nothing")])
+@pytest.mark.full
 def test_each_node_is_stopped_and_started_again(cluster, tmp_path, knows):
     nodes = three_nodes(cluster, tmp_path, knows)
     with Load(nodes) as load:
@@ -118,6 +119,7 @@ def test_each_node_is_stopped_and_started_again(cluster, tmp_path, knows):
 
 
 @pytest.mark.parametrize("knows", ["list", full_only("data"), "nothing"])
+@pytest.mark.matrix(every=2)
 def test_nodes_are_killed_and_started_again(cluster, tmp_path, knows):
     nodes = three_nodes(cluster, tmp_path, knows)
     with Load(nodes) as load:

@@ -96,6 +96,7 @@ def test_a_node_that_comes_back_at_another_address_is_known_there(cluster, agent
     assert not re.search(r"onflict", agent.log()), agent.log()
 
 
+@pytest.mark.full
 def test_of_two_agents_with_one_name_the_later_one_ends(cluster, tmp_path):
     nodes = cluster.grow(3)
     agents = [SerfAgent("127.0.0.102", tmp_path / "first.log", join=nodes[0].gossip)]

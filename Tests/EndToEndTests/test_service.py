@@ -148,6 +148,7 @@ def test_a_check_by_root_says_what_the_user_of_the_service_cannot_read(machine):
     machine.run(f"chmod 640 /etc/dunlin/cluster.keys; {check}")
 
 
+@pytest.mark.full
 def test_the_documented_steps_move_debians_mosquitto_over(machine, cluster):
     require(shutil.which("mosquitto_passwd"), "no mosquitto on this machine")
     machine.run(

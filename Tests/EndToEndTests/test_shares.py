@@ -65,6 +65,7 @@ def counts(members):
 
 
 @pytest.mark.parametrize("qos", [full_only(1), 2])
+@pytest.mark.full
 def test_each_message_goes_to_one_member_while_members_and_a_node_come_and_go(cluster, tmp_path, qos):
     first = cluster.node()
     nodes = [first, cluster.node(join=[first]), cluster.node(join=[first], flags=["--data", str(tmp_path / "data")])]
@@ -123,6 +124,7 @@ CASES = [full_only("local", 0), ("local", 1), full_only("local", 2), *((name, 1)
 
 
 @pytest.mark.parametrize("strategy, qos", CASES)
+@pytest.mark.matrix(every=6)
 def test_each_message_goes_to_one_member_under_load(cluster, mqload, strategy, qos):
     flags = ["--share-strategy", strategy]
     first = cluster.node(flags=flags)

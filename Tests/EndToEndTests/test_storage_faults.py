@@ -44,6 +44,7 @@ def session(node, client_id, version=5, keeps=False):
 
 
 @pytest.mark.parametrize("which, error", WRITE_FAULTS)
+@pytest.mark.matrix(every=2)
 def test_what_cannot_be_stored_is_not_acknowledged_and_all_else_goes_on(cluster, disk, which, error):
     node = start(cluster, disk)
     with Flow(node, "away") as flow:
@@ -142,6 +143,7 @@ def test_faults_under_load_and_a_power_cut_lose_nothing_that_was_acknowledged(
         pytest.param(FAIL_SYNC, errno.EIO, id="synchronise"),
     ],
 )
+@pytest.mark.matrix(every=3)
 def test_a_node_does_not_start_where_the_disk_fails_and_touches_nothing(cluster, disk, which, error):
     node = start(cluster, disk)
     with Flow(node, "p") as flow:

@@ -18,6 +18,7 @@ CRASHES = int(os.environ.get("DUNLIN_CRASHES", scaled("2", "10")))
 # The end of a process takes nothing of what the operating system has.
 @pytest.mark.timeout(600 + 5 * CRASHES)
 @pytest.mark.parametrize("sync", ["always", full_only("20"), "os"])
+@pytest.mark.matrix(every=2)
 def test_kills_at_random_moments_break_no_promise(cluster, tmp_path, seed, sync):
     data, left = tmp_path / "data", tmp_path / "left"
     node = cluster.node("n", flags=["--data", str(data), "--sync", sync, "--shards", "2"])

@@ -23,7 +23,10 @@ struct SerfEncryptionTests {
         }
     }
 
-    @Test("both sides list each other, leave is left, and death is failed", arguments: [16, 24, 32])
+    @Test(
+        "both sides list each other, leave is left, and death is failed",
+        arguments: TestEnvironment.scaled([32], full: [16, 24, 32])
+    )
     func agent(keyBytes: Int) async throws {
         let key = try #require(KeyRing.Key(bytes: (0..<UInt8(keyBytes)).map { $0 }))
         let host = "127.0.3.\(keyBytes)"

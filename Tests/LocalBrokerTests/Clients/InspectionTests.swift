@@ -126,7 +126,7 @@ struct InspectionTests {
         #expect(Set(released) == [current, expired])
     }
 
-    @Test("of those kept out only so many are remembered")
+    @Test("of those kept out only so many are remembered", .enabled(if: TestEnvironment.isFull))
     func keptOutBounds() {
         let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
         var clients = KeptOutClients()

@@ -247,7 +247,10 @@ struct StorageRulesTests {
         ),
     ]
 
-    @Test("each broken rule is found and named", arguments: Self.readFaults + Self.writeFaults)
+    @Test(
+        "each broken rule is found and named",
+        arguments: [Self.readFaults, Self.writeFaults].flatMap { $0.prefix(TestEnvironment.scaled(2, full: .max)) }
+    )
     func fault(fault: Fault) async throws {
         let broken = await #expect(throws: StorageRules.Broken.self) { try await StorageRules.check { fault.storage } }
         #expect(broken?.rules.contains { $0.contains(fault.sentence) } == true, "\(broken.map { "\($0)" } ?? "")")
