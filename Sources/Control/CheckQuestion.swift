@@ -223,6 +223,10 @@ extension CheckQuestion.Difference {
         case .missingReplicas(let name, let count):
             let noun: String = count == 1 ? "replica" : "replicas"
             self.init(.replicas, at: name, "\(name.nodeDisplayName) has \(count) in-sync \(noun) fewer than configured")
+        case .missingZones(let name):
+            let message: String =
+                "\(name.nodeDisplayName) has two copies of its sessions in one zone although another zone is available"
+            self.init(.replicas, at: name, message)
         case .unsafeBacklog(let name, let count):
             let noun: String = count == 1 ? "message" : "messages"
             let message: String =

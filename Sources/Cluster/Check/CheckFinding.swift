@@ -27,6 +27,8 @@ package enum CheckFinding: Hashable, Sendable {
     case withoutBackup(String)
     /// A node has `count` fewer in-sync replicas than configured.
     case missingReplicas(String, count: UInt64)
+    /// A node's in-sync replicas span fewer zones than they could.
+    case missingZones(String)
     /// A node holds messages for unreachable nodes' persistent sessions only in its memory.
     case unsafeBacklog(String, messages: UInt64)
 }

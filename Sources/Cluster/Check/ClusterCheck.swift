@@ -129,6 +129,7 @@ package struct ClusterCheck: Sendable {
             } else if report.missingReplicas > 0 {
                 findings.append(.missingReplicas(node.name, count: report.missingReplicas))
             }
+            if report.lacksZones { findings.append(.missingZones(node.name)) }
             if report.unsafeBacklog > 0 {
                 findings.append(.unsafeBacklog(node.name, messages: report.unsafeBacklog))
             }

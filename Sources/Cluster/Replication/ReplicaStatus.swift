@@ -50,6 +50,8 @@ package struct ReplicaStatus: Sendable, Equatable {
     package var batch: UInt64 = 0
     /// By name.
     package var backups: [Backup] = []
+    /// The in-sync replicas span fewer zones than they could.
+    package var lacksZones: Bool = false
     package var copies: [Copy] = []
     package var standIns: [StandIn] = []
     /// Answers to clients that went out while no backup was in step, and for how many seconds that was so.

@@ -76,6 +76,7 @@ extension PeerRequests {
         )
         report.wallMilliseconds = self.hub.host.clocks.wall
         report.lacksBackup = self.failover.lacksBackup()
+        report.lacksZones = self.failover.replication()?.lacksZones ?? false
         report.missingReplicas = UInt64(clamping: self.failover.missingReplicas)
         report.unsafeBacklog = UInt64(clamping: self.failover.unsafeBacklogMessages)
         return report

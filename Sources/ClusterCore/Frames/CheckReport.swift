@@ -55,6 +55,8 @@ package struct CheckReport: Hashable, Sendable {
     package var wallMilliseconds: UInt64 = 0
     /// The node should have a replica, and none is complete.
     package var lacksBackup: Bool = false
+    /// Its in-sync replicas span fewer zones than they could.
+    package var lacksZones: Bool = false
     /// The configured number of replicas minus the number that are in sync.
     package var missingReplicas: UInt64 = 0
     /// Messages for unreachable nodes' persistent sessions that exist only in the node's memory.
@@ -109,7 +111,7 @@ extension CheckReport {
         }
         body.writeInteger(self.wallMilliseconds)
         for digest in self.retainedDigests { body.writeInteger(digest) }
-        body.writeInteger(self.lacksBackup ? 1 : 0 as UInt8)
+        body.writeInteger((self.lacksBackup ? 1 : 0) | (self.lacksZones ? 2 : 0) as UInt8)
         body.writeLinkInteger(self.missingReplicas)
         body.writeLinkInteger(self.unsafeBacklog)
     }
@@ -151,7 +153,9 @@ extension CheckReport {
         self.wallMilliseconds = try reader.integer()
         self.retainedDigests = []
         for _ in 0..<LinkProtocol.retainedBuckets { self.retainedDigests.append(try reader.integer()) }
-        self.lacksBackup = try reader.integer(as: UInt8.self) & 1 == 1
+        let replication: UInt8 = try reader.integer()
+        self.lacksBackup = replication & 1 == 1
+        self.lacksZones = replication & 2 == 2
         self.missingReplicas = try reader.linkInteger()
         self.unsafeBacklog = try reader.linkInteger()
         // A later release may say more.

@@ -33,7 +33,7 @@ package struct BackupChoice: Sendable {
         }
     }
 
-    /// How long a better choice must last until it is taken: a new backup costs a whole copy.
+    /// How long a better choice must last until it is taken, unless it adds a zone: a new replica is a full transfer.
     package static let changeTime = TimeAmount.seconds(30)
     /// How long a member that has failed as backup comes last, or is not asked if it has refused.
     package static let avoidTime = TimeAmount.seconds(30)
@@ -57,6 +57,7 @@ package struct BackupChoice: Sendable {
         self.members = self.ring(members)
         // One that was gone comes back as another process, which may take copies.
         self.refusing = self.refusing.filter { name, _ in members.contains { $0.name == name } }
+        self.silent = self.silent.filter { name, _ in members.contains { $0.name == name } }
         self.choose(now)
     }
 
@@ -89,6 +90,7 @@ package struct BackupChoice: Sendable {
         for name in best where self.chosen.count < self.count && !self.chosen.contains(name) {
             self.chosen.append(name)
         }
+        if self.zoneCount(of: best) > self.zoneCount(of: self.chosen) { self.chosen = best }
         guard Set(best) != Set(self.chosen) else {
             self.better = nil
             return
@@ -105,6 +107,17 @@ package struct BackupChoice: Sendable {
     /// Whether a node with a data directory begins with copies though nobody has asked for them.
     package static func allowsCopies(_ members: [Member]) -> Bool {
         members.contains { $0.hasReplicas && $0.hasStorage && $0.isLinked }
+    }
+
+    /// Whether as many replicas on other members would span more zones than those on these members do.
+    package func couldSpanMoreZones(than names: [String]) -> Bool {
+        let possible: Int = self.zoneCount(of: self.members.filter(self.fits).map(\.name))
+        return self.zoneCount(of: names) < min(possible, names.count, self.count)
+    }
+
+    /// Does not count the primary's zone.
+    private func zoneCount(of names: [String]) -> Int {
+        Set(self.members.lazy.filter { $0.zone != self.owner.zone && names.contains($0.name) }.map(\.zone)).count
     }
 
     private func fits(_ member: Member) -> Bool {

@@ -59,6 +59,9 @@ package struct BackupSet: Sendable {
     /// No backup is in step: what is acknowledged now is on this node only.
     package var isAlone: Bool { !self.backups.contains(where: \.isInStep) }
 
+    /// Whether the in-sync replicas span fewer zones than they could.
+    package var lacksZones: Bool { self.choice.couldSpanMoreZones(than: self.backups.filter(\.isInStep).map(\.name)) }
+
     /// Whether the storage may write the next batch. If not, it has to wait until this has changed.
     package var mayStore: Bool { !self.backups.contains(where: \.sender.isFull) }
 

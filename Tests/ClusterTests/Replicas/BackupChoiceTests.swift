@@ -126,6 +126,19 @@ struct BackupChoiceTests {
         #expect(choice.chosen == ["b"])
     }
 
+    @Test("another zone is used as soon as its node is back, and is reported as unused until then")
+    func zoneReturns() {
+        let (near, far) = (Member(name: "near", zone: "x"), Member(name: "far", zone: "y"))
+        var choice = BackupChoice(owner: Member(name: "a", zone: "x"), count: 1)
+        choice.onMembers([near, far], now: Self.start)
+        choice.onGivenUp("far", .silent, now: Self.start)
+        #expect(choice.chosen == ["near"] && choice.couldSpanMoreZones(than: ["near"]))
+        choice.onMembers([near], now: Self.start)
+        #expect(!choice.couldSpanMoreZones(than: ["near"]))
+        choice.onMembers([near, far], now: Self.start)
+        #expect(choice.chosen == ["far"] && !choice.couldSpanMoreZones(than: ["near", "far"]))
+    }
+
     @Test("several backups are in different zones")
     func spread() {
         var choice = BackupChoice(owner: .init(name: "owner", zone: "a"), count: 2)

@@ -314,6 +314,7 @@ final class BackupShell {
         status.backups = self.backups.copies.map { name, phase, batch in
             ReplicaStatus.Backup(name: name, isInStep: phase == .inStep, batch: batch)
         }.sorted { $0.name < $1.name }
+        status.lacksZones = self.backups.lacksZones
         status.underReplicated = self.underReplicatedMessages
         status.unsafeAnswers = self.unsafeMessages
         let alone = self.aloneBefore + (self.aloneSince.map { self.hub.loop.now - $0 } ?? .zero)
