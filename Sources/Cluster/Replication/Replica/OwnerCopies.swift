@@ -42,7 +42,10 @@ struct OwnerCopies: Sendable {
         else { return false }
         // In place: a second reference would have its tables copied for each batch.
         try await self.newest?.apply(batch, shift: shift)
-        if batch.isLast { await self.deleteOlder() }
+        guard batch.isLast else { return true }
+        // Otherwise a power failure could leave no complete replica.
+        if self.older != nil { try await self.newest?.storage.write([], isDurable: true) }
+        await self.deleteOlder()
         return true
     }
 

@@ -26,6 +26,8 @@ final class ReplicaKeeper: CopyLaneReceiver {
         var isOutdated = false
         var backlog = CopyBacklog()
         var isTimerArmed = false
+        /// A sync is scheduled or queued, and will cover every batch that the store has reported so far.
+        var isSyncPending: Bool = false
 
         init(_ copies: OwnerCopies, epoch: UInt64, executor: (any TaskExecutor)?, logger: Logger) {
             let newest = copies.newest.flatMap { $0.isDamaged ? nil : $0.head }
@@ -37,6 +39,9 @@ final class ReplicaKeeper: CopyLaneReceiver {
             self.store = ReplicaStore(copies, executor: executor, logger: logger)
         }
     }
+
+    /// Leaves time for the sync itself to finish within a second of the write.
+    private static let syncDelay: TimeAmount = .milliseconds(750)
 
     private let loop: any EventLoop
     /// Where each owner has a directory; nil for memory.
@@ -295,8 +300,24 @@ final class ReplicaKeeper: CopyLaneReceiver {
         }
     }
 
+    private func scheduleSync(of kept: Kept) {
+        guard self.directory != nil, !kept.isSyncPending else { return }
+        kept.isSyncPending = true
+        let bound = NIOLoopBound(kept, eventLoop: self.loop)
+        self.loop.scheduleTask(in: Self.syncDelay) {
+            bound.value.store.sync { hasSucceeded in
+                bound.eventLoop.execute {
+                    let kept: Kept = bound.value
+                    kept.isSyncPending = false
+                    if !hasSucceeded { kept.link?.send(.copied(kept.receiver.onFailed(.diskShort))) }
+                }
+            }
+        }
+    }
+
     private func onApplied(_ batch: ReplicaReceiver.Batch, _ number: UInt64, _ refusal: CopyRefusal?, of kept: Kept) {
         defer { self.confirmLate(kept) }
+        if refusal == nil { self.scheduleSync(of: kept) }
         // After a failure the store says nothing of the batches behind it.
         if kept.backlog.onWritten(refusal == nil ? number : .max) { return }
         let answer = refusal.map { kept.receiver.onFailed($0) } ?? kept.receiver.onApplied(batch)

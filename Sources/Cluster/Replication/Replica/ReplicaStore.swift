@@ -11,6 +11,7 @@ final class ReplicaStore: Sendable {
     private enum Job: Sendable {
         case apply(ReplicaReceiver.Batch, epoch: UInt64, shift: Int64, done: @Sendable (CopyRefusal?) -> Void)
         case compare(CopyComparison, epoch: UInt64, done: @Sendable (CopyRefusal?) -> Void)
+        case sync(done: @Sendable (_ hasSucceeded: Bool) -> Void)
         case delete(done: @Sendable () -> Void)
         case takeOut(done: @Sendable (StoredCopy?) -> Void)
         /// For tests.
@@ -73,6 +74,13 @@ final class ReplicaStore: Sendable {
         self.jobs.continuation.yield(.compare(page, epoch: epoch, done: done))
     }
 
+    /// Makes the batches applied so far survive a power failure.
+    ///
+    /// - Parameter done: called on any thread.
+    func sync(done: @escaping @Sendable (_ hasSucceeded: Bool) -> Void) {
+        self.jobs.continuation.yield(.sync(done: done))
+    }
+
     /// Deletes all copies.
     func delete(done: @escaping @Sendable () -> Void) {
         self.jobs.continuation.yield(.delete(done: done))
@@ -110,6 +118,7 @@ final class ReplicaStore: Sendable {
             case .apply(let batch, let epoch, let shift, let done):
                 await self.apply(batch, epoch, shift, to: &copies, done)
             case .compare(let page, let epoch, let done): done(await self.compare(page, epoch, with: &copies))
+            case .sync(let done): done(await self.sync(copies))
             case .delete(let done):
                 await copies.deleteAll()
                 done()
@@ -125,6 +134,17 @@ final class ReplicaStore: Sendable {
             self.noteWhole(of: copies)
         }
         await copies.close()
+    }
+
+    /// A replica that cannot be synced is kept, because its primary may already be dead.
+    private func sync(_ copies: OwnerCopies) async -> Bool {
+        do {
+            try await copies.whole?.storage.write([], isDurable: true)
+            return true
+        } catch {
+            self.report(error)
+            return false
+        }
     }
 
     private func noteWhole(of copies: OwnerCopies) {
@@ -170,11 +190,15 @@ final class ReplicaStore: Sendable {
         }
     }
 
-    private func onFailure(_ error: any Error, of copies: inout OwnerCopies) async {
+    private func report(_ error: any Error) {
         self.logger.warning(
             "cannot store a replica; its primary must choose a replica node again",
             metadata: ["owner": "\(self.owner)", "reason": "\(plainDescription(of: error))"]
         )
+    }
+
+    private func onFailure(_ error: any Error, of copies: inout OwnerCopies) async {
+        self.report(error)
         if case StorageError.full = error {
             // The node needs the room for its own storage.
             await copies.deleteAll()

@@ -151,7 +151,7 @@ struct StoredCopy: Sendable {
         head.position = batch.position
         head.isOld = false
         if batch.isLast { head.isWhole = true }
-        // Its owner may be lost together with this node's power, but not with this process.
+        // Acknowledgements do not wait for a replica's sync, which `ReplicaKeeper` schedules.
         try await self.storage.write(batch.changes + [.put(.setting(head.setting))], isDurable: false)
         if batch.isFirst { self.freed = FreedIdentifiers(after: batch.position.batch) }
         self.head = head
