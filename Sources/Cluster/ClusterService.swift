@@ -368,7 +368,7 @@ final class RouteObserver: BrokerObserver {
     private struct State {
         var changes: [RouteChange] = []
         /// To be called when the peers know of all changes before.
-        var waiting: [@Sendable () -> Void] = []
+        var waiting: [(isPersistent: Bool, done: @Sendable (Bool) -> Void)] = []
         /// To be called when this node's table has all changes before.
         var noted: [@Sendable () -> Void] = []
         var isArmed = false
@@ -388,8 +388,8 @@ final class RouteObserver: BrokerObserver {
         self.add { $0.changes += changes }
     }
 
-    func whenPeersKnow(_ done: @escaping @Sendable () -> Void) {
-        self.add { $0.waiting.append(done) }
+    func whenPeersKnow(isPersistent: Bool, _ done: @escaping @Sendable (Bool) -> Void) {
+        self.add { $0.waiting.append((isPersistent, done)) }
     }
 
     /// Calls `done` on the link loop when this node's table has all changes told by `routesChanged`.
@@ -423,7 +423,7 @@ final class RouteObserver: BrokerObserver {
             return state
         }
         if !taken.changes.isEmpty { hub.ownTableChanged(taken.changes.map(TableChange.init)) }
-        for done in taken.waiting { hub.whenTableApplied(done) }
+        for (isPersistent, done) in taken.waiting { hub.subscriptionBarrier.wait(isPersistent: isPersistent, done) }
         for done in taken.noted { done() }
     }
 }

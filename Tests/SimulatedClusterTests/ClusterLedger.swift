@@ -31,6 +31,9 @@ struct ClusterLedger {
         var group: String?
         var qos: QoS
         var generation: Int
+        var requestedAt: UInt64 = 0
+        /// The session is not persistent, and its SUBACK took long enough to have stopped waiting for peers.
+        var mayBeUnconfirmed = false
         var acknowledgedAt: UInt64?
         /// The boot epochs of nodes that were linked to the client's node when it was told that it is subscribed.
         var linked: Set<UInt64> = []
@@ -360,7 +363,9 @@ struct ClusterLedger {
             subscription.generation == self.clients[subscription.client].generation, !subscription.isUnsubscribed
         else { return false }
         if self.owedByAllNodes.contains(subscription.client) { return true }
-        return subscription.linked.contains(message.epoch) || message.wholeAt > since
+        // A link that has not delivered the subscription by then has timed out.
+        let knownAt = since + (subscription.mayBeUnconfirmed ? ClusterSimulation.acquaintance + FaultHistory.second : 0)
+        return subscription.linked.contains(message.epoch) || message.wholeAt > knownAt
     }
 
     /// All messages that a client was given, in any of its sessions.

@@ -123,6 +123,8 @@ extension ClusterSimulation {
         case deathDuringDeferral
         /// An idle node dies as soon as its lazy deletions must have been replicated.
         case deathAfterLazyWrite
+        /// A link loses packets, or is reset, while a persistent client subscribes.
+        case subscriptionOnLossyLink
 
         /// Whether it simulates minutes, which needs the optimized build.
         var isLong: Bool {
@@ -168,7 +170,7 @@ extension ClusterSimulation {
             case .remnantFailover, .remnantRestart, .remnantBesideSession, .remnantAfterCleanStart: .all
             case .remnantAtStop, .unconfirmedBacklog, .brokenChain: .all
             case .deathDuringDeferral, .deathAfterLazyWrite: .crashes
-            case .healthyPair, .reconnectStorm: .links
+            case .healthyPair, .subscriptionOnLossyLink, .reconnectStorm: .links
             }
         }
     }
@@ -242,6 +244,7 @@ extension ClusterSimulation {
         case .unconfirmedBacklog: self.failWhileForwarding(roles, path: [backup], forwarder: owner)
         case .brokenChain: self.failWhileForwarding(roles, path: [backup, owner], forwarder: backup)
         case .deathDuringDeferral: self.dieDuringDeferral(roles)
+        case .subscriptionOnLossyLink: self.subscribeOnLossyLink(roles)
         case .deathAfterLazyWrite: self.dieAfterLazyWrite(roles)
         }
         self.runWhileSound(milliseconds: 3_000)

@@ -436,7 +436,7 @@ final class ClusterSimulation: @unchecked Sendable {
         }
     }
 
-    private func subscribe(_ client: VirtualClient) {
+    func subscribe(_ client: VirtualClient) {
         let wishes = self.wishes[client.index]
         guard !wishes.isEmpty else { return }
         let generation = self.ledger.clients[client.index].generation
@@ -450,7 +450,14 @@ final class ClusterSimulation: @unchecked Sendable {
                 filter = String(parts[2])
             }
             self.ledger.subscriptions.append(
-                .init(client: client.index, filter: filter, group: group, qos: wish.qos, generation: generation)
+                .init(
+                    client: client.index,
+                    filter: filter,
+                    group: group,
+                    qos: wish.qos,
+                    generation: generation,
+                    requestedAt: self.time.now
+                )
             )
         }
         client.subscribe(wishes, numbers: Array(first..<(first + wishes.count)))
@@ -463,7 +470,11 @@ final class ClusterSimulation: @unchecked Sendable {
         for link in process.hub.statistics where link.isUp { linked.insert(link.peerEpoch) }
         for number in numbers {
             self.ledger.subscriptions[number].acknowledgedAt = self.time.now
-            self.ledger.subscriptions[number].linked = linked
+            let waited = self.time.now - self.ledger.subscriptions[number].requestedAt
+            let mayBeUnconfirmed =
+                !client.isKept && !self.ledger.isScripted && waited >= SubscriptionBarrier.shortTimeout.nanoseconds
+            self.ledger.subscriptions[number].mayBeUnconfirmed = mayBeUnconfirmed
+            self.ledger.subscriptions[number].linked = mayBeUnconfirmed ? [process.epoch] : linked
         }
         // From now on the client must get messages from all nodes.
         guard self.isBusy, let filter = numbers.first.map({ self.ledger.subscriptions[$0].filter }) else { return }

@@ -376,8 +376,6 @@ final class VirtualNode: @unchecked Sendable {
         configuration.links.offload.busyBytes = 0
         // Shorter than a stall, so that the link loop takes jobs back.
         if self.simulation.seed % 4 < 2 { configuration.links.offload.patience = .milliseconds(2) }
-        // SUBACKs must wait for all peers here, also on a slow network: the rules rely on it.
-        configuration.links.tableAppliedTimeout = .seconds(30)
         configuration.paging = self.simulation.pagingSettings
         return configuration
     }

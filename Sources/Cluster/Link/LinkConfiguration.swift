@@ -35,8 +35,6 @@ package struct LinkConfiguration: Sendable {
     package var changeOverMax = TimeAmount.seconds(1)
     /// How many links this node carries for members that cannot reach each other.
     package var tunnelsMax = 128
-    /// How long a SUBACK waits for the peers to know of the subscription.
-    package var tableAppliedTimeout = TimeAmount.milliseconds(100)
     /// How long to keep a gone member's table, and the messages it has not acknowledged, in case it was only out of
     /// reach.
     package var goneGrace = TimeAmount.minutes(10)

@@ -242,16 +242,20 @@ extension Shard {
             return self.goOn(after: promise, for: connection, body)
         }
         let hasSubscribed = Self.hasSubscribed(operations)
+        let isPersistent: Bool = operations.contains {
+            if case .subscribe(_, let route) = $0 { route.options.isKept && route.options.qos > 0 } else { false }
+        }
         self.awaitedRouteChanges += 1
         let waiting = (session: session, connection: connection, promise: promise, body: body)
         let bound = NIOLoopBound(waiting, eventLoop: self.eventLoop)
         let shared = self.shared
         let mailbox = shared.mailboxes[self.index]
-        let goOn: @Sendable () -> Void = {
+        let goOn: @Sendable (Bool) -> Void = { isConfirmed in
             mailbox.post(
                 .command { shard in
                     let (session, connection, promise, body) = bound.value
                     shard.awaitedRouteChanges -= 1
+                    if isPersistent, !isConfirmed { shard.note(.subscribeTime, shard.metadata(of: session)) }
                     if hasSubscribed { session.lacksEarlier(shard.shared) }
                     shard.goOn(after: promise, for: connection, body)
                 }
@@ -263,8 +267,8 @@ extension Shard {
                 visibility?.onPublished()
                 guard waitsForPeers, shared.peerCount.load(ordering: .relaxed) > 0,
                     let observer = shared.observer.withLock({ $0 })
-                else { return goOn() }
-                observer.whenPeersKnow(goOn)
+                else { return goOn(true) }
+                observer.whenPeersKnow(isPersistent: isPersistent, goOn)
             }
         )
     }

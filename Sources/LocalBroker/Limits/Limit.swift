@@ -16,6 +16,7 @@ enum Limit: Int, CaseIterable {
     case subscriptions
     case retained
     case queue
+    case subscribeTime
     case messageRate
 
     /// The last level of its topic below `$SYS/broker/limits`.
@@ -34,6 +35,7 @@ enum Limit: Int, CaseIterable {
         case .subscriptions: "subscriptions"
         case .retained: "retained"
         case .queue: "queue"
+        case .subscribeTime: "subscribe-time"
         case .messageRate: "message-rate"
         }
     }
@@ -61,6 +63,8 @@ enum Limit: Int, CaseIterable {
             --max-retained-bytes)
             """
         case .queue: "disconnecting client: its queue is full (settings: --max-queued-messages, --max-queued-bytes)"
+        case .subscribeTime:
+            "a peer did not confirm a persistent subscription in time; the client misses its messages until it does"
         case .messageRate:
             "client rate limit reached; throttling the client (settings: --client-message-rate, --client-byte-rate)"
         }
@@ -93,6 +97,7 @@ enum Limit: Int, CaseIterable {
         case .subscriptions: \.refusedSubscriptions
         case .retained: \.refusedRetained
         case .queue: \.disconnectedQueueFull
+        case .subscribeTime: \.subscribeTimeouts
         case .messageRate: \.rateLimitedReads
         }
     }

@@ -93,7 +93,7 @@ extension Shard {
                 mailbox.post(.command { bound.value.lacksEarlier($0.shared) })
                 guard shared.peerCount.load(ordering: .relaxed) > 0, let observer = shared.observer.withLock({ $0 })
                 else { return feed.opened.end() }
-                observer.whenPeersKnow { feed.opened.end() }
+                observer.whenPeersKnow(isPersistent: false) { _ in feed.opened.end() }
             }
         )
         return LocalSubscription(feed, session, filters, self)

@@ -9,7 +9,9 @@ package protocol BrokerObserver: Sendable {
     func routesChanged(_ changes: [RouteChange])
 
     /// Calls `done` once, on any loop, when the peers know of all changes told before, or after a bounded time.
-    func whenPeersKnow(_ done: @escaping @Sendable () -> Void)
+    ///
+    /// - Parameter isPersistent: a persistent QoS 1 or 2 subscription depends on it, which justifies a longer wait.
+    func whenPeersKnow(isPersistent: Bool, _ done: @escaping @Sendable (_ isConfirmed: Bool) -> Void)
 }
 
 /// The broker as the links to other nodes see it. For the link loop only, unless a method says otherwise.

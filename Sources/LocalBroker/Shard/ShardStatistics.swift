@@ -64,6 +64,8 @@ package struct ShardStatistics: Sendable, Equatable {
     package var refusedRetained: UInt64 = 0
     /// Clients disconnected because their queue was full.
     package var disconnectedQueueFull: UInt64 = 0
+    /// Persistent subscriptions that were acknowledged although a peer had not confirmed them.
+    package var subscribeTimeouts: UInt64 = 0
     /// How often a client was left unread because it sent more than is allowed.
     package var rateLimitedReads: UInt64 = 0
     /// How often memory exceeded `memoryMark`. Filled in by the broker, as it concerns no shard.
@@ -110,6 +112,7 @@ package struct ShardStatistics: Sendable, Equatable {
         sum.refusedSubscriptions += part.refusedSubscriptions
         sum.refusedRetained += part.refusedRetained
         sum.disconnectedQueueFull += part.disconnectedQueueFull
+        sum.subscribeTimeouts += part.subscribeTimeouts
         sum.rateLimitedReads += part.rateLimitedReads
         sum.memoryAlarms += part.memoryAlarms
     }

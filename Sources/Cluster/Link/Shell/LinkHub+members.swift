@@ -140,7 +140,7 @@ extension LinkHub {
         peer.deferredVerdict.take()?.cancel()
         self.endRelaying(with: peer.name)
         peer.incoming?.close(.superseded)
-        self.releaseBarrier()
+        self.subscriptionBarrier.review()
         let sender = peer.outgoing.stopAndKeep()
         var counted = peer.statisticsNow
         // The sender is kept with its counters.

@@ -61,9 +61,7 @@ package final class LinkHub {
     var past = LinkStatistics()
     private var heartbeat: RepeatedTask?
     private var lastStream: UInt64 = 0
-    /// Called when the linked peers have the latest changes of this node's table.
-    var barrier = TableBarrier<() -> Void>()
-    var isBarrierTimerArmed = false
+    private(set) lazy var subscriptionBarrier = SubscriptionBarrier(self)
     /// Fulfilled when this node has caught up with its first peers.
     var firstSync: EventLoopPromise<Bool>?
     var isFirstSyncOver = false
@@ -234,11 +232,6 @@ package final class LinkHub {
     package func release(_ name: String) {
         guard self.held.remove(name) != nil else { return }
         self.peers[name]?.incoming?.goOn()
-    }
-
-    /// The last change of this node's table that every linked peer has.
-    var tableAcknowledged: UInt64 {
-        self.peers.values.reduce(.max) { $1.outgoing.phase == .up ? min($0, $1.outgoing.tableAcknowledged) : $0 }
     }
 
     /// Whether there are peers, and this node and all of them have caught up with each other.

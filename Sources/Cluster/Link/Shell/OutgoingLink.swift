@@ -170,7 +170,7 @@ package final class OutgoingLink: LinkOpener {
             self.isAnnounced = false
             self.hub.observer?.linkChanged(peer: self.name, isUp: false)
         }
-        self.hub.releaseBarrier()
+        self.hub.subscriptionBarrier.review()
     }
 
     func forgetConnection() {
@@ -221,7 +221,7 @@ package final class OutgoingLink: LinkOpener {
         case (.up, .acknowledgement(let sequence, let tableSequence)):
             try self.sender.onAcknowledged(sequence)
             self.tableAcknowledged = tableSequence
-            self.hub.releaseBarrier()
+            self.hub.subscriptionBarrier.review()
             self.reportProgress()
             if self.isStopping { self.stopIfDone() }
         case (.up, .held(let sequence)):
