@@ -295,7 +295,7 @@
 #max-queued-messages: 100000
 #max-queued-bytes: 64M
 
-# Action to take when a client's queue is full: drop-newest, drop-oldest or disconnect.
+# Action to take when a client's queue is full: drop-newest, drop-oldest, disconnect or reject.
 #queue-full: drop-newest
 
 # Queue QoS 0 messages for offline clients with persistent sessions.

@@ -371,6 +371,7 @@ final class RouteObserver: BrokerObserver {
         var waiting: [(isPersistent: Bool, done: @Sendable (Bool) -> Void)] = []
         /// To be called when this node's table has all changes before.
         var noted: [@Sendable () -> Void] = []
+        var hasPressureChanged: Bool = false
         var isArmed = false
         var nextPass: NIODeadline = .uptimeNanoseconds(0) + RouteObserver.distance
     }
@@ -386,6 +387,10 @@ final class RouteObserver: BrokerObserver {
 
     func routesChanged(_ changes: [RouteChange]) {
         self.add { $0.changes += changes }
+    }
+
+    func pressureChanged() {
+        self.add { $0.hasPressureChanged = true }
     }
 
     func whenPeersKnow(isPersistent: Bool, _ done: @escaping @Sendable (Bool) -> Void) {
@@ -424,6 +429,7 @@ final class RouteObserver: BrokerObserver {
         }
         if !taken.changes.isEmpty { hub.ownTableChanged(taken.changes.map(TableChange.init)) }
         for (isPersistent, done) in taken.waiting { hub.subscriptionBarrier.wait(isPersistent: isPersistent, done) }
+        if taken.hasPressureChanged { hub.ownPressureChanged() }
         for done in taken.noted { done() }
     }
 }

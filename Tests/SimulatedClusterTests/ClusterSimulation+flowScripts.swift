@@ -20,4 +20,31 @@ extension ClusterSimulation {
             self.wait("the messages arrive") { self.ledger.received(by: subscriber.index).count == 3 }
         }
     }
+
+    static let smallQueueLimit = 16
+
+    func outpaceSubscriber(_ roles: Roles) {
+        self.ledger.reportsAllAnomalies = true
+        let slow = self.join(roles.owner, subscribing: ["w/#"])
+        slow.pubAckDelayMilliseconds = 150
+        let other = self.join(roles.owner, subscribing: ["t/0"])
+        let publisher = self.join(roles.third, isKept: false)
+        let bystander = self.join(roles.third, isKept: false)
+        func burst(_ count: Int, on topic: String, by client: VirtualClient) {
+            for _ in 0..<count { self.publish(client, topic: topic, qos: .atLeastOnce, retain: false) }
+            self.wait("the burst is acknowledged") { !client.hasUnacknowledged }
+        }
+        // These are in flight before the publisher's node can know that the subscriber is slow.
+        burst(3 * Self.smallQueueLimit, on: "w/a/x", by: publisher)
+        burst(3, on: "t/0", by: bystander)
+        self.wait("other topics flow", milliseconds: 1_000) { self.ledger.received(by: other.index).count == 3 }
+        let before = self.ledger.received(by: slow.index).count
+        burst(3 * Self.smallQueueLimit, on: "w/b/x", by: publisher)
+        if self.ledger.received(by: slow.index).count - before < Self.smallQueueLimit / 2 {
+            self.breaks("the publisher was not slowed down")
+        }
+        self.wait("all messages arrive", milliseconds: 60_000) {
+            self.ledger.received(by: slow.index).count == 6 * Self.smallQueueLimit
+        }
+    }
 }

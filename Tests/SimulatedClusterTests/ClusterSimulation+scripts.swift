@@ -123,6 +123,8 @@ extension ClusterSimulation {
         case deathDuringDeferral
         /// An idle node dies as soon as its lazy deletions must have been replicated.
         case deathAfterLazyWrite
+        /// A steady subscriber is slower than a publisher on another node.
+        case slowSubscriber
         /// A link loses packets, or is reset, while a persistent client subscribes.
         case subscriptionOnLossyLink
 
@@ -170,7 +172,7 @@ extension ClusterSimulation {
             case .remnantFailover, .remnantRestart, .remnantBesideSession, .remnantAfterCleanStart: .all
             case .remnantAtStop, .unconfirmedBacklog, .brokenChain: .all
             case .deathDuringDeferral, .deathAfterLazyWrite: .crashes
-            case .healthyPair, .subscriptionOnLossyLink, .reconnectStorm: .links
+            case .healthyPair, .subscriptionOnLossyLink, .slowSubscriber, .reconnectStorm: .links
             }
         }
     }
@@ -245,6 +247,7 @@ extension ClusterSimulation {
         case .brokenChain: self.failWhileForwarding(roles, path: [backup, owner], forwarder: backup)
         case .deathDuringDeferral: self.dieDuringDeferral(roles)
         case .subscriptionOnLossyLink: self.subscribeOnLossyLink(roles)
+        case .slowSubscriber: self.outpaceSubscriber(roles)
         case .deathAfterLazyWrite: self.dieAfterLazyWrite(roles)
         }
         self.runWhileSound(milliseconds: 3_000)

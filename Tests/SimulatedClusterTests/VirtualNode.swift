@@ -362,6 +362,10 @@ final class VirtualNode: @unchecked Sendable {
         var configuration = BrokerConfiguration()
         configuration.name = self.name
         configuration.maximumConnections = 1000
+        if self.simulation.script == .slowSubscriber {
+            configuration.maximumQueuedMessages = ClusterSimulation.smallQueueLimit
+            configuration.maximumInflight = 1
+        }
         configuration.adaptsToLoad = self.simulation.adaptsToLoad
         configuration.logger = self.logger
         return configuration

@@ -54,6 +54,12 @@ final class ClusterHost: LinkHost {
         self.broker.setCongested(peer.slot, isCongested)
     }
 
+    var pressuredFilters: Set<PressuredFilter> { self.broker.pressuredFilters }
+
+    func setPressure(_ filters: [PressuredFilter], of peer: PeerOutlet) {
+        self.broker.setPressure(filters, of: peer.slot)
+    }
+
     func applyRoutes(_ changes: [TableChange], of peer: PeerOutlet) {
         self.broker.applyPeerRoutes(peer.slot, changes.map(RouteChange.init))
     }

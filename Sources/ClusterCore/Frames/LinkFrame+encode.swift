@@ -17,6 +17,7 @@ extension LinkFrame {
         case .heartbeat: LinkFrameType.heartbeat.rawValue
         case .acknowledgement: LinkFrameType.acknowledgement.rawValue
         case .held: LinkFrameType.held.rawValue
+        case .backpressure: LinkFrameType.backpressure.rawValue
         case .written: LinkFrameType.written.rawValue
         case .snapshotRequest: LinkFrameType.snapshotRequest.rawValue
         case .retainedRequest: LinkFrameType.retainedRequest.rawValue
@@ -115,6 +116,12 @@ extension LinkFrame {
             body.writeImmutableBuffer(control)
         case .goodbye(let reason):
             body.writeInteger(reason.rawValue)
+        case .backpressure(let filters):
+            for entry in filters {
+                body.writeInteger(entry.condition.rawValue)
+                body.writeLinkInteger(UInt64(entry.filter.count))
+                body.writeBytes(entry.filter)
+            }
         case .checkRequest(let request):
             body.writeLinkInteger(request)
         case .checkReport(let report):

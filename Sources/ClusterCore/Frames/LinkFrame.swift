@@ -31,6 +31,7 @@ package enum LinkFrameType: UInt8, CaseIterable, Sendable {
     case answer = 131
     case held = 132
     case written = 133
+    case backpressure = 134
 
     /// From this number on, unknown frames are skipped, so that later releases can add frames that earlier ones may
     /// ignore.
@@ -136,6 +137,8 @@ package enum LinkFrame: Hashable, Sendable {
     case connections(ConnectionPage)
     /// A message about a session that moves. It is numbered and kept until it is acknowledged, like a message of QoS 1.
     case control(ByteBuffer)
+    /// The filters of the initiator's slow and full subscribers. They replace those sent earlier on this connection.
+    case backpressure([PressuredFilter])
     case checkRequest(UInt64)
     /// What people want to know of the called node.
     case question(number: UInt64, ByteBuffer)

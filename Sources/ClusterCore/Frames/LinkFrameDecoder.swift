@@ -1,5 +1,6 @@
 import LocalBroker
 package import NIOCore
+import Protocol
 
 /// Reads frames from a stream of bytes, however it is cut.
 ///
@@ -119,6 +120,8 @@ package struct LinkFrameDecoder: Sendable {
                     retainedDigest: try reader.integer()
                 )
             )
+        case .backpressure:
+            return .backpressure(try self.pressuredFilters(&reader))
         case .written:
             return .written(sequence: try reader.linkInteger())
         case .held:
@@ -265,6 +268,20 @@ package struct LinkFrameDecoder: Sendable {
             changes.append(change)
         }
         return changes
+    }
+
+    private static func pressuredFilters(_ reader: inout BodyReader) throws(LinkError) -> [PressuredFilter] {
+        var filters: [PressuredFilter] = []
+        while reader.remaining > 0 {
+            let condition = PressuredFilter.Condition(rawValue: try reader.integer())
+            let filter: [UInt8] = try reader.bytes(try reader.count(bytesEach: 1))
+            // The pointer does not leave the closure.
+            guard let condition, filter.withUnsafeBytes({ TopicFilter.isValid($0, shared: false) }) else {
+                throw LinkError(.malformed, "invalid backpressure entry")
+            }
+            filters.append(PressuredFilter(condition, filter: filter))
+        }
+        return filters
     }
 
     private static func connections(_ reader: inout BodyReader) throws(LinkError) -> ConnectionPage {

@@ -68,6 +68,9 @@ public struct BrokerConfiguration: Sendable {
     public var queuesAtMostOnce = false
     /// What happens to messages for a client whose queue is full.
     public var queueFullPolicy = QueueFullPolicy.dropNewest
+    /// Whether every node rejects QoS 1 and 2 messages for a client whose queue on this node is full. `queueFullPolicy`
+    /// then applies only to QoS 0, and to messages that neither can be rejected nor fit into the queue's reserve.
+    public var rejectsWhenQueueFull: Bool = false
     /// How many sessions there may be, connected or not. Beyond that a new client gets one that ends with its
     /// connection.
     public var maximumSessions = 1_000_000

@@ -38,6 +38,7 @@ final class BrokerShared: Sendable {
     /// How many peers are attached. Without peers a retained message needs no copy for them.
     let peerCount = Atomic<Int>(0)
     let congestedPeers = PeerSet()
+    let pressure = PressureTable()
     /// Peers that are members but have no link from here.
     let unlinkedPeers = PeerSet()
     /// By which share groups are spread over the nodes.

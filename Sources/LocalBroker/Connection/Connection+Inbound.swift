@@ -184,7 +184,7 @@ extension Connection {
         case .atMostOnce:
             self.delivery.publish(message, from: self, publisher: session, scope: .everyone)
         case .atLeastOnce:
-            guard !self.delivery.lacksDiskSpace(for: message) else { return self.refuseForDiskSpace(packet) }
+            if let refusal = self.delivery.refusal(of: message) { return self.refuse(packet, because: refusal) }
             let outcome = self.delivery.publish(message, from: self, publisher: session, scope: .everyone)
             if outcome.isTaken {
                 self.acknowledge(.pubAck, packet.packetID, after: outcome.awaits)
@@ -207,7 +207,7 @@ extension Connection {
             self.acknowledge(.pubRec, packet.packetID, after: awaits)
             return
         }
-        guard !self.delivery.lacksDiskSpace(for: message) else { return self.refuseForDiskSpace(packet) }
+        if let refusal = self.delivery.refusal(of: message) { return self.refuse(packet, because: refusal) }
         let outcome = self.delivery.publish(
             self.delivery.withOrigin(message, packet, of: session),
             from: self,

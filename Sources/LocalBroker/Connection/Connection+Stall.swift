@@ -31,6 +31,19 @@ struct Congestion {
     private var takenBefore: UInt64 = 0
     private var isGivenUp = false
 
+    /// The result of the last `update`.
+    var isSlowing: Bool { self.since != nil && !self.isGivenUp }
+
+    /// Returns whether to slow down publishers, which begins at a quarter of the limit.
+    @inline(__always)
+    mutating func update(backlog: Int, limit: Int, taken: UInt64, lastTaken: NIODeadline, now: NIODeadline) -> Bool {
+        if backlog > limit / 4 {
+            return self.slowsPublishers(taken: taken, limit: limit, lastTaken: lastTaken, now: now)
+        }
+        self.end()
+        return false
+    }
+
     /// The receiver has caught up.
     mutating func end() {
         self.since = nil
@@ -50,7 +63,7 @@ struct Congestion {
             return false
         }
         guard let since, now - since < Self.grace else {
-            self.isGivenUp = self.since != nil && taken - self.takenBefore < UInt64(limit / Self.takenMin)
+            self.isGivenUp = self.since != nil && taken - self.takenBefore < UInt64(max(1, limit / Self.takenMin))
             self.since = now
             self.takenBefore = taken
             return !self.isGivenUp
@@ -68,6 +81,29 @@ extension Connection {
     static let turnTime = TimeAmount.microseconds(50)
     /// The same when the fan-out queue is full: that takes longer.
     static let queueTime = TimeAmount.milliseconds(1)
+
+    var slowsPublishers: Bool { self.byteCongestion.isSlowing || self.messageCongestion.isSlowing }
+
+    /// Returns whether the session's queue calls for backpressure.
+    @inline(__always)
+    @discardableResult
+    func updateCongestion(of session: Session) -> Bool {
+        let hasManyBytes: Bool = self.byteCongestion.update(
+            backlog: session.state.log.byteCount,
+            limit: self.shard.limits.queuedBytesMax,
+            taken: self.bytesTaken,
+            lastTaken: self.lastTaken,
+            now: self.shard.now
+        )
+        let hasManyMessages: Bool = self.messageCongestion.update(
+            backlog: session.state.log.waitingCount,
+            limit: self.shard.shared.configuration.maximumQueuedMessages,
+            taken: self.messagesTaken,
+            lastTaken: self.lastTaken,
+            now: self.shard.now
+        )
+        return hasManyBytes || hasManyMessages
+    }
 
     /// Stops reading from a publisher whose messages cannot be delivered now. Tries again in a moment.
     func stall(_ reason: StallReason) {

@@ -219,7 +219,7 @@ extension Delivery {
         toShard shard: Int,
         touched: inout UInt64
     ) {
-        if receiver.kind != .session, message.qos != .atMostOnce { self.noteForwarding(to: receiver) }
+        if receiver.kind != .session, message.qos != .atMostOnce { self.noteForwarding(message, to: receiver) }
         if shard == self.shard.index {
             self.forward(message, to: receiver, isOnly: self.matches.runCount == 1)
             return
@@ -249,7 +249,7 @@ extension Delivery {
     }
 
     /// Notes that a QoS 1 or 2 message goes to a peer.
-    private func noteForwarding(to receiver: Outbox.Receiver) {
+    private func noteForwarding(_ message: MessageView, to receiver: Outbox.Receiver) {
         if receiver.isAwaited {
             self.awaited.peers = true
             self.shard.awaitPeer(receiver)
@@ -258,6 +258,8 @@ extension Delivery {
             receiver.kind == .allPeers || self.shared.congestedPeers.contains(receiver.slot)
         {
             self.stallRequest = .congestedLink
+        } else if self.shared.pressure.has(.slow, for: message), self.stallRequest != .congestedLink {
+            self.stallRequest = .slowConsumer
         }
     }
 

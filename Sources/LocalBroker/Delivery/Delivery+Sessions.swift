@@ -124,10 +124,10 @@ extension Delivery {
         let size = message.payload.count
         if let queue = BridgeQueue(session, shard: self.shard) {
             guard queue.makeRoom(for: message) else { return }
-        } else {
-            guard self.shard.hasRoom(for: size, in: session) || self.shard.makeRoom(for: size, in: session) else {
-                return
-            }
+        } else if !self.shard.hasRoom(for: size, in: session) {
+            if qos != .atMostOnce { self.shard.pressure.watch(session, receiving: message) }
+            let mayExceed: Bool = qos != .atMostOnce && self.shard.pressure.allowsExcess(in: session)
+            guard mayExceed || self.shard.makeRoom(for: size, in: session) else { return }
         }
         if session.state.storedNumber != 0, self.shard.continuesInTail(session) {
             self.shard.enqueueInTail(message, for: session, qos, retain, subscriptionIdentifier, share)
@@ -156,14 +156,14 @@ extension Delivery {
         guard !session.isBridge else { return }
         if message.id.isWill { connection.closeWillGate(of: session) }
         if session.state.log.waitingCount > 0 { self.noteStuck() }
-        self.slowPublishers(connection, backlog: session.state.log.byteCount)
-        self.slowPublishers(
-            &connection.messageCongestion,
-            backlog: session.state.log.waitingCount,
-            limit: self.shared.configuration.maximumQueuedMessages,
-            taken: connection.messagesTaken,
-            lastTaken: connection.lastTaken
-        )
+        self.applyBackpressure(for: session, connection, after: message)
+    }
+
+    @inline(__always)
+    private func applyBackpressure(for session: Session, _ connection: Connection, after message: MessageView) {
+        guard connection.updateCongestion(of: session) else { return }
+        self.stallRequest = .slowConsumer
+        self.shard.pressure.watch(session, receiving: message)
     }
 
     /// Returns false if the message must wait in the queue.
@@ -187,8 +187,7 @@ extension Delivery {
         let number = session.state.storedNumber == 0 ? 0 : self.storedNumber(for: session)
         connection.sendAtOnce(message, header, share: share, storedAs: number, of: session)
         if number != 0 { self.shard.storeLastDelivery(message, of: session) }
-        connection.messageCongestion.end()
-        if !session.isBridge { self.slowPublishers(connection, backlog: session.state.log.byteCount) }
+        if !session.isBridge { self.applyBackpressure(for: session, connection, after: message) }
         return true
     }
 
@@ -210,11 +209,7 @@ extension Delivery {
         taken: UInt64,
         lastTaken: NIODeadline
     ) {
-        guard backlog > limit / 4 else {
-            congestion.end()
-            return
-        }
-        if congestion.slowsPublishers(taken: taken, limit: limit, lastTaken: lastTaken, now: self.shard.now) {
+        if congestion.update(backlog: backlog, limit: limit, taken: taken, lastTaken: lastTaken, now: self.shard.now) {
             self.stallRequest = .slowConsumer
         }
     }

@@ -17,6 +17,7 @@ enum Limit: Int, CaseIterable {
     case retained
     case queue
     case subscribeTime
+    case queueRejected
     case messageRate
 
     /// The last level of its topic below `$SYS/broker/limits`.
@@ -36,6 +37,7 @@ enum Limit: Int, CaseIterable {
         case .retained: "retained"
         case .queue: "queue"
         case .subscribeTime: "subscribe-time"
+        case .queueRejected: "queue-rejected"
         case .messageRate: "message-rate"
         }
     }
@@ -65,6 +67,7 @@ enum Limit: Int, CaseIterable {
         case .queue: "disconnecting client: its queue is full (settings: --max-queued-messages, --max-queued-bytes)"
         case .subscribeTime:
             "a peer did not confirm a persistent subscription in time; the client misses its messages until it does"
+        case .queueRejected: "message rejected: a subscriber's queue is full (setting: --queue-full)"
         case .messageRate:
             "client rate limit reached; throttling the client (settings: --client-message-rate, --client-byte-rate)"
         }
@@ -98,6 +101,7 @@ enum Limit: Int, CaseIterable {
         case .retained: \.refusedRetained
         case .queue: \.disconnectedQueueFull
         case .subscribeTime: \.subscribeTimeouts
+        case .queueRejected: \.rejectedQueueFull
         case .messageRate: \.rateLimitedReads
         }
     }

@@ -83,7 +83,7 @@ extension Shard {
     func trim(_ session: Session) {
         if let queue = BridgeQueue(session, shard: self) { return queue.trim() }
         let configuration = self.shared.configuration
-        guard configuration.queueFullPolicy == .dropOldest else { return }
+        guard configuration.queueFullPolicy == .dropOldest, !self.pressure.allowsExcess(in: session) else { return }
         self.dropOldest(of: session) {
             let credit: RetainedCredit = session.state.retainedCredit
             return session.state.log.waitingCount - Int(credit.count) > configuration.maximumQueuedMessages

@@ -26,6 +26,7 @@ extension BrokerRefusal {
         maximumRetainedBytes
         """
     )
+    static let queueFull = BrokerRefusal(.quotaExceeded, "a subscriber's queue is full; publish again later")
     static let unstored = BrokerRefusal(
         .quotaExceeded,
         "storage is temporarily unavailable; see the log for the cause and publish again later"

@@ -100,8 +100,8 @@ extension Delivery {
                     preconditionFailure("the application's messages are records that this process wrote")
                 }
                 result.cost += message.payload.count + Self.recordCost
-                if message.qos != .atMostOnce, self.lacksDiskSpace(for: message) {
-                    result.refusal = .unstored
+                if message.qos != .atMostOnce, let refusal = self.refusal(of: message) {
+                    result.refusal = refusal == .diskFull ? .unstored : .queueFull
                     break
                 }
                 let outcome = self.publish(message, from: nil, publisher: publisher, scope: .everyone)

@@ -7,6 +7,8 @@ package protocol BrokerObserver: Sendable {
     /// This node's own clients have changed their subscriptions. Called in order, on any loop, and under a lock: it
     /// must only post the values somewhere.
     func routesChanged(_ changes: [RouteChange])
+    /// `Broker.pressuredFilters` has changed. Called on any loop.
+    func pressureChanged()
 
     /// Calls `done` once, on any loop, when the peers know of all changes told before, or after a bounded time.
     ///
@@ -93,6 +95,14 @@ extension Broker {
     /// read from.
     package func setCongested(_ peer: PeerSlot, _ isCongested: Bool) {
         self.shared.congestedPeers.set(peer, isCongested)
+    }
+
+    /// The filters of this node's slow and full subscribers.
+    package var pressuredFilters: Set<PressuredFilter> { self.shared.pressure.local }
+
+    /// Replaces the filters of a peer's slow and full subscribers.
+    package func setPressure(_ filters: [PressuredFilter], of peer: PeerSlot) {
+        self.shared.pressure.replace(Set(filters), of: .peer(peer))
     }
 
     /// Says whether there is a link to a peer. Without one, its members of share groups are chosen only if there are no

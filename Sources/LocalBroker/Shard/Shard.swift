@@ -43,6 +43,7 @@ final class Shard {
 
     let reader: RoutingReader
     private(set) lazy var delivery = Delivery(self)
+    private(set) lazy var pressure = PressureMonitor(self)
     private(set) lazy var reconciler: SessionReconciler = SessionReconciler(self)
     @exclusivity(unchecked) var recentAcknowledgements: RecentAcknowledgements = RecentAcknowledgements()
     var migration: SessionMigration { SessionMigration(shard: self) }

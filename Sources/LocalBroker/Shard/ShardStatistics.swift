@@ -66,6 +66,8 @@ package struct ShardStatistics: Sendable, Equatable {
     package var disconnectedQueueFull: UInt64 = 0
     /// Persistent subscriptions that were acknowledged although a peer had not confirmed them.
     package var subscribeTimeouts: UInt64 = 0
+    /// Messages rejected because a subscriber's queue was full.
+    package var rejectedQueueFull: UInt64 = 0
     /// How often a client was left unread because it sent more than is allowed.
     package var rateLimitedReads: UInt64 = 0
     /// How often memory exceeded `memoryMark`. Filled in by the broker, as it concerns no shard.
@@ -113,6 +115,7 @@ package struct ShardStatistics: Sendable, Equatable {
         sum.refusedRetained += part.refusedRetained
         sum.disconnectedQueueFull += part.disconnectedQueueFull
         sum.subscribeTimeouts += part.subscribeTimeouts
+        sum.rejectedQueueFull += part.rejectedQueueFull
         sum.rateLimitedReads += part.rateLimitedReads
         sum.memoryAlarms += part.memoryAlarms
     }

@@ -32,10 +32,3 @@ extension Delivery {
         return false
     }
 }
-
-extension Connection {
-    /// MQTT 3 has no negative acknowledgement, so its clients get no response and retransmit when they reconnect.
-    func refuseForDiskSpace(_ packet: PublishedPacket) {
-        if self.version == .v5 { self.refuse(packet, .quotaExceeded, Self.storageFails) }
-    }
-}

@@ -193,6 +193,7 @@ struct LimitOptions: ParsableArguments {
         configuration.clientMessageRate = self.clientMessageRate.rate
         configuration.clientByteRate = self.clientByteRate.limit.rate
         configuration.queueFullPolicy = self.queueFull.policy
+        configuration.rejectsWhenQueueFull = self.queueFull == .reject
         configuration.queuesAtMostOnce = self.queueQos0
         configuration.maximumTopicLength = self.maxTopicLength
         configuration.maximumSessions = self.maxSessions

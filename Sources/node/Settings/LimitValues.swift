@@ -92,10 +92,11 @@ enum QueueFull: String, SettingValue, CaseIterable {
     case dropNewest = "drop-newest"
     case dropOldest = "drop-oldest"
     case disconnect
+    case reject
 
     var policy: BrokerConfiguration.QueueFullPolicy {
         switch self {
-        case .dropNewest: .dropNewest
+        case .dropNewest, .reject: .dropNewest
         case .dropOldest: .dropOldest
         case .disconnect: .disconnect
         }

@@ -79,6 +79,10 @@ final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {
         self.seen.withLock { $0.linked[peer.name] = isLinked }
     }
 
+    let pressuredFilters: Set<PressuredFilter> = []
+
+    func setPressure(_ filters: [PressuredFilter], of peer: PeerOutlet) {}
+
     func setCongested(_ peer: PeerOutlet, _ isCongested: Bool) {
         self.seen.withLock { $0.congested.append(isCongested) }
     }

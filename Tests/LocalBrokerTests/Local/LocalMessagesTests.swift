@@ -113,6 +113,8 @@ struct LocalMessagesTests {
             self.changes.withLock { $0 += changes }
         }
 
+        func pressureChanged() {}
+
         func whenPeersKnow(isPersistent: Bool, _ completion: @escaping @Sendable (Bool) -> Void) {
             let done: @Sendable () -> Void = { completion(true) }
             self.waiting.withLock { $0.append(done) }

@@ -221,6 +221,8 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
             self.hub.onClocks(clocks, of: peer)
         case .connections(let page):
             self.hub.host.noteConnections(page.connections, source: peer.connections.onPage(page))
+        case .backpressure(let filters):
+            self.hub.host.setPressure(filters, of: peer.outlet)
         case .checkRequest(let request):
             for part in self.hub.requestHandler?.report(for: request).parts ?? [] { self.send(.checkReport(part)) }
         case .question(let number, let question):
@@ -450,6 +452,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         self.input = LinkInput()
         self.writeReporter = nil
         if !self.isIdentified { self.hub.onIdentified(self.source) }
+        if let peer = self.peer, peer.incoming === self { self.hub.host.setPressure([], of: peer.outlet) }
         self.peer?.onIncomingClosed(self)
         if let owner = self.owner { self.hub.copyReceiver?.onClosed(self, from: owner) }
         self.hub.onIncomingClosed(self)

@@ -23,6 +23,9 @@ final class LinkFeed {
     private var retained: (any RetainedSource)?
     private let recordBytesMax: Int
     private let version: UInt8
+    /// The peer may not have this node's current pressured filters.
+    var isPressureStale: Bool = true
+    private var hasSentPressure: Bool = false
     private(set) var snapshotsSent: UInt64 = 0
     private(set) var retainedSent: UInt64 = 0
 
@@ -64,6 +67,7 @@ final class LinkFeed {
             let batch: RecordBatch? = sender.next()
             try self.connections.send(before: batch?.isClaimBatch == false ? .messages : .other)
             try self.sendChanges(of: table)
+            if self.isPressureStale { try self.sendPressure() }
             if var batch {
                 if batch.isControl { batch.records = try self.host.control(batch.records, forVersion: self.version) }
                 try self.output.send(batch)
@@ -85,6 +89,19 @@ final class LinkFeed {
     /// Sends this node's clocks, by which its messages expire.
     func sendClocks() throws(LinkError) {
         try self.output.send(.clocks(self.host.clocks))
+    }
+
+    private func sendPressure() throws(LinkError) {
+        self.isPressureStale = false
+        var room: Int = self.recordBytesMax
+        let filters: [PressuredFilter] = self.host.pressuredFilters.filter { (entry: PressuredFilter) -> Bool in
+            // The condition and the length take up to four bytes.
+            room -= 4 + entry.filter.count
+            return room >= 0
+        }
+        guard self.hasSentPressure || !filters.isEmpty else { return }
+        self.hasSentPressure = true
+        try self.output.send(.backpressure(filters))
     }
 
     private func sendChanges(of table: OwnTable) throws(LinkError) {

@@ -25,6 +25,10 @@ package protocol LinkHost: AnyObject {
     /// Says whether to hold back publishers of QoS 1 and 2 for this peer.
     func setCongested(_ peer: PeerOutlet, _ isCongested: Bool)
 
+    /// The filters of this node's slow and full subscribers.
+    var pressuredFilters: Set<PressuredFilter> { get }
+    func setPressure(_ filters: [PressuredFilter], of peer: PeerOutlet)
+
     func applyRoutes(_ changes: [TableChange], of peer: PeerOutlet)
     func replaceRoutes(_ all: [TableChange], of peer: PeerOutlet)
 

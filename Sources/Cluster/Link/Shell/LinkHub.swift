@@ -207,6 +207,13 @@ package final class LinkHub {
         for peer in self.peers.values { peer.outgoing.drain() }
     }
 
+    func ownPressureChanged() {
+        for peer in self.peers.values {
+            peer.outgoing.feed?.isPressureStale = true
+            peer.outgoing.drain()
+        }
+    }
+
     /// Sends a peer a control message, after all messages that were collected for it before. The peer takes it in once.
     ///
     /// - Parameter isLasting: whether it still counts if the peer is declared dead, before or after this call, and

@@ -1,0 +1,45 @@
+import Synchronization
+
+/// The pressured filters of this node's shards and of its peers. Safe on any thread.
+final class PressureTable: Sendable {
+    enum Source: Hashable {
+        case shard(Int)
+        case peer(PeerSlot)
+    }
+
+    private let sources: Mutex<[Source: Set<PressuredFilter>]> = Mutex([:])
+    private let index: Mutex<PressureIndex> = Mutex(PressureIndex())
+    /// One bit for each condition in the index, so that publishers normally take no lock.
+    private let conditions: Atomic<UInt8> = Atomic(0)
+
+    /// The filters of this node's own subscribers.
+    var local: Set<PressuredFilter> {
+        self.sources.withLock { sources in
+            var filters: Set<PressuredFilter> = []
+            for case (.shard, let own) in sources { filters.formUnion(own) }
+            return filters
+        }
+    }
+
+    /// - Returns: whether the source's filters have changed.
+    @discardableResult
+    func replace(_ filters: Set<PressuredFilter>, of source: Source) -> Bool {
+        self.sources.withLock { sources in
+            guard filters != sources[source] ?? [] else { return false }
+            sources[source] = filters.isEmpty ? nil : filters
+            let all: Set<PressuredFilter> = Set(sources.values.joined())
+            let index = PressureIndex(all)
+            self.index.withLock { $0 = index }
+            self.conditions.store(all.reduce(0) { $0 | Self.bit($1.condition) }, ordering: .relaxed)
+            return true
+        }
+    }
+
+    @inline(__always)
+    func has(_ condition: PressuredFilter.Condition, for message: MessageView) -> Bool {
+        guard self.conditions.load(ordering: .relaxed) & Self.bit(condition) != 0 else { return false }
+        return self.index.withLock { $0 }.has(condition, topic: message.topic)
+    }
+
+    private static func bit(_ condition: PressuredFilter.Condition) -> UInt8 { 1 << condition.rawValue }
+}

@@ -1,0 +1,21 @@
+/// A topic filter whose subscriber needs publishers to slow down or stop.
+package struct PressuredFilter: Hashable, Sendable {
+    /// The raw values appear on cluster links.
+    package enum Condition: UInt8, Sendable {
+        /// The subscriber reads steadily, but its queue is filling up.
+        case slow = 0
+        /// Its queue is full, and new messages are to be rejected.
+        case full = 1
+        /// As `full`, for an offline member of a share group. It applies only while no member is connected.
+        case fullOfflineMember = 2
+    }
+
+    package var condition: Condition
+    /// Without a `$share` prefix.
+    package var filter: [UInt8]
+
+    package init(_ condition: Condition, filter: [UInt8]) {
+        self.condition = condition
+        self.filter = filter
+    }
+}
