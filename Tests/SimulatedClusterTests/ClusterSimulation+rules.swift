@@ -40,10 +40,14 @@ extension ClusterSimulation {
     private func judgeMessages() {
         for subscription in self.ledger.subscriptions where subscription.group == nil {
             let received = self.ledger.received(by: subscription.client)
-            for number in self.ledger.messages.indices where !received.contains(number) {
-                guard self.ledger.isOwed(number, to: subscription), !self.ledger.messages[number].payload.isEmpty,
-                    !self.isExcused(number, subscription)
-                else { continue }
+            for number in self.ledger.messages.indices where !self.ledger.messages[number].payload.isEmpty {
+                guard self.ledger.isOwed(number, to: subscription) else { continue }
+                self.deliveries.checked += 1
+                guard !received.contains(number) else { continue }
+                guard !self.isExcused(number, subscription) else {
+                    self.deliveries.excused += 1
+                    continue
+                }
                 return self.breaks(
                     "\(self.clients[subscription.client].name) never gets \(self.ledger.words(number)), "
                         + "subscribed to \(subscription.filter) since \((subscription.acknowledgedAt ?? 0) / 1_000_000)"
@@ -62,7 +66,7 @@ extension ClusterSimulation {
 
     /// Whether a message may be lost, as `docs/guides/delivery-guarantees.md` says.
     func isExcused(_ number: Int, _ subscription: ClusterLedger.Subscription) -> Bool {
-        guard self.weather != .links else { return false }
+        guard self.weather != .links, self.ledger.messages[number].sentAt < self.recoveredAt else { return false }
         let message = self.ledger.messages[number]
         let client = self.ledger.clients[subscription.client]
         if self.ledger.hasSecondDeath || self.ledger.isScripted || self.weather == .outages,

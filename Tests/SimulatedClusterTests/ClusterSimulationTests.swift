@@ -96,7 +96,7 @@ struct ClusterSimulationTests {
 
     @Test("what clients are promised is kept", arguments: Self.weathers)
     func promises(weather: ClusterSimulation.Weather) throws {
-        var received = 0
+        var (checked, excused) = (0, 0)
         var failures: [String] = []
         var counts: [String: Int] = [:]
         for seed in Self.seeds where failures.count < 10 {
@@ -104,14 +104,16 @@ struct ClusterSimulationTests {
             if let wrong = Self.run(simulation, profile: weather.rawValue) {
                 failures.append("DUNLIN_SIMULATION_SEED=\(seed) (\(weather)): \(wrong)\(try Self.story(seed, weather))")
             }
-            received += simulation.ledger.clients.reduce(0) { $0 + $1.received.count }
+            checked += simulation.deliveries.checked
+            excused += simulation.deliveries.excused
             for finding in simulation.findings { counts[finding.label, default: 0] += 1 }
         }
         for label in counts.keys.sorted() where Self.isSurvey {
             TestEnvironment.say("TOTAL profile=\(weather.rawValue) \(label) count=\(counts[label, default: 0])")
         }
         for failure in failures { Issue.record("\(failure)") }
-        #expect(received > 0)
+        TestEnvironment.say("DELIVERIES profile=\(weather.rawValue) checked=\(checked) excused=\(excused)")
+        #expect(checked > excused)
     }
 
     @Test("with two backups nothing is lost, after whichever packet of a failover the first one dies")
