@@ -17,7 +17,7 @@ struct BackupCommand: ParsableCommand {
         abstract: "Back up a node's data directory, even while it is running.",
         discussion: """
             Run this command as the node's user or as root. The backup contains everything that the node had stored \
-            and acknowledged when the command started. To restore it, start a node with the backup as its --data.
+            and acknowledged when the command started. To restore it, copy it into a stopped node's empty data directory.
             """
     )
 
@@ -90,10 +90,11 @@ struct BackupCommand: ParsableCommand {
         let path = made.path.escaped
         let lines = [
             "Backed up \(made.node.escaped) to \(path) (\(StatusText.bytes(made.bytes)))",
-            "To restore it, stop the original node and run: node --data \(path)",
+            "To restore it, stop the node, empty its data directory and copy these files there.",
         ]
         // Root has made the copy, so a service's user cannot read it.
-        let owner = "The backup is owned by root. If the node runs as another user, first run: chown -R USER \(path)"
+        let owner =
+            "The backup is owned by root. If the node runs as another user, make that user the owner of the copies."
         return (lines + (geteuid() == 0 ? [owner] : [])).map { "\($0)\n" }.joined()
     }
 }

@@ -1,0 +1,116 @@
+"""Runs the manual's procedures for restoring a cluster, replacing a host and copying retained messages as written."""
+
+import re
+import subprocess
+import sys
+
+import pytest
+
+import test_readme
+import test_service
+from dunlin import ROOT, until
+from test_gateway_pair import Service
+from test_readme import blocks
+
+machine, servers = test_service.machine, test_readme.servers
+pytestmark = pytest.mark.full
+
+BACKUP = blocks((ROOT / "docs/operations/backup.md").read_text())
+MAINTENANCE = (ROOT / "docs/operations/maintenance.md").read_text()
+SETTINGS = "DUNLIN_USERS=true\nDUNLIN_CLUSTER_SECRET=aaaabbbbccccddddeeee1234\nDUNLIN_JOIN=10.0.0.1,10.0.0.2\n"
+LOGIN = "-h 127.0.0.1 -u ann -P secret -q 1"
+
+
+def start_service(server, cluster, tmp_path):
+    node = Service(server, tmp_path)
+    node.ports = {}
+    cluster.nodes.append(node)
+    return node.start()
+
+
+def wait_for_check(servers):
+    until(lambda: all(server.is_whole() for server in servers), "every node has a replica")
+    until(lambda: servers[0].attempt("node check").returncode == 0, "node check passes")
+
+
+def expect_messages(server):
+    assert server.run(f"node sub {LOGIN} -i press-4 -c -t jobs -C 1 -W 30") == "queued\n"
+    assert server.run(f"node sub {LOGIN} -t plant/test -C 1 -W 30") == "retained\n"
+
+
+@pytest.fixture
+def nodes(servers, cluster, tmp_path):
+    """A pair with a user, a retained message, a queue on the second node, and a backup on each host."""
+    for server in servers:
+        subprocess.run([*server.prefix, "mount", "-t", "tmpfs", "tmpfs", "/var/backups"], check=True)
+        server.run("cat >/etc/dunlin/dunlin.env", SETTINGS)
+    started = [start_service(server, cluster, tmp_path) for server in servers]
+    wait_for_check(servers)
+    servers[1].run(f"""
+        node role set all --read '#' --write '#'
+        echo secret | node user add ann --role all --iterations 4096
+        node sub {LOGIN} -i press-4 -c -t jobs -E
+        node pub {LOGIN} -t jobs -m queued
+        node pub {LOGIN} -t plant/test -m retained -r
+    """)
+    for server in servers:
+        server.run(BACKUP[0].replace("$(date +%F)", "2026-11-25"))
+    return started
+
+
+@pytest.mark.parametrize("network", [3], indirect=True)
+def test_restoring_a_whole_cluster_undoes_deletions(servers, nodes):
+    servers[0].run("".join(block for block in blocks(MAINTENANCE) if "DELETE" in block))
+    assert "press-4" not in servers[1].run("node clients")
+    servers[0].run("node user delete ann")
+    for node in nodes:
+        assert node.terminate() == 0
+    for server in servers:
+        server.run("".join(BACKUP[2:5]))
+    for node in nodes:
+        node.start()
+    wait_for_check(servers)
+    expect_messages(servers[1])
+
+
+@pytest.mark.parametrize("network", [3], indirect=True)
+def test_a_replaced_host_serves_the_sessions_of_the_old_one(servers, nodes, cluster, tmp_path):
+    failed = servers[1]
+    failed.host.ip("link", "set", "eth0", "down")
+    nodes[1].kill()
+    nodes[0].wait_for_log("member failed")
+    failed.run("rm -r /var/lib/dunlin/* /etc/dunlin/*; touch /etc/dunlin/dunlin.env")
+    failed.host.ip("link", "set", "eth0", "up")
+    # Installing the service starts it with the default settings.
+    fresh = start_service(failed, cluster, tmp_path)
+    failed.run(re.search(r"cp -a /var.*", MAINTENANCE)[0])
+    assert fresh.terminate() == 0
+    start_service(failed, cluster, tmp_path)
+    wait_for_check(servers)
+    expect_messages(failed)
+
+
+def test_all_retained_messages_are_copied_from_mosquitto(machine):
+    machine.run(test_service.documented_steps()[0])
+    guide = (ROOT / "docs/guides/migrating-from-mosquitto.md").read_text()
+    machine.run("cat >/etc/mosquitto/copy.conf", re.search(r"```\n(persistence true\n[^`]*)", guide)[1])
+    machine.run("cat >/etc/mosquitto/old.conf", "persistence true\npersistence_location /var/lib/mosquitto/\n")
+    fill = "import paho.mqtt.publish as p; p.multiple([(f'a/{n}', 'v', 1, True) for n in range(3000)], '127.0.0.1')"
+    start, count, stop = blocks(guide, "bash")
+    script = f"""
+        ip link set lo up
+        export DUNLIN_CONTROL_SOCKET=off
+        mosquitto -c /etc/mosquitto/old.conf &
+        until {sys.executable} -c "{fill}"; do sleep 0.2; done
+        kill $!; wait
+        {start}
+        until [ "$({count})" = $'3000\\n3000' ]; do sleep 0.2; done
+        {stop}
+        node --data /var/lib/dunlin --gossip-port off &
+        until node sub -t test -E; do sleep 0.2; done
+        echo "copied $(node sub -t '#' -C 3000 -W 30 | wc -l)"
+        kill $!; wait
+    """
+    shell = ["unshare", "-n", "timeout", "200", "env", "-i", "PATH=/usr/local/bin:/usr/bin:/usr/sbin", "bash", "-c"]
+    done = subprocess.run([*machine.prefix, *shell, script], capture_output=True, text=True, cwd="/")
+    assert "copied 3000\n" in done.stdout, done
