@@ -73,7 +73,11 @@ extension TakeoverCore {
             unsettled: session.unsettled
         )
         self.leftoversOfClient[clientID, default: 0] += 1
-        if departure.awaitsStandIn { self.orphanRoutes(of: key, now: now) }
+        if departure.awaitsStandIn {
+            self.orphanRoutes(of: key, now: now)
+            // A destination that is still alive would refuse these nodes' messages and wait for their backlogs.
+            if !departure.isNewOwnerLost { actions += self.restsOfNothing(key, nodes.sorted()) }
+        }
         if let earlier = session.earlier { self.leftoversByMove[earlier] = key }
         for node in nodes.sorted() {
             let isOver = departure.isPastMarker(of: node) || !self.isKnown(node)

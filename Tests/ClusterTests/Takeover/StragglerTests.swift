@@ -384,6 +384,27 @@ struct StragglerTests {
         #expect(core.stragglingCount == 0 && core.nextDeadline == nil)
     }
 
+    @Test(
+        "a destination that was wrongly declared dead does not wait for redirected backlogs",
+        arguments: [false, true]
+    )
+    func newOwnerDeclaredDead(isProven: Bool) {
+        var core = self.core("a", knowing: ["b", "x"])
+        let key = ClaimKey(newOwner: "b", number: 5)
+        let claim = TakeoverMessage.Claim(number: 5, epoch: 9, discards: false, clientID: "s", userName: nil)
+        _ = core.onPeerGone("x", now: self.now)
+        _ = core.onMessage(.claim(claim), from: "b", now: self.now)
+        _ = core.onFenced(key, .held(epoch: 3, subscriptions: ByteBuffer()), now: self.now)
+        core.departures[key]?.beginCapture(stragglers: [self.x])
+        _ = core.onCaptured(key, ByteBuffer(), now: self.now)
+        _ = core.onPeerGone("b", hasCopies: true, now: self.now)
+        if isProven { _ = core.onLost("b", now: self.now) }
+        let actions = core.onOwnedAgain([HeldSession(clientID: "s", epoch: 9)], by: "b", now: self.now)
+        let end = TakeoverMessage.rest(claim: 5, straggler: self.x, isMarked: false, isLast: true, ByteBuffer())
+        #expect(core.leftovers[key]?.isOrphaned == true)
+        #expect(actions.contains(.send(end, to: "b")) == !isProven)
+    }
+
     @Test("a session that moves on before it has the rest says so, and passes it on when it comes")
     func movesOn() {
         var (core, number, _) = self.newOwner()
