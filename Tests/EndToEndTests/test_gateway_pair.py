@@ -105,6 +105,7 @@ class Gateway(Machine):
 
     def power_off(self):
         """All ends at once, and nobody is told."""
+        self.node.process.kill()
         words = ["ip", "netns", "pids", self.host.prefix[-1]]
         for process in subprocess.run(words, capture_output=True, text=True, check=True).stdout.split():
             with contextlib.suppress(ProcessLookupError):
