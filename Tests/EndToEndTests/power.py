@@ -78,6 +78,10 @@ class Disk:
         files = _below(self.root, _is_content)
         return [path for path in files if (self.root / path).read_bytes() != self._durable(self.root / path)]
 
+    def has_synced(self, content: bytes) -> bool:
+        """Whether these bytes would be in some file after a power failure."""
+        return any(content in self._durable(self.root / path) for path in _below(self.root, _is_content))
+
     def _durable(self, path):
         """What of a file is on the disk: nothing of one that was only just made."""
         durable = self._objects / str(path.stat().st_ino)

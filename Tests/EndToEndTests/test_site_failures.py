@@ -7,7 +7,6 @@ from outage import create_sessions, expect_queued, send
 from power import Disk
 from test_failover_rounds import wait_for_copies
 from test_members import command
-from test_node_status import status
 from test_replicas import in_step
 
 NUMBERS = range(50)
@@ -20,9 +19,7 @@ def test_a_replica_survives_a_power_failure_of_both_nodes(cluster, tmp_path, see
     wait_for_copies(cluster.nodes)
     create_sessions(primary, ["store"], cluster.nodes)
     send(primary, "parts", NUMBERS)
-    batch = status(primary)["replicas"]["batch"]
-    until(lambda: status(partner)["replicas"]["copies"][0]["batch"] >= batch, "the replica is written")
-    until(lambda: not [path for path in disk.differing() if "copies" in path.parts], "the replica is synced")
+    until(lambda: disk.has_synced(b"data/parts%d" % NUMBERS[-1]), "the replica is synced")
     partner.kill()
     primary.kill()
     disk.cut(seed, 0)

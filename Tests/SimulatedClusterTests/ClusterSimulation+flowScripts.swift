@@ -1,4 +1,7 @@
+import NIOCore
 import Protocol
+
+@testable import LocalBroker
 
 /// Scripts in which no node fails, but a link or subscriber is slow.
 extension ClusterSimulation {
@@ -38,9 +41,9 @@ extension ClusterSimulation {
         burst(3 * Self.smallQueueLimit, on: "w/a/x", by: publisher)
         burst(3, on: "t/0", by: bystander)
         self.wait("other topics flow", milliseconds: 1_000) { self.ledger.received(by: other.index).count == 3 }
-        let before = self.ledger.received(by: slow.index).count
+        let start = self.time.now
         burst(3 * Self.smallQueueLimit, on: "w/b/x", by: publisher)
-        if self.ledger.received(by: slow.index).count - before < Self.smallQueueLimit / 2 {
+        if self.time.now - start < Int64(2 * Self.smallQueueLimit) * Connection.stallTime.nanoseconds {
             self.breaks("the publisher was not slowed down")
         }
         self.wait("all messages arrive", milliseconds: 60_000) {

@@ -117,6 +117,7 @@ extension LinkFrame {
         case .goodbye(let reason):
             body.writeInteger(reason.rawValue)
         case .backpressure(let filters):
+            body.writeLinkInteger(UInt64(filters.count))
             for entry in filters {
                 body.writeInteger(entry.condition.rawValue)
                 body.writeLinkInteger(UInt64(entry.filter.count))

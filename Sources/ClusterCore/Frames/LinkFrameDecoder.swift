@@ -272,7 +272,7 @@ package struct LinkFrameDecoder: Sendable {
 
     private static func pressuredFilters(_ reader: inout BodyReader) throws(LinkError) -> [PressuredFilter] {
         var filters: [PressuredFilter] = []
-        while reader.remaining > 0 {
+        for _ in 0..<(try reader.count(bytesEach: 3)) {
             let condition = PressuredFilter.Condition(rawValue: try reader.integer())
             let filter: [UInt8] = try reader.bytes(try reader.count(bytesEach: 1))
             // The pointer does not leave the closure.
