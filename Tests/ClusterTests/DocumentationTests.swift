@@ -99,7 +99,7 @@ struct DocumentationTests {
             "hello", "hello answer", "position", "publish", "publish once", "table delta", "snapshot begin",
             "snapshot entries", "snapshot end", "retained records", "heartbeat", "acknowledgement", "snapshot request",
             "retained request", "goodbye", "control", "relay", "relay answer", "clocks", "copy", "copied",
-            "connections", "check request", "check report", "question", "answer", "held", "written",
+            "connections", "check request", "check report", "question", "answer", "held", "written", "backpressure",
         ]
         #expect(names.count == LinkFrameType.allCases.count)
         for (type, name) in zip(LinkFrameType.allCases, names) {
