@@ -44,7 +44,7 @@ struct ReleasedQueueTests {
         }
     }
 
-    @Test("everything that this build stores is read back")
+    @Test("everything that this build stores is read back", .enabled(if: TestEnvironment.isFull))
     func current() async throws {
         try await TemporaryDirectory.with { directory in
             try await Self.write(directory)

@@ -59,6 +59,7 @@ def test_an_alert_is_raised_and_cleared(expected):
 @pytest.mark.parametrize(
     "expected", [case if case is full_queue else full_only(case) for case in QUICK + SLOW], indirect=True
 )
+@pytest.mark.full
 def test_the_overview_shows_an_alert(expected, page):
     page.goto(test_page.address(expected.node))
     expect(page.locator(f"[data-alert={expected.kind}]", has_text=expected.words)).to_be_visible()

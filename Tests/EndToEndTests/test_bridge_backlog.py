@@ -49,6 +49,7 @@ def budget(generator):
 @pytest.mark.parametrize(
     ("kind", "qos"), [("mosquitto", 2), full_only("dunlin", 2), full_only("mosquitto", 1), full_only("dunlin", 1)]
 )
+@pytest.mark.matrix(every=2)
 def test_backlog_survives_kills_and_power_losses(cluster, tmp_path, seed, kind, qos, direction):
     generator = random.Random(seed)
     disk = Disk(tmp_path / "gateway")

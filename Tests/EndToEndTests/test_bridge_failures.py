@@ -101,6 +101,7 @@ def test_wrong_password_is_reported_and_the_file_is_read_again(gateway, tmp_path
         full_only("plain port", ["tls", "port"]),
     ],
 )
+@pytest.mark.matrix(every=2)
 def test_tls_mistake_is_reported_and_can_be_corrected(gateway, tmp_path, kind, mistake, words):
     good, bad, used = (tmp_path / name for name in ["good", "bad", "used"])
     for directory in [good, bad]:

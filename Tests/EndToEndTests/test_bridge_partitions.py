@@ -99,6 +99,7 @@ def deliver(peer, identifier, number, dup=True):
 
 
 @pytest.mark.parametrize("failure", ["restart", "failover"])
+@pytest.mark.matrix(every=2)
 def test_stale_receipts_discard_only_retransmissions(cluster, tmp_path, failure):
     with listen() as server:
         settings = {"to": f"mqtt://127.0.0.1:{server.getsockname()[1]}", "version": "5"}

@@ -119,6 +119,7 @@ def test_an_invalid_definition_prevents_the_start(run, yaml, flags, message):
         f"uplink-to: mqtt://ann:{SECRET}@127.0.0.1:1",
     ],
 )
+@pytest.mark.matrix(every=3)
 def test_a_refusal_does_not_print_secrets(run, yaml):
     done = run(yaml)
     assert done.returncode == 64

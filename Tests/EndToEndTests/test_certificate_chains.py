@@ -160,6 +160,7 @@ def test_chains_are_still_verified_with_a_revocation_list(cluster, pki):
     ],
     ids=["p256", "p384", "ed25519", "rsa", "pss"],
 )
+@pytest.mark.matrix(every=5)
 def test_the_signature_of_a_list_is_verified(pki, key, options):
     pki.issue("signer", None, CA, key=key)
     pki.issue("namesake", None, CA, key=key, subject="/CN=SIGNER", mask="MASK:0x800")
@@ -186,6 +187,7 @@ def test_a_wrong_signature_on_reload_keeps_the_previous_list(cluster, pki):
         (["root", "mid"], ("-md", "sha224"), "unsupported signature algorithm"),
     ],
 )
+@pytest.mark.matrix(every=3)
 def test_a_doubtful_list_applies_with_a_warning(cluster, pki, authorities, options, warning):
     pki.issue("bob", "mid")
     flags = [*pki.flags(*authorities), *pki.revoke("mid", "alice", options=options)]

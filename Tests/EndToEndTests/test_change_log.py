@@ -151,6 +151,7 @@ def volume(tmp_path):
 
 
 @pytest.mark.parametrize("obstacle", ["full", "read-only"])
+@pytest.mark.matrix(every=2)
 def test_the_log_is_recovered_on_an_unwritable_volume(volume, cluster, obstacle):
     node = start(cluster, volume.data)
     assert keep(node, "kept/before") == 0

@@ -42,6 +42,7 @@ def ca(tmp_path_factory):
         ("localhost", "127.0.0.1", "IP:127.0.0.1", P256, "", False),
     ],
 )
+@pytest.mark.matrix(every=3)
 def test_connect_is_sent_only_to_a_verified_server(ca, host, common_name, alternatives, key, signing, is_accepted):
     extension = f"-addext subjectAltName={alternatives}" if alternatives else ""
     openssl(ca, f"req -newkey {key} -nodes -keyout s.key -out s.csr -subj /CN={common_name} {extension}")

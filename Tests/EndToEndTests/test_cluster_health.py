@@ -35,6 +35,7 @@ def wait_for_rejection(node):
     assert done.returncode == 1 and "cluster key or link certificate" in done.stderr
 
 
+@pytest.mark.full
 def test_a_dead_member_fails_the_check_on_every_node_until_it_is_replaced_or_forgotten(cluster):
     first, dead, replaced, left = start(cluster, 4, replicas=0)
     assert left.terminate() == 0
@@ -71,6 +72,7 @@ def test_a_restarted_survivor_is_ready_and_distinguishes_dead_members_from_those
     assert check(first)["members"] == tally(1)
 
 
+@pytest.mark.full
 def test_a_node_with_an_outdated_key_is_not_ready_until_it_has_the_current_one(cluster, tmp_path):
     current = new_key()
     first = cluster.node(ports=FREE, flags=key_file(tmp_path / "first.keys", current).flags)

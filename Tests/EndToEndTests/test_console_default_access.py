@@ -30,6 +30,7 @@ class ConsoleNode(ConfiguredNode):
 
 
 @pytest.mark.parametrize("name", SETTINGS)
+@pytest.mark.matrix(every=2)
 def test_anonymous_access_follows_the_listeners(cluster, tmp_path, name):
     settings, status = SETTINGS[name]
     (tmp_path / "empty").touch(0o600)

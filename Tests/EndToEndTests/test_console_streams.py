@@ -52,6 +52,7 @@ def test_streams_are_limited_and_leave_room_for_other_requests(cluster):
 
 
 @pytest.mark.parametrize("revocation", ["removed", "downgraded", "logged out"])
+@pytest.mark.matrix(every=3)
 def test_revoking_a_token_ends_its_streams_and_websockets(cluster, tmp_path, revocation):
     tokens = tmp_path / "tokens"
     tokens.write_text(f"operate {TOKEN}\n")

@@ -76,6 +76,7 @@ def limit_bandwidth(network, rate):
 
 @pytest.mark.parametrize("sessions", [1, full_only(12)])
 @pytest.mark.parametrize("scenario", ["failover", "migration", "stop"])
+@pytest.mark.matrix(every=2)
 def test_queues_move_completely(scenario, sessions):
     megabytes = scaled(3, 120)
     results = benchmark(scenario, "--sessions", sessions, "--megabytes", megabytes)

@@ -76,6 +76,7 @@ def test_the_survivor_restarts_before_a_frozen_node_resumes(pair, stop):
 
 
 @pytest.mark.parametrize("network", [2], indirect=True)
+@pytest.mark.full
 def test_acknowledgements_count_before_a_partition_is_detected(cluster, network, tmp_path):
     hosts = Hosts(cluster, network, tmp_path)
     primary, other = nodes = hosts.start(2)

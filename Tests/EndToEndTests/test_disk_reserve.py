@@ -108,6 +108,7 @@ def expect_no_redelivery(node: Node, delivered: list[str]) -> None:
         pytest.param("64m", 3000, 1, 500, marks=pytest.mark.full),
     ],
 )
+@pytest.mark.matrix(every=3)
 def test_draining_a_queue_frees_the_volume(
     cluster: Cluster, disk: SmallDisk, volume: str, size: int, qos: int, window: int
 ) -> None:
@@ -121,6 +122,7 @@ def test_draining_a_queue_frees_the_volume(
 
 
 @pytest.mark.parametrize("state", ["running", "stopped", "killed"])
+@pytest.mark.matrix(every=3)
 def test_a_queue_drains_after_another_program_fills_the_volume(cluster: Cluster, disk: SmallDisk, state: str) -> None:
     node = start(cluster, disk)
     queued = fill(node, qos=2)
@@ -138,6 +140,7 @@ def test_a_queue_drains_after_another_program_fills_the_volume(cluster: Cluster,
 
 
 @pytest.mark.parametrize("cause", ["clean_start", "expiry"])
+@pytest.mark.matrix(every=2)
 def test_ending_a_session_frees_the_volume(cluster: Cluster, disk: SmallDisk, cause: str) -> None:
     node = start(cluster, disk)
     fill(node, size=1500, window=20)

@@ -142,6 +142,7 @@ def test_wills_of_a_killed_nodes_clients_are_published_once(nodes):
 
 
 @pytest.mark.parametrize("fault", ["kill", "pause"])
+@pytest.mark.matrix(every=2)
 def test_the_will_of_a_client_without_a_session_comes_before_it_says_that_it_is_back(cluster, tmp_path, fault):
     first = cluster.node("n0", flags=["--data", str(tmp_path / "n0")])
     topic = unique("status")

@@ -56,6 +56,7 @@ def told(moment, seed):
 @pytest.mark.parametrize(
     "kind", [full_only(0), full_only(1), 2, full_only(3)], ids=[f"{count} with {where}" for count, where in KINDS]
 )
+@pytest.mark.full
 def test_a_node_dies_under_load_again_and_again(cluster, tmp_path, seed, kind):
     count, where = KINDS[kind]
     nodes = cluster_with_copies(cluster, tmp_path, where == "data", [None] * count)

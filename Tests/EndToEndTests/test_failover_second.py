@@ -53,6 +53,7 @@ def test_nodes_with_two_backups_die_under_load(cluster, tmp_path, seed, where, d
         crowd.settle()
 
 
+@pytest.mark.full
 def test_with_three_backups_the_last_node_has_everything(cluster, tmp_path):
     *killed, last = cluster_with_copies(cluster, tmp_path, False, [None] * 4, replicas=3)
     keep_session(killed[0])

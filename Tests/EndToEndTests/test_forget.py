@@ -87,6 +87,7 @@ def test_a_stored_member_stays_forgotten_after_a_restart(cluster: Cluster, tmp_p
     assert "no responding node knows" in forget(first, second.name).stderr
 
 
+@pytest.mark.full
 def test_a_node_that_cannot_be_contacted_is_reported(cluster: Cluster) -> None:
     unlinked = cluster.node(ports={"link": "off"})
     first, second = (cluster.node(join=[unlinked], ports=FREE) for _ in range(2))

@@ -39,6 +39,7 @@ def test_a_retained_message_acknowledged_during_a_freeze_survives_its_node(clust
         frozen.process.send_signal(signal.SIGCONT)
 
 
+@pytest.mark.full
 def test_a_session_begun_during_a_freeze_is_found_by_the_resumed_node(cluster):
     first, second, frozen = start_nodes(cluster, "--log-level", "trace")
     topic, name = unique("frozen"), unique("client")

@@ -140,6 +140,7 @@ def test_a_node_without_the_key_stays_out_and_both_logs_say_why(cluster, keys):
     assert stranger.name not in inside.log()
 
 
+@pytest.mark.full
 def test_a_label_keeps_clusters_apart(cluster):
     first = cluster.node(flags=["--gossip-label", "plant7"])
     second = cluster.node(join=[first], flags=["--gossip-label", "plant7"])

@@ -60,6 +60,7 @@ def test_a_command_has_its_own_help(arguments):
 @pytest.mark.parametrize(
     "arguments", ["--help-hidden", "--generate-completion-script bash", "--generate-completion-script zsh"]
 )
+@pytest.mark.matrix(every=3)
 def test_the_full_help_and_shell_completion_have_every_setting(arguments):
     flags = set(re.findall(r"--([a-z][a-z0-9-]+)", output(*arguments.split())))
     assert set(settings(run("config"))) <= flags

@@ -88,6 +88,7 @@ def test_sessions_survive_a_drain_of_their_replica_node(cluster, network, tmp_pa
 
 @pytest.mark.parametrize("network", [2], indirect=True)
 @pytest.mark.parametrize("when", ["declared dead", full_only("immediately")])
+@pytest.mark.full
 def test_restoring_an_older_backup_loses_nothing_that_the_replica_has(cluster, network, tmp_path, when):
     # The WAN profile leaves about 20 seconds to restore the node before it is declared dead.
     hosts = Hosts(cluster, network, tmp_path, ["--gossip-profile", "wan"] if when == "immediately" else [])

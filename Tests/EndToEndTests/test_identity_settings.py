@@ -33,6 +33,7 @@ def test_config_hides_secrets():
         ("ban add client a --for 0", "--for"),
     ],
 )
+@pytest.mark.matrix(every=3)
 def test_invalid_arguments_exit_with_64_and_quote_no_secret(arguments, expected, tmp_path):
     done = run(*arguments.split(), environment={"DUNLIN_CONTROL_SOCKET": f"{tmp_path}/"})
     assert done.returncode == 64

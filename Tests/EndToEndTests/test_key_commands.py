@@ -225,6 +225,7 @@ def test_a_key_that_a_member_lacks_is_not_made_the_first(nodes, files, key):
     assert all(keys[0] != keys[1] for keys in lists(first).values())
 
 
+@pytest.mark.full
 def test_a_file_that_cannot_be_written_is_told_and_nothing_changes_there(cluster, nodes, tmp_path, key):
     first, second = nodes
     # With six more letters, as the file that is to replace it, the name would be too long.

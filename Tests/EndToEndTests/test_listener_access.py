@@ -73,6 +73,7 @@ def test_a_reload_affects_only_the_clients_of_the_changed_file(site):
 
 @node_only
 @pytest.mark.parametrize("has_open_listener", [False, True])
+@pytest.mark.matrix(every=2)
 def test_a_restored_session_receives_what_its_listener_allows(site, has_open_listener):
     listeners = [[OPEN, acl(site, name, f"topic read {name}/#", "topic write #")] for name in "ab"]
     listeners += [[OPEN]] * has_open_listener
@@ -134,6 +135,7 @@ def test_a_retained_message_is_checked_against_the_acl_of_its_publishers_listene
 
 @node_only
 @pytest.mark.parametrize("option", ["plugin", "global_plugin"])
+@pytest.mark.matrix(every=2)
 def test_the_file_plugins_of_mosquitto_2_1(site, option):
     site.serve(
         "plugin_load rules /usr/lib/mosquitto_acl_file.so",

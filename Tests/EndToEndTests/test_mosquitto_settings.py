@@ -123,6 +123,7 @@ def test_queued_messages_are_judged_by_the_rules_of_now(site):
 
 
 @pytest.mark.parametrize(("lines", "left"), [([], ["a", "b"]), (["check_retain_source true"], ["b"])])
+@pytest.mark.matrix(every=3)
 def test_check_retain_source(site, lines, left):
     storage = ["persistence true", f"persistence_location {site.folder}/"]
     site.open(*lines, *storage, site.passwords("anna"), site.rules("topic #", "user anna", "topic #"))
@@ -228,6 +229,7 @@ def test_without_a_limit_large_messages_pass(site):
 
 
 @pytest.mark.parametrize("line", ["max_queued_messages 2", "max_queued_bytes 5000"])
+@pytest.mark.matrix(every=3)
 def test_limits_of_queues(site, line):
     site.open(line)
     come_back = go_away(site, "#")

@@ -96,6 +96,7 @@ def test_values(translate, lines, key, value):
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+@pytest.mark.matrix(every=2)
 def test_a_file_from_windows(translate, encoding):
     assert translate(OPEN.replace("\n", "\r\n"), encoding) == translate(OPEN)
 

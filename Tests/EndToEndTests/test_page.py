@@ -176,6 +176,7 @@ def test_a_link_logs_in_once(cluster, page):
 
 
 @NARROW
+@pytest.mark.full
 def test_a_phone_shows_the_whole_menu(pair, page):
     page.goto(address(pair[0]))
     for name in ["Overview", "Subscriptions", "Retained", "Topics", "Bridges", "Access", "Log"]:

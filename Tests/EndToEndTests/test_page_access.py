@@ -60,6 +60,7 @@ def test_users_and_roles_are_managed_and_their_names_stay_text(node, page):
     assert user not in [item["name"] for item in listed(node, "user")]
 
 
+@pytest.mark.full
 def test_a_client_is_banned_and_unbanned(node, page):
     name = unique("noisy")
     with log_in(node, "bob", client_id=name):
@@ -78,6 +79,7 @@ def test_a_client_is_banned_and_unbanned(node, page):
 
 
 @WIDE
+@pytest.mark.full
 def test_pending_members_are_named(node, page):
     page.route("**/api/v1/ban?kind=*", lambda route: route.fulfill(status=202, json={"pending": ["n7"]}))
     enter(page, node, "access")

@@ -104,6 +104,7 @@ def test_view_opened_while_the_node_is_down_loads_after_a_restart(cluster, toler
 
 
 @WIDE
+@pytest.mark.full
 def test_hidden_tab_is_stale_until_it_has_refreshed(node, page):
     page.clock.install()
     page.goto(address(node, "find"))
@@ -145,6 +146,7 @@ def test_indicator_shows_the_most_severe_alert(node, page):
     expect(page.locator("[data-alert]")).to_have_count(2)
 
 
+@pytest.mark.full
 def test_table_keeps_order_and_focus_when_refreshed(node, page):
     page.goto(address(node, "log"))
     expect(page.get_by_role("log")).to_be_visible()

@@ -160,6 +160,7 @@ def test_why_a_device_drops_out(keys, nodes):
 
 
 @WIDE
+@pytest.mark.full
 def test_a_node_is_drained(keys, nodes):
     keys.use("link", "n2")
     keys.see("Yes: this node has no clients.")

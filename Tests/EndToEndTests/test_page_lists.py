@@ -40,6 +40,7 @@ def search(page, text):
     box.press("Enter")
 
 
+@pytest.mark.full
 def test_clients_are_found_by_id_user_and_address(cluster, tmp_path, page):
     flags = ["--anonymous", "private", "--console-anonymous", "loopback"]
     node, name = secured_node(cluster, tmp_path, ports=FREE, flags=flags), unique(MARKUP)
@@ -85,6 +86,7 @@ def test_client_order_and_focus_survive_refreshes(pair, page):
         full_only(({"expiry": 5400}, "persistent", "1 h 30 min after disconnect")),
     ],
 )
+@pytest.mark.full
 def test_a_session_is_described_as_clean_or_persistent(pair, page, case):
     options, session, expiry = case
     with Client(pair[1], unique(MARKUP) + ".", will={"topic": MARKUP}, **options) as client:
@@ -98,6 +100,7 @@ def test_a_session_is_described_as_clean_or_persistent(pair, page, case):
         expect(column(page, "Filter")).to_have_text([MARKUP])
 
 
+@pytest.mark.full
 def test_subscriptions_are_listed_and_matched_against_a_topic(pair, page):
     stem = unique(MARKUP) + "/"
     filters = [f"{stem}+", f"$share/__proto__/{stem}#"]
@@ -143,6 +146,7 @@ def test_an_invalid_search_keeps_its_form(pair, page, view):
 
 
 @WIDE
+@pytest.mark.full
 def test_find_and_the_client_view_show_the_alert_about_a_subscriber(pair, page):
     topic = unique("dropped")
     with Client(pair[0]) as client:

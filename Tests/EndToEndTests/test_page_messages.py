@@ -38,6 +38,7 @@ def listen(page, node, topic):
 
 
 @WIDE
+@pytest.mark.full
 def test_a_message_is_sent_with_properties(pair, page):
     topic = unique("order")
     with Peer(Endpoint(pair[0])) as peer:

@@ -134,6 +134,7 @@ def heal(network, sites):
 
 @pytest.mark.parametrize("network", [3], indirect=True)
 @pytest.mark.parametrize("ways", ["both", full_only("there"), full_only("back")])
+@pytest.mark.full
 def test_two_nodes_that_do_not_reach_each_other_go_through_a_third(network, sites, ways):
     first, second, third = sites
     topic = unique("partial")

@@ -14,6 +14,7 @@ def has_delivered(node, peer):
 
 
 @pytest.mark.parametrize("network", [3], indirect=True)
+@pytest.mark.full
 def test_a_backlog_survives_the_failure_of_the_node_that_must_forward_it(cluster, network, tmp_path):
     hosts = Hosts(cluster, network, tmp_path)
     source, destination, third = nodes = hosts.start(3)

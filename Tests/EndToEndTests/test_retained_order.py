@@ -54,6 +54,7 @@ def start_replay(raw, session):
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
 @pytest.mark.parametrize("session", [CLEAN, PERSISTENT], ids=["clean", "persistent"])
+@pytest.mark.matrix(every=4)
 def test_live_messages_wait_for_a_slow_replay(cluster, session, qos):
     node, retained, live = cluster.node(), numbered("r", 200), numbered("live", 20)
     send(node, retained, max(qos, 1), retain=True)
@@ -76,6 +77,7 @@ def test_a_live_message_waits_for_a_delayed_suback(cluster, tmp_path, qos):
 
 
 @pytest.mark.parametrize("event", ["reconnect", "restart", "migration"])
+@pytest.mark.matrix(every=3)
 def test_the_order_outlasts_the_connection(cluster, tmp_path, event):
     node, retained, live = cluster.node(flags=["--data", str(tmp_path / "data")]), numbered("r", 200), numbered("l", 20)
     destination = cluster.node(join=[node]) if event == "migration" else node

@@ -66,6 +66,7 @@ def authority(tmp_path):
 
 
 @pytest.mark.parametrize("form", FORMS)
+@pytest.mark.matrix(every=3)
 def test_a_node_reads_every_file_as_it_is_meant(cluster, authority, tmp_path, form):
     key = base64.b64encode(bytes(range(32))).decode()
     server = {kind: (tmp_path / f"server.{kind}").read_text() for kind in ("pem", "key")}
@@ -142,6 +143,7 @@ def test_an_unknown_hash_costs_its_user_and_nobody_else_at_the_start_and_when_th
     ],
     ids=["PKCS#1", "PKCS#8", "EC with its parameters", "EC"],
 )
+@pytest.mark.matrix(every=4)
 def test_keys_are_read_in_the_forms_that_openssl_writes(tmp_path, command):
     key, certificate = tmp_path / "own.key", tmp_path / "own.pem"
     subprocess.run([key if word == "KEY" else word for word in command.split()], check=True, capture_output=True)
@@ -172,6 +174,7 @@ def test_an_encrypted_key_is_named_with_the_command_that_decrypts_it(authority, 
     ],
     ids=["passwords", "rules", "cluster keys", "token keys", "directory"],
 )
+@pytest.mark.matrix(every=3)
 def test_what_cannot_be_read_is_told_with_file_line_and_cause(tmp_path, flag, content, culprit):
     path = tmp_path / "file"
     path.write_bytes(content) if content else path.mkdir()
@@ -189,6 +192,7 @@ def test_a_password_file_without_users_is_told(tmp_path):
     assert f"{path} contains no users" in done.stderr
 
 
+@pytest.mark.full
 def test_a_password_is_the_same_from_whatever_file_it_comes(cluster, tmp_path):
     path = tmp_path / "passwords"
     for number, form in enumerate(FORMS.values()):

@@ -145,6 +145,7 @@ def test_a_will_that_is_delayed_on_its_way_to_a_third_node_never_follows_the_bir
 @pytest.mark.parametrize(
     ("fault", "has_replicas"), [full_only("pause", False), ("pause", True), ("kill", False), full_only("kill", True)]
 )
+@pytest.mark.matrix(every=2)
 def test_a_returning_node_leaves_only_absent_devices_offline(cluster, tmp_path, sockets, fault, has_replicas):
     hosts = [None] * 3
     nodes = cluster_with_copies(cluster, tmp_path, True, hosts) if has_replicas else start(cluster, hosts, tmp_path)

@@ -57,6 +57,7 @@ def publish_all(node, payloads):
                 taken += 1
 
 
+@pytest.mark.full
 def test_a_long_queue_waits_on_the_disk_and_comes_in_order_after_kills(cluster, tmp_path):
     # More than the memory that the node may take for it.
     payloads = [f"{number:06}".ljust(scaled(20_000, 2000), "x").encode() for number in range(scaled(2000, 20_000))]

@@ -11,6 +11,7 @@ from wire import PUBREL, u16
 
 
 @pytest.mark.parametrize("place", [0, 1], ids=["goes on where the older one was", "goes on where the newer one is"])
+@pytest.mark.matrix(every=2)
 def test_two_sessions_with_long_queues_become_one(cluster, tmp_path, place):
     nodes = []
     for number in range(2):

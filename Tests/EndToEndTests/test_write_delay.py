@@ -41,6 +41,7 @@ def send(publisher, count):
     return acknowledgements
 
 
+@pytest.mark.matrix(every=2)
 def test_what_is_delivered_meanwhile_is_acknowledged_at_once_and_never_written(node, disk):
     with Client(node, "there", clean=False, expiry=3600) as subscriber, RawSession(node, "publisher") as publisher:
         subscriber.subscribe("kept", 1)
@@ -56,6 +57,7 @@ def test_what_is_delivered_meanwhile_is_acknowledged_at_once_and_never_written(n
         until(is_delivered_without_writes, "a batch is delivered without a write")
 
 
+@pytest.mark.matrix(every=2)
 def test_waiting_messages_share_a_write_and_are_acknowledged_after_it(node):
     keep_session(node)
     with RawSession(node, "publisher") as publisher:
@@ -67,6 +69,7 @@ def test_waiting_messages_share_a_write_and_are_acknowledged_after_it(node):
     expect_messages(node, 11)
 
 
+@pytest.mark.matrix(every=2)
 def test_a_stop_writes_what_waits(node):
     keep_session(node)
     with RawSession(node, "publisher") as publisher:

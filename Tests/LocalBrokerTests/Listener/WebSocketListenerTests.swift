@@ -321,7 +321,10 @@ struct WebSocketListenerTests {
         }
     }
 
-    @Test("a client that pings without end and reads nothing costs no memory for pongs")
+    @Test(
+        "a client that pings without end and reads nothing costs no memory for pongs",
+        .enabled(if: TestEnvironment.isFull)
+    )
     func pingFlood() async throws {
         try await Self.run { broker in
             let wire = try await TestWire(to: broker.address, receiveBuffer: 4096)

@@ -115,7 +115,10 @@ struct OutboundLogTests {
         #expect(log.storedMessages.isEmpty)
     }
 
-    @Test("an identifier that came round because others were dropped is not used while it is in flight")
+    @Test(
+        "an identifier that came round because others were dropped is not used while it is in flight",
+        .enabled(if: TestEnvironment.isFull)
+    )
     func gaps() {
         var log = OutboundLog()
         withMessage { message in
