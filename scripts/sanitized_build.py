@@ -24,6 +24,7 @@ LIBRARIES: set[str] = {"Atomics", "NIOConcurrencyHelpers", "NIOCore", "NIOPosix"
 PARSERS: set[str] = {"DunlinAuth", "DunlinClusterCore", "DunlinStorage", "Gossip", "LocalBroker", "Protocol"}
 # Unoptimized code reads raw buffers by calling the standard library, where no sanitizer sees the access.
 OPTIMIZED: set[str] = PARSERS | {"Cluster", "NIOCore"}
+RUNTIME_SYMBOLS: dict[str, bytes] = {"address": b"__asan_init", "thread": b"__tsan_init"}
 RUNTIME_ANNOTATIONS: Path = ROOT / "Tests/Sanitizers/runtime.c"
 WRAPPED_FUNCTIONS: list[str] = [
     "$s15Synchronization12_MutexHandleV9_lockSlowyys6UInt32VF",
@@ -77,17 +78,23 @@ class SanitizedBuild:
             elif option not in dropped:
                 command.append(option)
         command += ["-module-cache-path", str(self.directory / "ModuleCache"), "-whole-module-optimization"]
-        command += ["-gline-tables-only", f"-sanitize={self.sanitizer}"]
+        command += ["-gline-tables-only", self._option(has_fuzzer=name in PARSERS and self.sanitizer == "address")]
         if name in OPTIMIZED:
             command += ["-O", "-assert-config", "Debug"]
-        if name in PARSERS and self.sanitizer == "address":
-            command.append("-sanitize=fuzzer")
         if module["isLibrary"]:
             command.append("-parse-as-library")
-        return self._make(f"{name}.o", module["sources"] + module["objects"], [*command, "-c", *module["sources"]])
+        command += ["-c", *module["sources"]]
+        output: str = self._make(f"{name}.o", module["sources"] + module["objects"], command)
+        if RUNTIME_SYMBOLS[self.sanitizer] not in Path(output).read_bytes():
+            sys.exit(f"error: {output} is not instrumented; check the options: {shlex.join(command)}")
+        return output
 
-    def link(self, name: str, objects: list[str], *options: str) -> str:
-        command: list[str] = [str(self._compiler), f"-sanitize={self.sanitizer}", "-use-ld=lld", *options]
+    def _option(self, has_fuzzer: bool) -> str:
+        """The compiler instruments code only for the last -sanitize option, so there must be just one."""
+        return f"-sanitize={self.sanitizer}{',fuzzer' if has_fuzzer else ''}"
+
+    def link(self, name: str, objects: list[str], *options: str, has_fuzzer: bool = False) -> str:
+        command: list[str] = [str(self._compiler), self._option(has_fuzzer), "-use-ld=lld", *options]
         if self.sanitizer == "thread":
             source: str = str(RUNTIME_ANNOTATIONS)
             clang: str = str(self._compiler.resolve().with_name("clang"))
