@@ -63,13 +63,13 @@ SWIFT void __wrap_swift_task_dealloc(void *memory) {
 }
 
 // Swift reports each inout argument as a write. An empty value, such as SystemRandomNumberGenerator, has an arbitrary
-// address, on which the sanitizer crashes unless it lies between the program and the end of the address space.
+// address, on which the sanitizer crashes unless it lies between the program's code and the end of the address space.
 
-extern char __executable_start;
+extern char etext;
 void __real___tsan_external_write(void *address, void *caller, void *tag);
 
 void __wrap___tsan_external_write(void *address, void *caller, void *tag) {
-    uintptr_t start = (uintptr_t)&__executable_start;
+    uintptr_t start = (uintptr_t)&etext;
     if ((uintptr_t)address < start || (uintptr_t)address > UINTPTR_MAX >> __builtin_clzl(start)) return;
     __real___tsan_external_write(address, caller ? caller : __builtin_return_address(0), tag);
 }

@@ -60,7 +60,7 @@ struct LinkQuestionTests {
     func unanswerable() async throws {
         let nodes = try await self.pair()
         try await nodes[1].stop()
-        #expect(try await nodes[0].wait { _, links in links.allSatisfy { $0.state != .connected } })
+        #expect(try await nodes[0].wait { _, links in links.allSatisfy { !$0.isUp } })
         #expect(try await self.ask(nodes[0], within: .hours(1)) == [PeerAnswer(name: "b", outcome: .unlinked)])
         try await nodes[0].stop()
     }
