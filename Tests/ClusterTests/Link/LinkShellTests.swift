@@ -256,7 +256,7 @@ struct LinkShellTests {
         #expect(
             try await a.wait { _, links in
                 guard case .connecting(.some) = links.first?.state else { return false }
-                return true
+                return links.first?.isUp == false
             }
         )
         let down = try #require(try await a.status().links.first)
