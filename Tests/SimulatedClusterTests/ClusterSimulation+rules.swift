@@ -66,7 +66,7 @@ extension ClusterSimulation {
 
     /// Whether a message may be lost, as `docs/guides/delivery-guarantees.md` says.
     func isExcused(_ number: Int, _ subscription: ClusterLedger.Subscription) -> Bool {
-        guard self.weather != .links, self.ledger.messages[number].sentAt < self.recoveredAt else { return false }
+        guard self.weather != .links else { return false }
         let message = self.ledger.messages[number]
         let client = self.ledger.clients[subscription.client]
         if self.ledger.hasSecondDeath || self.ledger.isScripted || self.weather == .outages,

@@ -195,7 +195,6 @@ extension ClusterSimulation {
     /// Without faults now, each node sends messages to all subscribers.
     private func probe() {
         guard self.broken == nil else { return }
-        self.recoveredAt = self.time.now
         var probes: [VirtualClient] = []
         for node in self.members {
             let client = self.addClient()

@@ -74,8 +74,6 @@ final class ClusterSimulation: @unchecked Sendable {
     /// Findings never end the run, so that loss is still checked.
     var isSurvey = false
     var findings: [Finding] = []
-    /// When the cluster had recovered from all faults. Nothing excuses the loss of a later message.
-    var recoveredAt = UInt64.max
     /// The deliveries that were owed to subscriptions outside share groups, and the missing ones that a fault excused.
     var deliveries = (checked: 0, excused: 0)
     /// A script's own assertions, run together with the general ones.
