@@ -14,7 +14,7 @@ from serf import SerfAgent
 from test_gossip_keys import new_key
 from test_members import command
 
-# The longest time a SUBACK waits for other nodes to learn of the subscription (docs/guides/delivery-guarantees.md).
+# The shortest timeout with which a SUBACK waits for other nodes (docs/reference/failover.md).
 SUBACK_WAIT_SECONDS = 0.1
 
 
