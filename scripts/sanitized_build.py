@@ -25,14 +25,17 @@ PARSERS: set[str] = {"DunlinAuth", "DunlinClusterCore", "DunlinStorage", "Gossip
 # Unoptimized code reads raw buffers by calling the standard library, where no sanitizer sees the access.
 OPTIMIZED: set[str] = PARSERS | {"Cluster", "NIOCore"}
 RUNTIME_SYMBOLS: dict[str, bytes] = {"address": b"__asan_init", "thread": b"__tsan_init"}
-RUNTIME_ANNOTATIONS: Path = ROOT / "Tests/Sanitizers/runtime.c"
-WRAPPED_FUNCTIONS: list[str] = [
-    "$s15Synchronization12_MutexHandleV9_lockSlowyys6UInt32VF",
-    "$s15Synchronization12_MutexHandleV11_unlockSlowyyF",
-    "swift_continuation_await",
-    "swift_task_dealloc",
-    "__tsan_external_write",
-]
+# The runtime functions that Tests/Sanitizers/SANITIZER.c replaces.
+WRAPPED_FUNCTIONS: dict[str, list[str]] = {
+    "address": ["$sSWys5UInt8VSicig", "$sSwys5UInt8VSicis"],
+    "thread": [
+        "$s15Synchronization12_MutexHandleV9_lockSlowyys6UInt32VF",
+        "$s15Synchronization12_MutexHandleV11_unlockSlowyyF",
+        "swift_continuation_await",
+        "swift_task_dealloc",
+        "__tsan_external_write",
+    ],
+}
 
 # A module's entry in SwiftPM's build description.
 Module = dict[str, Any]
@@ -95,12 +98,13 @@ class SanitizedBuild:
 
     def link(self, name: str, objects: list[str], *options: str, has_fuzzer: bool = False) -> str:
         command: list[str] = [str(self._compiler), self._option(has_fuzzer), "-use-ld=lld", *options]
-        if self.sanitizer == "thread":
-            source: str = str(RUNTIME_ANNOTATIONS)
-            clang: str = str(self._compiler.resolve().with_name("clang"))
-            objects = [*objects, self._make("runtime.o", [source], [clang, "-fPIC", "-c", source])]
-            for function in WRAPPED_FUNCTIONS:
-                command += ["-Xlinker", f"--wrap={function}"]
+        source: str = str(ROOT / f"Tests/Sanitizers/{self.sanitizer}.c")
+        clang: list[str] = [str(self._compiler.resolve().with_name("clang")), "-fPIC", "-c", source]
+        if self.sanitizer == "address":
+            clang.append("-fsanitize=address")
+        objects = [*objects, self._make("runtime.o", [source], clang)]
+        for function in WRAPPED_FUNCTIONS[self.sanitizer]:
+            command += ["-Xlinker", f"--wrap={function}"]
         listing: Path = self.directory / f"{name}.objects"
         listing.write_text("\n".join(map(shlex.quote, objects)))
         return self._make(name, objects, [*command, f"@{listing}", "-lzstd", "-lyaml", "-lstdc++"])
