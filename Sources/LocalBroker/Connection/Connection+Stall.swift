@@ -36,9 +36,15 @@ struct Congestion {
 
     /// Returns whether to slow down publishers, which begins at a quarter of the limit.
     @inline(__always)
-    mutating func update(backlog: Int, limit: Int, taken: UInt64, lastTaken: NIODeadline, now: NIODeadline) -> Bool {
+    mutating func update(
+        backlog: Int,
+        limit: Int,
+        taken: UInt64,
+        lastTaken: @autoclosure () -> NIODeadline,
+        now: NIODeadline
+    ) -> Bool {
         if backlog > limit / 4 {
-            return self.slowsPublishers(taken: taken, limit: limit, lastTaken: lastTaken, now: now)
+            return self.slowsPublishers(taken: taken, limit: limit, lastTaken: lastTaken(), now: now)
         }
         self.end()
         return false
@@ -84,6 +90,9 @@ extension Connection {
 
     var slowsPublishers: Bool { self.byteCongestion.isSlowing || self.messageCongestion.isSlowing }
 
+    /// Counts the write at the end of this tick, so that a client that was idle before a burst does not seem to be stuck.
+    private var lastProgress: NIODeadline { self.isWritable && self.backlog > 0 ? self.shard.now : self.lastTaken }
+
     /// Returns whether the session's queue calls for backpressure.
     @inline(__always)
     @discardableResult
@@ -92,14 +101,14 @@ extension Connection {
             backlog: session.state.log.byteCount,
             limit: self.shard.limits.queuedBytesMax,
             taken: self.bytesTaken,
-            lastTaken: self.lastTaken,
+            lastTaken: self.lastProgress,
             now: self.shard.now
         )
         let hasManyMessages: Bool = self.messageCongestion.update(
             backlog: session.state.log.waitingCount,
             limit: self.shard.shared.configuration.maximumQueuedMessages,
             taken: self.messagesTaken,
-            lastTaken: self.lastTaken,
+            lastTaken: self.lastProgress,
             now: self.shard.now
         )
         return hasManyBytes || hasManyMessages
