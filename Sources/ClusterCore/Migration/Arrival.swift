@@ -59,8 +59,6 @@ struct Arrival: Sendable {
     private(set) var marked: Set<NodeID> = []
     /// Nodes that must not be asked for their markers yet, because the old owner lacks earlier messages from them.
     private(set) var unsettled: Set<NodeID> = []
-    /// Nodes that have started during the migration.
-    private(set) var newcomers: Set<String> = []
     private var phase: Phase = .subscribing(ByteBuffer())
 
     init(epoch: UInt64, deadline: NIODeadline) {
@@ -140,11 +138,11 @@ struct Arrival: Sendable {
 
     /// The last part of the session state has arrived.
     ///
-    /// - Parameter appeared: nodes and promoted replicas that the old owner might not know.
-    /// - Returns: the subset of `appeared` that needs no marker.
-    mutating func onLastPart(appeared: Set<NodeID>) -> Set<NodeID> {
+    /// - Parameter known: the nodes and promoted replicas that this node knows, except the old owner.
+    /// - Returns: those that the old owner does not know, which need no marker.
+    mutating func onLastPart(known: Set<NodeID>) -> Set<NodeID> {
         guard let transfer = self.transfer else { return [] }
-        let unmet: Set<NodeID> = appeared.subtracting(transfer.asked).subtracting(transfer.stragglers)
+        let unmet: Set<NodeID> = known.subtracting(transfer.asked).subtracting(transfer.stragglers)
             .subtracting(self.marked)
         var receipt: Receipt = self.receipt ?? Receipt(outcome: .complete)
         receipt.restarted.formUnion(unmet)
@@ -182,7 +180,6 @@ struct Arrival: Sendable {
     }
 
     mutating func onNodeStarted(_ node: NodeID) {
-        self.newcomers.insert(node.name)
         guard self.isReceived else { return }
         self.marked.insert(node)
         self.updateReceipt { _ = $0.restarted.insert(node) }

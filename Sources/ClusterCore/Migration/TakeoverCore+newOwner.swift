@@ -240,12 +240,8 @@ extension TakeoverCore {
         guard isReadable else { return self.fail(number, oldOwner, now: now) }
         // The old owner may have stopped waiting for some markers, which then may not come here either.
         arrival.deadline = now + self.settings.markerTimeout
-        // Nodes and stand-ins that appeared during the move. The old owner has no marker of them and keeps nothing of them, so it
-        // has not met them yet and will leave their messages to this node.
-        let appeared: Set<NodeID> = Set(
-            arrival.newcomers.union(self.standIns.values).filter { $0 != oldOwner }.compactMap(self.id)
-        )
-        let unmet: Set<NodeID> = arrival.onLastPart(appeared: appeared)
+        // The old owner keeps no messages of nodes that it has not met yet, so this node must accept them at once.
+        let unmet: Set<NodeID> = arrival.onLastPart(known: self.knownNodes.filter { $0.name != oldOwner })
         self.claims[number]?.arrivals[oldOwner] = arrival
         self.awaitEarlyRests(number, oldOwner, now: now)
         return unmet.sorted().map { .markerForArriving(number, oldOwner: oldOwner, origin: $0.name) }

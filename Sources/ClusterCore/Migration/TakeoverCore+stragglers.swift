@@ -172,14 +172,15 @@ extension TakeoverCore {
     }
 
     private func askForMarker(_ key: MoveKey, _ node: NodeID) -> [Action] {
-        guard let straggling = self.stragglings[key], let state = straggling.nodes[node], !state.isGiven,
+        guard let straggling = self.stragglings[key], let state = straggling.nodes[node],
             self.isKnown(node), self.linked.contains(node.name)
         else { return [] }
         // An old owner that is ready has not got the marker, even if it has come here.
         // One that is taken for dead says nothing. Its stand-in does not have this session's routes, so from now on nobody else may
         // get the straggler's messages.
         let isForsaken = state.isLeftOut && !state.isMarked && !self.isMember(key.oldOwner)
-        guard state.isReady || isForsaken else { return [] }
+        // If the backlog has arrived, only the marker is missing, and it may have been lost with an earlier link.
+        guard state.isReady || state.isGiven || isForsaken else { return [] }
         return [
             .send(
                 .cut(claim: key.number, oldOwner: key.oldOwner, tableSequence: straggling.tableSequence),

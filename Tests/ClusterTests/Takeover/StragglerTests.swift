@@ -224,6 +224,24 @@ struct StragglerTests {
         #expect(core.onMessage(.ready(claim: number, straggler: x), from: "a", now: self.now) == [.send(cut, to: "x")])
     }
 
+    @Test("a restarted node that only the destination knows is not refused")
+    func unknownToSource() {
+        var core = self.core("b", knowing: ["a", "x"])
+        _ = core.onKnown("x", epoch: 8, now: self.now)
+        let (number, actions) = self.claim(&core, of: "s")
+        #expect(actions.contains(.markerForArriving(number, oldOwner: "a", origin: "x")))
+        #expect(!actions.contains(.leaveOut(number, oldOwner: "a", ["x"])))
+        #expect(actions.last == .send(.taken(claim: number, stragglers: [self.x]), to: "a"))
+    }
+
+    @Test("a marker that reached only the source is requested again on a new link")
+    func lostMarker() {
+        var (core, number, _) = self.newOwner()
+        _ = core.onMessage(self.rest(number), from: "a", now: self.now)
+        let cut = TakeoverMessage.cut(claim: number, oldOwner: "a", tableSequence: 4)
+        #expect(core.onLinkUp("x", now: self.now).contains(.send(cut, to: "x")))
+    }
+
     @Test("without a marker on its way the rest is enough")
     func noMarker() {
         var (core, number, _) = self.newOwner()
