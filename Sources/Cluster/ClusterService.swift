@@ -40,6 +40,8 @@ package final class ClusterService: Sendable {
         /// Nil without replicas.
         var backups: BackupShell?
         var succession: Succession?
+        /// Set in a promoted replica that has handed over its sessions.
+        var outboxTransfer: OutboxTransfer?
 
         init(host: ClusterHost, hub: LinkHub, failover: FailoverCoordinator, requests: PeerRequests) {
             self.host = host
@@ -202,6 +204,7 @@ package final class ClusterService: Sendable {
         failover.observer = takeover
         failover.broker = broker
         failover.onStart(of: broker)
+        host.outbox = failover.outbox
         failover.isForwarding = { [weak takeover] in takeover?.isForwarding ?? false }
         failover.isMerging = { [weak takeover] in takeover?.isMerging ?? false }
         failover.isAdopting = { [weak takeover] in takeover?.isAdopting ?? false }
@@ -313,6 +316,7 @@ package final class ClusterService: Sendable {
         let status = self.loop.flatSubmit {
             state.value.hub.status().map { status in
                 var status = status
+                status.outbox = state.value.failover.outbox?.status ?? []
                 status.replicas = state.value.replicaStatus
                 return status
             }

@@ -9,6 +9,7 @@ package struct ClusterStatus: Sendable, Equatable {
     package var certificateExpirySeconds: Int?
     /// By name.
     package var links: [LinkStatistics] = []
+    package var outbox: [OutboxStatus] = []
     /// Nil if this node has no backups and keeps no copies.
     package var replicas: ReplicaStatus?
 

@@ -66,8 +66,8 @@ package struct ForgetQuestionHandler: Sendable {
             presence = await self.ring.removeDeparted(name)
         }
         guard presence != .live else { return ForgetLocallyQuestion.Answer(isKnown: true, isLive: true) }
-        let holdsReplica: Bool = await self.holdsReplica(of: name)
-        let isKnown: Bool = presence == .departed || holdsReplica
+        let holdsData: Bool = await self.holdsData(of: name)
+        let isKnown: Bool = presence == .departed || holdsData
         if !question.isDryRun {
             await self.cluster?.forget(member: name)
             // If storage is failing, the only consequence is that a restarted node probes the member for an hour.
@@ -77,9 +77,11 @@ package struct ForgetQuestionHandler: Sendable {
         return ForgetLocallyQuestion.Answer(isKnown: isKnown, isLive: false)
     }
 
-    /// A stored replica can outlast its primary's entry in the member list.
-    private func holdsReplica(of name: String) async -> Bool {
-        guard let replicas: ReplicaStatus = await self.cluster?.status().replicas else { return false }
+    /// A replica or an outbox can outlast its member's entry in the member list.
+    private func holdsData(of name: String) async -> Bool {
+        let status: ClusterStatus? = await self.cluster?.status()
+        if status?.outbox.contains(where: { $0.member == name }) == true { return true }
+        guard let replicas: ReplicaStatus = status?.replicas else { return false }
         if replicas.copies.contains(where: { $0.owner == name }) { return true }
         return replicas.standIns.contains(where: { $0.owner == name })
     }

@@ -22,7 +22,8 @@ extension ClusterNode {
         let knowsOthers = !self.configuration.join.isEmpty || !known.isEmpty
         // Nobody can know this node yet if the system has just chosen its port.
         guard knowsOthers || self.configuration.gossipPort != 0 else {
-            return await self.loadSessions(cluster, .zero)
+            await self.loadSessions(cluster, .zero)
+            return await cluster.awaitFailoverRoutes(within: .zero)
         }
         let patience = knowsOthers ? nil : self.configuration.gossipProfile.callsAwaited
         await self.loadSessions(cluster, patience)

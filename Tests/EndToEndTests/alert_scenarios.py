@@ -21,6 +21,7 @@ from test_console import FREE, metrics
 from test_full_disk import SmallDisk
 from test_members import command
 from test_node_status import wait_for_links
+from test_outbox import survivor_without_replica
 from wallclock import DAY, WallClock
 from wire import Raw, publish
 
@@ -120,6 +121,12 @@ def no_replica(cluster: Any, directory: Path) -> Iterator[Expected]:
     first, second = pair(cluster, directory)
     second.kill()
     yield Expected(first, "no_replica", "warning", "no in-sync replica", repair=second.start)
+
+
+def waiting_outbox(cluster: Any, directory: Path) -> Iterator[Expected]:
+    holder, owner = survivor_without_replica(cluster, directory, ports=FREE)
+    send_numbers(holder, "data/a", range(3), 1)
+    yield Expected(holder, "outbox_waiting", "warning", "stores 3 messages", owner.name, repair=owner.start)
 
 
 def full_queue(cluster: Any, _directory: Path) -> Iterator[Expected]:
@@ -284,6 +291,7 @@ SLOW = [
     no_link,
     congested_link,
     no_replica,
+    waiting_outbox,
     full_queue_after_failover,
     too_large_for_a_client,
     lost_with_a_peer,

@@ -35,7 +35,8 @@ def test_a_client_connected_behind_a_partition_gets_every_qos_2_message_once(clu
         send(other, "remote", range(60, 80))
         wait_for_merge(nodes, offline=0)
         # The link's backlog preserves the order. A restart discards it, which leaves only the adopted session's queue.
-        consumer.expect(nodes, remote=Merged(range(20, 80), direct_from=60) if restart else range(20, 80))
+        # If it interrupts the adoption, the outbox also stores the later messages.
+        consumer.expect(nodes, remote=Merged(range(20, 80), direct_from=40) if restart else range(20, 80))
 
 
 @pytest.mark.full

@@ -37,6 +37,9 @@ struct ClusterLedger {
         var acknowledgedAt: UInt64?
         /// The boot epochs of nodes that were linked to the client's node when it was told that it is subscribed.
         var linked: Set<UInt64> = []
+        /// The same nodes, if the session is persistent and all nodes have disks. The subscription then also outlasts
+        /// their restarts, and a new session that its client gets meanwhile.
+        var informedNodes: Set<Int> = []
         var isUnsubscribed = false
 
         /// Compares level by level without allocating, as this is called for each message and subscription.
@@ -360,9 +363,12 @@ struct ClusterLedger {
         let message = self.messages[number]
         guard message.acknowledgedAt != nil, message.qos != .atMostOnce, subscription.qos != .atMostOnce,
             let since = subscription.acknowledgedAt, since < message.sentAt, subscription.matches(message.topic),
-            subscription.generation == self.clients[subscription.client].generation, !subscription.isUnsubscribed
+            subscription.generation == self.clients[subscription.client].generation
+                || !subscription.informedNodes.isEmpty, !subscription.isUnsubscribed
         else { return false }
-        if self.owedByAllNodes.contains(subscription.client) { return true }
+        if self.owedByAllNodes.contains(subscription.client) || subscription.informedNodes.contains(message.node) {
+            return true
+        }
         // A link that has not delivered the subscription by then has timed out.
         let knownAt = since + (subscription.mayBeUnconfirmed ? ClusterSimulation.acquaintance + FaultHistory.second : 0)
         return subscription.linked.contains(message.epoch) || message.wholeAt > knownAt

@@ -23,7 +23,7 @@ extension ClusterSimulation {
     private func disturb() {
         guard self.isBusy else { return }
         switch self.weather {
-        case .links, .outages: self.breakLink()
+        case .links, .outages, .sites: self.breakLink()
         case .pauses: if self.chance(60) { self.pause() } else { self.slander() }
         case .crashes: if !self.living.isEmpty { self.crash(self.pick(self.living)) }
         case .partitions: self.part()

@@ -57,7 +57,7 @@ extension ClusterSimulation {
         switch ending {
         case .heals, .returnsWithDisk, .restoredQuickly: break
         case .restored: host.replaceDisk(with: backup)
-        case .returnsEmpty: host.replaceDisk(with: MemoryStorage())
+        case .returnsEmpty: host.replaceDisk(with: VirtualDisk())
         case .neverReturns: host.isRetired = true
         }
         // Some offline subscribers return together with the host, the others in `finishOutage`.
@@ -79,7 +79,7 @@ extension ClusterSimulation {
     /// Connects and subscribes all clients, and starts the publishers.
     ///
     /// - Returns: the subscribers that stay offline during the outage.
-    private func connectOutageClients(host: VirtualNode) -> [VirtualClient] {
+    func connectOutageClients(host: VirtualNode) -> [VirtualClient] {
         self.wait("all nodes accept clients") { self.nodes.allSatisfy(\.isServing) }
         for client in self.clients {
             // A member with a clean session or QoS 0 may lose a shared message, which would hide other losses.
@@ -114,7 +114,7 @@ extension ClusterSimulation {
         return client
     }
 
-    private func beginOutage(of host: VirtualNode, _ ending: OutageEnding, backup: MemoryStorage) {
+    private func beginOutage(of host: VirtualNode, _ ending: OutageEnding, backup: VirtualDisk) {
         self.tell("the outage of \(host.name) begins; planned ending: \(ending)")
         self.hasSilentLinks = true
         guard ending != .heals else {
@@ -207,7 +207,7 @@ extension ClusterSimulation {
     /// The running nodes on the surviving side.
     private var reachable: [VirtualNode] { self.living.filter { $0 !== self.isolatedHost } }
 
-    private func runFor(_ milliseconds: ClosedRange<Double>) {
+    func runFor(_ milliseconds: ClosedRange<Double>) {
         guard self.broken == nil else { return }
         self.time.run(until: self.time.now + self.random(milliseconds))
     }

@@ -64,16 +64,32 @@ extension ClusterSimulation {
         }
     }
 
+    /// Whether a fault can have affected this one message. It rests only on the faults and on what clients saw.
+    private func wasExposed(_ number: Int, _ subscription: ClusterLedger.Subscription) -> Bool {
+        let sentAt = self.ledger.messages[number].sentAt
+        guard self.clients[subscription.client].isKept else {
+            return self.faults.hasFault(since: sentAt - Self.acquaintance)
+        }
+        let memoryLosses = self.faults.exits.filter { self.nodes[$0.node].disk == nil }.map(\.time)
+        if memoryLosses.contains(where: { $0 >= sentAt }) { return true }
+        // Otherwise the subscription itself must have been lost.
+        return memoryLosses.contains { $0 >= subscription.requestedAt }
+            && !self.ledger.received(by: subscription.client).contains {
+                $0 > number && subscription.matches(self.ledger.messages[$0].topic)
+            }
+    }
+
     /// Whether a message may be lost, as `docs/guides/delivery-guarantees.md` says.
     func isExcused(_ number: Int, _ subscription: ClusterLedger.Subscription) -> Bool {
         guard self.weather != .links else { return false }
         let message = self.ledger.messages[number]
         let client = self.ledger.clients[subscription.client]
-        if self.ledger.hasSecondDeath || self.ledger.isScripted || self.weather == .outages,
+        if self.ledger.hasSecondDeath || self.ledger.isScripted || self.isDurable,
             self.clients[subscription.client].isKept
         {
             return false
         }
+        guard self.wasExposed(number, subscription) else { return false }
         if self.ledger.isExcusedBySplit(subscription.client) || self.ledger.isUnsure { return true }
         // A node's death takes what it had in memory: messages for the session, and those just coming from the
         // publisher.

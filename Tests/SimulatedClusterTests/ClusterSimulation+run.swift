@@ -21,12 +21,14 @@ extension ClusterSimulation {
             self.play(script)
         } else if self.weather == .outages {
             self.playOutage()
+        } else if self.weather == .sites {
+            self.playSiteFailures()
         } else {
             self.playByChance()
         }
         self.calmDown()
         self.runUntilWhole()
-        if self.weather == .outages { self.finishOutage() }
+        if self.weather.isOperated { self.finishOutage() }
         self.settle()
         self.probe()
         self.judge()

@@ -127,11 +127,25 @@ extension ClusterSimulation {
         case slowSubscriber
         /// A link loses packets, or is reset, while a persistent client subscribes.
         case subscriptionOnLossyLink
+        /// All nodes stop gracefully, and take messages as they start again in the same order.
+        case staggeredRestart
+        /// An isolated node takes messages, loses power and is restarted.
+        case isolatedRestart
+        /// An isolated node takes more messages than a link holds.
+        case deepOutbox
+        /// A partition lasts longer than the links keep a backlog.
+        case longPartition
+        /// A session migrates while the node that has messages for it is down.
+        case migrationPastOutbox
+        /// The disk of a node with an outbox is lost.
+        case outboxFailover
+        /// A promoted replica stores a message, its host dies, and the primary returns first.
+        case deathBeforeAdoption
 
         /// Whether it simulates minutes, which needs the optimized build.
         var isLong: Bool {
             switch self {
-            case .groupsInLongSilence, .joinDuringLongOutage, .slowOrderlyRestarts: true
+            case .groupsInLongSilence, .joinDuringLongOutage, .slowOrderlyRestarts, .longPartition: true
             default: false
             }
         }
@@ -139,6 +153,9 @@ extension ClusterSimulation {
         var needsDisks: Bool {
             switch self {
             case .oldCopy, .deathAfterJoin, .joinDuringLongOutage, .orderlyRestarts, .slowOrderlyRestarts: true
+            case .staggeredRestart, .isolatedRestart, .deepOutbox, .longPartition, .migrationPastOutbox,
+                .outboxFailover, .deathBeforeAdoption:
+                true
             case .healthyPair, .willsAfterRestart, .willsAfterUnreplicatedRestart: true
             default: false
             }
@@ -171,6 +188,9 @@ extension ClusterSimulation {
             case .backlogAfterMigration, .migrationAroundHeal, .delayedForwarding, .manyRemnants: .partitions
             case .remnantFailover, .remnantRestart, .remnantBesideSession, .remnantAfterCleanStart: .all
             case .remnantAtStop, .unconfirmedBacklog, .brokenChain: .all
+            case .staggeredRestart, .isolatedRestart, .deepOutbox, .longPartition, .migrationPastOutbox,
+                .outboxFailover, .deathBeforeAdoption:
+                .all
             case .deathDuringDeferral, .deathAfterLazyWrite: .crashes
             case .healthyPair, .subscriptionOnLossyLink, .slowSubscriber, .reconnectStorm: .links
             }
@@ -198,6 +218,13 @@ extension ClusterSimulation {
         let roles = Roles(owner: owner, backup: backup, third: third)
         switch script {
         case .deathAfterJoin, .healthyPair: break
+        case .staggeredRestart: self.restartOneByOne()
+        case .isolatedRestart: self.restartBehindPartition(roles)
+        case .deepOutbox: self.exceedLinkBacklog(roles, seconds: 0)
+        case .longPartition: self.exceedLinkBacklog(roles, seconds: 32 * 60)
+        case .migrationPastOutbox: self.migrateBeforeOutboxDrains(roles)
+        case .outboxFailover: self.loseDiskWithOutbox(roles)
+        case .deathBeforeAdoption: self.dieBeforeAdoption(roles)
         case .lostBatch: self.loseBatch(roles)
         case .deathBeforeCopy: self.dieWhilePublishing(roles, cutFrom: backup)
         case .deathBeforeAnswer: self.dieWhilePublishing(roles, cutFrom: third)

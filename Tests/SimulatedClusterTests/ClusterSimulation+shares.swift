@@ -45,8 +45,8 @@ extension ClusterSimulation {
         self.checkGroupDuplicate(number, members, receipts, isUndisturbed: isQuiet && isCalm)
         guard receipts.isEmpty, members.allSatisfy({ $0.qos != .atMostOnce }) else { return nil }
         if self.ledger.isScripted { return "came to nobody" }
-        if self.weather == .outages {
-            // In this profile all members have persistent sessions.
+        if self.weather.isOperated {
+            // In these profiles all members have persistent sessions.
             return members.contains(where: { self.ledger.isOwed(number, to: $0) }) ? "came to nobody" : nil
         }
         // At QoS 2, a message that one member has begun to receive is for nobody else, even if its session ends. (MQTT

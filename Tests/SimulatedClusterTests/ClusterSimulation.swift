@@ -21,6 +21,11 @@ final class ClusterSimulation: @unchecked Sendable {
         case all
         /// One host stays unreachable while an operator restarts, drains, adds and replaces other nodes.
         case outages
+        /// All nodes stop or lose power and return one by one, or a node restarts behind a partition.
+        case sites
+
+        /// Whether all nodes have disks and replicas, and an operator starts and stops them.
+        var isOperated: Bool { self == .outages || self == .sites }
     }
 
     let seed: UInt64
@@ -44,6 +49,8 @@ final class ClusterSimulation: @unchecked Sendable {
     let time = VirtualTime()
     let network: VirtualNetwork
     var generator: SplitMix64
+    /// Separate, so that an additional write does not use up a number that decides a fault.
+    var diskGenerator: SplitMix64
     private(set) var nodes: [VirtualNode] = []
     private(set) var clients: [VirtualClient] = []
     private(set) lazy var membership = VirtualMembership(simulation: self)
@@ -106,6 +113,7 @@ final class ClusterSimulation: @unchecked Sendable {
         self.weather = weather
         self.isTelling = isTelling
         self.generator = SplitMix64(seed: seed)
+        self.diskGenerator = SplitMix64(seed: seed.byteSwapped)
         self.network = VirtualNetwork(time: self.time, seed: self.generator.next())
         // Stalling loops finish compression jobs out of order, so their runs compress more often.
         let compressedShare: Int = self.shardLayout.stallNanosecondsMax > 0 ? 3 : 1
@@ -119,7 +127,7 @@ final class ClusterSimulation: @unchecked Sendable {
             self.nodes = (0..<count).map { VirtualNode(index: $0, hasDisk: hasDisk, simulation: self) }
             return
         }
-        guard weather != .outages else {
+        guard !weather.isOperated else {
             let count = Int.random(in: 2...5, using: &self.generator)
             self.replicas = seed % 5 == 0 ? min(2, count - 1) : 1
             for _ in 0..<count { _ = self.addNode() }
@@ -225,9 +233,12 @@ final class ClusterSimulation: @unchecked Sendable {
     /// All nodes except those that are gone for good.
     var members: [VirtualNode] { self.nodes.filter { !$0.isRetired } }
 
+    /// Whether the guarantee for `--data` applies, which excuses no loss for a persistent session here.
+    var isDurable: Bool { self.nodes.allSatisfy { $0.disk != nil } }
+
     /// The nodes that clients choose from.
     var connectable: [VirtualNode] {
-        guard self.weather == .outages else { return self.living }
+        guard self.weather.isOperated else { return self.living }
         return self.nodes.filter { $0.isServing && $0 !== self.isolatedHost }
     }
 
@@ -266,7 +277,10 @@ final class ClusterSimulation: @unchecked Sendable {
         self.noteExit(of: node, process)
         self.noteLostShares(of: process)
         node.end()
-        if !isTold { self.network.silent.insert(node.site) }
+        if !isTold {
+            node.losePower()
+            self.network.silent.insert(node.site)
+        }
         self.network.end(node.site, isTold: isTold)
         self.membership.lookAtAll()
         // Clients that hear nothing more notice it after a while.
@@ -390,7 +404,7 @@ final class ClusterSimulation: @unchecked Sendable {
         self.tell("\(client.name) has two sessions")
         self.ledger.clients[client.index].isSplit = true
         // Drains also move sessions to nodes that their clients never visited, which the check below does not expect.
-        guard self.weather != .outages else { return }
+        guard !self.weather.isOperated else { return }
         // Without a kept session, a client is connected though a node that may have an earlier one does not answer.
         let hasGivenUp = !client.isKept && self.ledger.clients[client.index].hasWaited
         guard !hasGivenUp || self.weather == .links else { return }
@@ -423,7 +437,7 @@ final class ClusterSimulation: @unchecked Sendable {
 
     /// The dead node that has the client's session in storage, if the client waits for it to come back.
     func waitedFor(by client: VirtualClient) -> VirtualNode? {
-        guard self.weather != .outages, client.isPatient, client.isKept,
+        guard !self.weather.isOperated, client.isPatient, client.isKept,
             let last = self.ledger.clients[client.index].visits.last(where: \.isConnected),
             self.ledger.deaths[last.epoch] != nil, self.ledger.storing.contains(last.epoch)
         else { return nil }
@@ -476,6 +490,9 @@ final class ClusterSimulation: @unchecked Sendable {
             let mayBeUnconfirmed =
                 !client.isKept && !self.ledger.isScripted && waited >= SubscriptionBarrier.shortTimeout.nanoseconds
             self.ledger.subscriptions[number].mayBeUnconfirmed = mayBeUnconfirmed
+            if client.isKept, self.isDurable, !self.ledger.isScripted {
+                self.ledger.subscriptions[number].informedNodes = Set(linked.compactMap { self.epochOwners[$0] })
+            }
             self.ledger.subscriptions[number].linked = mayBeUnconfirmed ? [process.epoch] : linked
         }
         // From now on the client must get messages from all nodes.

@@ -43,9 +43,9 @@ extension VirtualNode {
     }
 
     /// Copies the disk as `node backup` does, without wills, receipts or replicas. The result is filled as soon as
-    /// simulated time advances, and is consistent because `MemoryStorage` never suspends.
-    func makeBackup() -> MemoryStorage {
-        let backup = MemoryStorage()
+    /// simulated time advances, and is consistent because `VirtualDisk` never suspends.
+    func makeBackup() -> VirtualDisk {
+        let backup = VirtualDisk()
         guard let process = self.process, let disk = self.disk else { return backup }
         Task(executorPreference: process.executor) {
             do {

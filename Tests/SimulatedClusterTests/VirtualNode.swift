@@ -12,7 +12,7 @@ final class VirtualNode: @unchecked Sendable {
     let index: Int
     let name: String
     /// Its data directory; nil if it has none.
-    private(set) var disk: MemoryStorage?
+    private(set) var disk: VirtualDisk?
     /// The replicas and promoted replicas that the last process left on the disk.
     private var storedReplicas: [any Storage] = []
     /// The host is gone for good.
@@ -85,7 +85,7 @@ final class VirtualNode: @unchecked Sendable {
     init(index: Int, hasDisk: Bool, simulation: ClusterSimulation) {
         self.index = index
         self.name = "n\(index)"
-        self.disk = hasDisk ? MemoryStorage() : nil
+        self.disk = hasDisk ? VirtualDisk() : nil
         self.diskDelayMaxMilliseconds = [0.2, 5, 40][Int.random(in: 0..<3, using: &simulation.generator)]
         self.simulation = simulation
         self.clock = VirtualClock(time: simulation.time, name: self.name, using: &simulation.generator)
@@ -138,7 +138,7 @@ final class VirtualNode: @unchecked Sendable {
     }
 
     /// Replaces the data directory of a stopped node, which loses its replicas.
-    func replaceDisk(with disk: MemoryStorage) {
+    func replaceDisk(with disk: VirtualDisk) {
         self.disk = disk
         self.storedReplicas = []
         self.simulation.faults.diskReplacements[self.index] = self.simulation.time.now
@@ -157,7 +157,9 @@ final class VirtualNode: @unchecked Sendable {
         configuration.shards = loops.count
         if loops.count > 1 { self.simulation.tell("\(self.name) has \(loops.count) shards") }
         // Without a disk there is something to copy all the same.
-        if case .none = configuration.storage, let disk = self.disk ?? (self.hasReplicas ? .forCopies() : nil) {
+        if case .none = configuration.storage,
+            let disk: any Storage = self.disk ?? (self.hasReplicas ? MemoryStorage.forCopies() : nil)
+        {
             let storage = VirtualStorage(
                 disk: disk,
                 loop: loop,
@@ -344,6 +346,14 @@ final class VirtualNode: @unchecked Sendable {
         self.process = nil
     }
 
+    /// Call it after `end`.
+    func losePower() {
+        self.disk?.losePower(using: &self.simulation.diskGenerator)
+        for case let replica as VirtualDisk in self.storedReplicas {
+            replica.losePower(using: &self.simulation.diskGenerator)
+        }
+    }
+
     /// The world ends.
     func forget() {
         self.end()
@@ -361,6 +371,7 @@ final class VirtualNode: @unchecked Sendable {
     private var configuration: BrokerConfiguration {
         var configuration = BrokerConfiguration()
         configuration.name = self.name
+        configuration.showsStorage = self.disk != nil
         configuration.maximumConnections = 1000
         if self.simulation.script == .slowSubscriber {
             configuration.maximumQueuedMessages = ClusterSimulation.smallQueueLimit
@@ -380,6 +391,9 @@ final class VirtualNode: @unchecked Sendable {
         configuration.links.offload.busyBytes = 0
         // Shorter than a stall, so that the link loop takes jobs back.
         if self.simulation.seed % 4 < 2 { configuration.links.offload.patience = .milliseconds(2) }
+        if self.simulation.script == .deepOutbox {
+            configuration.links.sender.bytesMax = ClusterSimulation.smallLinkBytes
+        }
         configuration.paging = self.simulation.pagingSettings
         return configuration
     }
@@ -430,6 +444,11 @@ private struct VirtualStandInMaker: StandInMaker, @unchecked Sendable {
     let processExecutor: VirtualExecutor
 
     var executor: (any TaskExecutor)? { self.processExecutor }
+
+    var replicaStorage: StoredCopy.StorageFactory? {
+        guard self.node.disk != nil else { return nil }
+        return { VirtualDisk() }
+    }
 
     func make(_ copy: StoredCopy, willsHeldSeconds: UInt32) async throws -> StandIn {
         self.node.simulation.ledger.opened.insert(copy.head.epoch)

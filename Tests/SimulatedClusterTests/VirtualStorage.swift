@@ -6,7 +6,7 @@ import NIOCore
 /// A data directory as its process sees it: each request takes time, and the last writes before a kill may be lost.
 struct VirtualStorage: Storage, @unchecked Sendable {
     /// What outlives the process.
-    let disk: MemoryStorage
+    let disk: any Storage
     let loop: VirtualLoop
     /// One thread runs it all.
     unowned let simulation: ClusterSimulation
@@ -32,7 +32,7 @@ struct VirtualStorage: Storage, @unchecked Sendable {
 
     private func wait() async throws {
         guard !self.loop.isDead else { throw CancellationError() }
-        let delay = self.simulation.random(0...self.delayMaxMilliseconds)
+        let delay = Double.random(in: 0...self.delayMaxMilliseconds, using: &self.simulation.diskGenerator) * 1e6
         try await self.loop.scheduleTask(in: .nanoseconds(Int64(delay))) {}.futureResult.get()
     }
 }

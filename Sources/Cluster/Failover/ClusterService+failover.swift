@@ -5,11 +5,13 @@ package import NIOCore
 extension ClusterService {
     private static let pollInterval: TimeAmount = .milliseconds(10)
 
-    /// Waits until messages published here reach the sessions of nodes that have just failed. Call it before clients are
+    /// Waits until messages published here reach the sessions of nodes that are absent. Call it before clients are
     /// accepted.
     package func awaitFailoverRoutes(within timeout: TimeAmount) async {
-        guard !self.replicaTags.isEmpty else { return }
-        await self.wait(atMost: timeout) { $0.hub.isStartAbandoned || $0.failover.routesToAllSessions }
+        if !self.replicaTags.isEmpty {
+            await self.wait(atMost: timeout) { $0.hub.isStartAbandoned || $0.failover.routesToAllSessions }
+        }
+        await self.run { self.state.value.failover.outbox?.start() }
         await self.broker.peerRoutesApplied()
     }
 

@@ -1,4 +1,3 @@
-import DequeModule
 import DunlinClusterCore
 import LocalBroker
 import NIOCore
@@ -10,30 +9,17 @@ import NIOCore
 ///
 /// Owned by the link loop.
 final class FailoverBacklogs {
-    private struct Redirection {
-        var records: ByteBuffer
-        var owner: NodeID
-        /// The owner's next process will not receive the backlog itself.
-        var isOrphaned: Bool
-        /// The members that were unreachable at the last attempt, and may have the sessions.
-        var missed: Set<String> = []
-        /// Until then it waits for the subscription tables of all peers.
-        var deadline: NIODeadline = .distantPast
-    }
-
-    private static let tablePatience: TimeAmount = .seconds(5)
     /// How long the other members get to reappear after a partition, and so to receive their backlogs in order.
     private static let returnPatience: TimeAmount = .seconds(2)
-    private static let batchInterval: TimeAmount = .milliseconds(5)
 
     private unowned let failover: FailoverCoordinator
     private var hub: LinkHub { self.failover.hub }
-    private var redirections: Deque<Redirection> = Deque()
-    private var incomplete: [Redirection] = []
     /// Unreachable members whose failover may have been forgotten, and when their backlogs are redirected.
     private var possibleFailovers: [NodeID: NIODeadline] = [:]
     /// Unreachable members that are reported to have left, and when their share group records are reassigned.
     private var missedDepartures: [NodeID: NIODeadline] = [:]
+    /// Passes records to the outbox.
+    var onRedirect: (ByteBuffer, _ owner: NodeID, _ isOrphaned: Bool) -> Void = { _, _, _ in }
     private var unsafeCounted: UInt64 = 0
 
     init(_ failover: FailoverCoordinator) {
@@ -42,13 +28,12 @@ final class FailoverBacklogs {
 
     /// Whether no backlog is about to be handed to another node.
     var isIdle: Bool {
-        self.redirections.isEmpty && self.hub.gone.values.allSatisfy { $0.outlet?.awaitedUntil == nil }
+        self.hub.gone.values.allSatisfy { $0.outlet?.awaitedUntil == nil }
     }
 
     func onHeartbeat() {
         self.countUnsafe()
         self.limitRedundantBacklogs()
-        self.repeatIncomplete()
         guard self.hub.isInStep else { return }
         for (name, gone) in self.hub.gone where gone.owner == nil && !gone.isPassedOn && gone.outlet != nil {
             let owner: NodeID = NodeID(name: name, epoch: gone.epoch)
@@ -138,7 +123,7 @@ final class FailoverBacklogs {
     func redirect(_ sender: LinkSender?, of owner: NodeID, isOrphaned: Bool = false) {
         guard let sender else { return }
         for records in sender.heldRecords {
-            self.enqueue(Redirection(records: records, owner: owner, isOrphaned: isOrphaned))
+            self.onRedirect(records, owner, isOrphaned)
         }
     }
 
@@ -187,55 +172,11 @@ final class FailoverBacklogs {
         }
     }
 
-    private func repeatIncomplete() {
-        for redirection in exchange(&self.incomplete, with: []) {
-            if redirection.missed.contains(where: { self.hub.peers[$0] != nil }) {
-                self.enqueue(redirection)
-            } else if redirection.missed.contains(where: { self.hub.gone[$0]?.isSilent == true }) {
-                self.incomplete.append(redirection)
-            }
-        }
-    }
-
-    private func enqueue(_ redirection: Redirection) {
-        var redirection: Redirection = redirection
-        redirection.deadline = self.hub.loop.now + Self.tablePatience
-        self.redirections.append(redirection)
-        if self.redirections.count == 1 { self.scheduleNextBatch() }
-    }
-
-    private func scheduleNextBatch() {
-        guard !self.redirections.isEmpty, !self.hub.isStopping else { return }
-        self.hub.loop.assumeIsolated().scheduleTask(in: Self.batchInterval) { [weak self] in
-            self?.redirectNextBatch()
-            self?.scheduleNextBatch()
-        }
-    }
-
-    private func redirectNextBatch() {
-        guard var next = self.redirections.first, !self.hub.isStopping,
-            self.hub.isInStep || self.hub.loop.now >= next.deadline,
-            !self.hub.peers.values.contains(where: \.outgoing.sender.isCongested)
-        else { return }
-        _ = self.redirections.popFirst()
-        next.missed = Set(self.hub.gone.filter { $0.value.isSilent && $0.key != next.owner.name }.keys)
-        if !next.missed.isEmpty { self.incomplete.append(next) }
-        // A session that has migrated back to the restarted node may refuse the backlog itself.
-        let restarted: UInt64? = self.hub.peers[next.owner.name].flatMap {
-            $0.epoch > next.owner.epoch ? $0.epoch : nil
-        }
-        self.failover.broker?.redirect(
-            next.records,
-            meantFor: next.owner.epoch,
-            restarted: next.isOrphaned ? nil : restarted,
-            avoiding: next.isOrphaned || restarted != nil ? nil : next.owner.name
-        )
-    }
-
     // MARK: Statistics
 
     /// Acknowledged messages for other nodes' persistent sessions that are only in this node's memory.
     var unsafeMessages: Int {
+        guard self.failover.outbox?.isDurable != true else { return 0 }
         let overdue: UInt64 = self.hub.peers.values.reduce(0) { $0 + $1.outlet.overdueCount }
         return Int(clamping: self.hub.gone.values.reduce(overdue) { $0 + $1.unsafeMessages })
     }
@@ -248,6 +189,7 @@ final class FailoverBacklogs {
 
     /// Call it before a backlog is handed on.
     func countUnsafe() {
+        guard self.failover.outbox?.isDurable != true else { return }
         for (name, gone) in self.hub.gone where gone.unsafeMessages > gone.unsafeCounted {
             self.unsafeCounted += gone.unsafeMessages - gone.unsafeCounted
             self.hub.gone[name]?.unsafeCounted = gone.unsafeMessages

@@ -60,7 +60,12 @@ extension FailoverCoordinator: PeerLifecycle {
     }
 
     func didAddPeer(_ node: NodeID) {
+        if let peer: LinkPeer = self.hub.peers[node.name] { self.outbox?.onAdded(peer) }
         self.succession?.onAlive(node)
+    }
+
+    func onReport(_ report: OutboxReport, from peer: LinkPeer) {
+        self.outbox?.onReport(report, from: peer)
     }
 
     func linkAnnounced(_ name: String) {
@@ -76,6 +81,7 @@ extension FailoverCoordinator: PeerLifecycle {
         let process: NodeID = NodeID(name: peer.name, epoch: peer.epoch)
         self.endStandIns(at: peer.name, hasLeft: isDead)
         self.meetStandIn(of: process)
+        if hasLeft { self.outbox?.members.roster.onLeft(process) }
         if isDead { self.onProvenDead(process, hasLeft: hasLeft) }
         self.succession?.onGone(process, isDead: isDead, address: peer.outgoing.address)
     }

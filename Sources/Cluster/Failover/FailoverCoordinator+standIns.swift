@@ -217,7 +217,7 @@ extension FailoverCoordinator {
     private func collect(forOrphan owner: NodeID) {
         guard let outlet = self.orphaned[owner]?.outlet else { return }
         do throws(LinkError) {
-            try self.orphaned[owner]?.sender?.enqueue(outlet.take().records)
+            try self.orphaned[owner]?.sender?.enqueue(outlet.take().records, isBounded: outlet.backing != nil)
         } catch {
             self.hub.logger.error(
                 "cannot decode messages queued for a peer; they may be lost; report this as a bug",
@@ -352,7 +352,13 @@ extension FailoverCoordinator {
             self.hub.gone[owner.name]?.epoch = owner.epoch
             for records in former.sender?.heldRecords ?? [] { self.hub.keep(records, for: owner) }
             if let unused = self.hub.gone[owner.name]?.outlet.take() { self.hub.detach(unused) }
-            former.outlet?.renumber(unconfirmed: self.hub.gone[owner.name]?.sender?.taken ?? 0)
+            let taken: UInt64 = self.hub.gone[owner.name]?.sender?.taken ?? 0
+            if let lane: OutboxLane = former.outlet?.lane {
+                lane.member = owner
+                lane.rewind(to: taken)
+            } else {
+                former.outlet?.renumber(unconfirmed: taken)
+            }
         }
         self.takeBack(from: standIn, for: owner)
         guard former.outlet != nil else { return }

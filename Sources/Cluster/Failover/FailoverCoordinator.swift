@@ -21,6 +21,8 @@ final class FailoverCoordinator {
     var keeper: ReplicaKeeper?
     var succession: Succession?
     private(set) lazy var backlogs: FailoverBacklogs = FailoverBacklogs(self)
+    /// Nil without a broker.
+    private(set) var outbox: OutboxCoordinator?
     /// Set if this node is a promoted replica itself.
     var standsInFor: NodeID?
     /// The backlogs of dead processes whose nodes have restarted without their sessions.
@@ -70,6 +72,10 @@ final class FailoverCoordinator {
 
     /// Members from before a restart count as absent until they are linked.
     func onStart(of broker: Broker) {
+        let outbox = OutboxCoordinator(self, broker: broker)
+        outbox.restore()
+        self.outbox = outbox
+        self.backlogs.onRedirect = { outbox.redirect(OutboxRecords.redirectable($0), of: $1, isOrphaned: $2) }
         self.core.hasHadReplica = broker.hasHadCopies
         let kept: [AbsentMember] = broker.keptMembers.map {
             AbsentMember(name: $0.name, ageSeconds: 0, hasLeft: $0.hasLeft)
@@ -91,6 +97,7 @@ final class FailoverCoordinator {
     func onLinkUp(_ name: String) {
         guard !self.isStandIn(name) else { return }
         self.core.onLinked(name)
+        self.outbox?.onLinkUp(name)
     }
 
     /// A peer has been declared dead, has left, or has restarted.
@@ -98,6 +105,7 @@ final class FailoverCoordinator {
     /// - Returns: until when publishers wait for a promoted replica to take its place; nil if they do not wait.
     func onUnlinked(_ peer: LinkPeer) -> NIODeadline? {
         let now: NIODeadline = self.hub.loop.now
+        self.outbox?.onUnlinked(peer)
         if peer.outgoing.owner == nil, !self.isStandIn(peer.name) { self.core.onAbsent(peer.name, now: now) }
         self.onDisturbance()
         for (name, gone) in self.hub.gone where gone.owner == nil && !self.hasSeveralCopies(name) {
@@ -158,6 +166,7 @@ final class FailoverCoordinator {
             self.hub.drop(peer, of: owner.name)
         }
         self.backlogs.onHeartbeat()
+        self.outbox?.review()
         for (epoch, due) in self.provenDeaths where due <= now && !self.isMerging() {
             self.provenDeaths[epoch] = nil
             self.broker?.onProvenDead(bootEpoch: epoch)
@@ -181,6 +190,7 @@ final class FailoverCoordinator {
         guard self.hub.peers[name] == nil, !self.isStandIn(name) else { return }
         self.core.onForgotten(name)
         self.succession?.onForgotten(name)
+        self.outbox?.forget(name)
         if let successor = self.core.successors[name] { self.broker?.onProvenDead(bootEpoch: successor.epoch) }
         guard let gone = self.hub.gone[name] else { return }
         self.confirmDeath(of: NodeID(name: name, epoch: gone.epoch))
@@ -211,7 +221,8 @@ final class FailoverCoordinator {
         let haveResponded: Bool = self.hub.peers.values.allSatisfy { peer in
             !self.hasCopies(peer.name) || peer.outgoing.phase == .up && peer.outgoing.lastHeard > time
         }
-        return haveResponded && self.backlogs.isIdle && self.succession?.hasSessionsToAdopt != true
+        return haveResponded && self.backlogs.isIdle && self.outbox?.isIdle != false
+            && self.succession?.hasSessionsToAdopt != true
     }
 }
 

@@ -86,6 +86,7 @@ extension FailoverCoordinator {
             self.takenOver = TakenOver(successor: successor, since: self.hub.loop.now)
         }
         self.firstWords = nil
+        self.outbox?.restore()
         for peer in self.hub.peers.values.sorted(by: { $0.name < $1.name }) { peer.outgoing.connect() }
     }
 }

@@ -128,14 +128,15 @@ final class StandIn: Sendable {
         await self.broker.acceptClients()
     }
 
-    /// Gives all sessions to a node. Returns when none is left, or the task is cancelled.
-    func giveAll(to node: String) async {
+    /// Gives all sessions and the outbox to its host. Returns when none is left, or the task is cancelled.
+    func giveAll(to node: String, _ host: NIOLoopBound<FailoverCoordinator>) async {
         if !self.notice.isOwnerDead { await self.cluster.wait(atMost: Self.agreementTimeMax) { $0.hub.isInStep } }
         while !Task.isCancelled {
             let (_, left) = await self.cluster.giveSessionsAway(to: [node], within: Self.roundTimeMax)
             guard left == 0 else { continue }
             // Nodes that were out of reach may still send something, which it has to pass on.
-            if await self.cluster.isIdle { return }
+            let isIdle: Bool = await self.cluster.isIdle
+            if await self.cluster.moveOutbox(to: host), isIdle { return }
             guard await self.cluster.pause(for: Self.pause) else { return }
         }
     }
@@ -201,6 +202,17 @@ extension ClusterService {
                 return takeover.isIdle && takeover.willBarrier?.isPassed() != false
             } ?? true
         }
+    }
+
+    /// Returns whether the host has the whole outbox.
+    fileprivate func moveOutbox(to host: NIOLoopBound<FailoverCoordinator>) async -> Bool {
+        await self.run {
+            let links: Links = self.state.value
+            if links.outboxTransfer == nil, let queue: OutboxQueue = links.failover.outbox?.queue {
+                links.outboxTransfer = OutboxTransfer(from: queue, of: self.broker, to: host)
+            }
+            return links.outboxTransfer?.advance() ?? true
+        } ?? true
     }
 
     /// Returns false if the links' loop is gone.

@@ -6,6 +6,8 @@ import NIOCore
 protocol StandInMaker: Sendable {
     /// Runs all tasks that stand-ins need; nil for the system's.
     var executor: (any TaskExecutor)? { get }
+    /// Nil unless replicas are kept in something other than a directory or memory.
+    var replicaStorage: StoredCopy.StorageFactory? { get }
 
     /// - Parameters:
     ///   - copy: what the dead node had stored.
@@ -19,6 +21,7 @@ struct LocalStandInMaker: StandInMaker {
     let host: Broker
     let configuration: ClusterConfiguration
     let executor: (any TaskExecutor)? = nil
+    let replicaStorage: StoredCopy.StorageFactory? = nil
 
     func make(_ copy: StoredCopy, willsHeldSeconds: UInt32) async throws -> StandIn {
         let host = self.host

@@ -85,8 +85,9 @@ extension Succession {
         guard let standIn = opened.standIn, opened.isServing, opened.giving == nil, !opened.isClosing else { return }
         let name = self.hub.configuration.name
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
+        let failover = NIOLoopBound(self.failover, eventLoop: self.hub.loop)
         opened.giving = standIn.start(on: self.maker.executor) {
-            await standIn.giveAll(to: name)
+            await standIn.giveAll(to: name, failover)
             guard !Task.isCancelled else { return }
             bound.eventLoop.execute {
                 bound.value.opened[owner]?.isGiven = true

@@ -15,6 +15,7 @@ final class ClusterHost: LinkHost {
     private let sharedRetained: RetainedStore?
     /// Called once, before the first peer is attached.
     var onFirstPeer: (() -> Void)?
+    weak var outbox: OutboxCoordinator?
 
     init(
         broker: Broker,
@@ -35,11 +36,16 @@ final class ClusterHost: LinkHost {
 
     func attach(peer name: String) -> PeerOutlet {
         self.onFirstPeer.take()?()
-        return self.broker.attachPeer(name: name)
+        if let parked: PeerOutlet = self.outbox?.parkedOutlet(of: name) { return parked }
+        let outlet: PeerOutlet = self.broker.attachPeer(name: name)
+        self.outbox?.onAttached(outlet)
+        return outlet
     }
 
     func detach(_ peer: PeerOutlet) {
+        guard self.outbox?.retains(peer) != true else { return }
         self.broker.detachPeer(peer.slot)
+        self.outbox?.onDetached(peer)
     }
 
     func setAway(_ peer: PeerOutlet, _ isAway: Bool) {
@@ -47,6 +53,7 @@ final class ClusterHost: LinkHost {
     }
 
     func setLinked(_ peer: PeerOutlet, _ isLinked: Bool) {
+        peer.lane?.isLinked = isLinked
         self.broker.setLinked(peer.slot, isLinked)
     }
 
@@ -61,6 +68,7 @@ final class ClusterHost: LinkHost {
     }
 
     func applyRoutes(_ changes: [TableChange], of peer: PeerOutlet) {
+        self.outbox?.onRoutes(changes, areAll: false)
         self.broker.applyPeerRoutes(peer.slot, changes.map(RouteChange.init))
     }
 
@@ -74,7 +82,12 @@ final class ClusterHost: LinkHost {
             }
             return route
         }
+        self.outbox?.onRoutes(all, areAll: true)
         self.broker.replacePeerRoutes(peer.slot, routes)
+    }
+
+    func whenRoutesAreStored(_ done: @escaping () -> Void) {
+        if let outbox { outbox.routes.whenWritten(done) } else { done() }
     }
 
     func publish(
@@ -96,7 +109,7 @@ final class ClusterHost: LinkHost {
     }
 
     func redispatch(_ records: ByteBuffer) {
-        self.broker.redispatch(records)
+        if let outbox, outbox.isDurable { outbox.reassign(records) } else { self.broker.redispatch(records) }
     }
 
     func confirmDead(name: String, epoch: UInt64) {

@@ -23,11 +23,10 @@ final class RemnantKeeper {
         /// The process that it was sent to, if any.
         let destination: NodeID?
         var delivery: RestDelivery
+        var isInOutbox: Bool = false
     }
 
     private static let checkInterval: TimeAmount = .milliseconds(250)
-    /// Keeps the redirections of one check well below the size of a link's queue.
-    private static let redirectedBytesMax: Int = 4 << 20
 
     private unowned let shell: TakeoverShell
     private var remnantsByClient: [String: [Remnant]] = [:]
@@ -149,8 +148,6 @@ final class RemnantKeeper {
     }
 
     private func checkChunks() {
-        var links: RestDelivery.Links = self.linkState
-        var bytes: Int = 0
         for serial in self.chunks.keys.sorted() {
             guard var chunk = self.chunks[serial], chunk.remnant.holds(chunk.number) else {
                 self.delete(serial)
@@ -159,32 +156,19 @@ final class RemnantKeeper {
             // Until then the migration may be rolled back.
             guard chunk.remnant.hasLeft else { continue }
             let destination: RestDelivery.Destination = self.state(of: chunk.destination)
-            let step: RestDelivery.Step = chunk.delivery.onCheck(destination, links, now: self.shell.loop.now)
+            let hasFailed: Bool = chunk.delivery.hasFailed(destination, now: self.shell.loop.now)
             self.chunks[serial] = chunk
-            switch step {
-            case .wait: break
-            case .redirect:
-                self.log("remnant messages redirected", chunk.remnant, chunk.address)
-                bytes += chunk.remnant.redirect(chunk.number)
-                if bytes >= Self.redirectedBytesMax { links.mayRedirect = false }
-            case .delete:
-                self.log("redirected remnant messages confirmed", chunk.remnant, chunk.address)
-                self.delete(serial)
-            }
+            if hasFailed, !chunk.isInOutbox { self.moveToOutbox(chunk, serial) }
         }
     }
 
-    private var linkState: RestDelivery.Links {
-        let failover: FailoverCoordinator = self.shell.failover
-        var links: RestDelivery.Links = RestDelivery.Links()
-        links.hasBacklog = !failover.backlogs.isIdle || failover.backlogs.unsafeMessages > 0
-        for peer in self.shell.hub.peers.values {
-            let node: NodeID = NodeID(name: peer.name, epoch: peer.epoch)
-            links.positions[node] = (taken: peer.outgoing.sender.taken, finished: peer.outgoing.sender.finished)
-            if !peer.isInStep { links.isInSync = false }
-            if peer.outgoing.sender.isCongested { links.mayRedirect = false }
-        }
-        return links
+    private func moveToOutbox(_ chunk: Chunk, _ serial: Int) {
+        guard let outbox: OutboxCoordinator = self.shell.failover.outbox else { return }
+        self.log("remnant messages redirected", chunk.remnant, chunk.address)
+        self.chunks[serial]?.isInOutbox = true
+        let own = NodeID(name: self.shell.hub.configuration.name, epoch: self.shell.hub.configuration.epoch)
+        outbox.redirect(chunk.remnant.records(of: chunk.number), of: own, isOrphaned: true)
+        outbox.whenStored { [weak self] in self?.delete(serial) }
     }
 
     private func state(of destination: NodeID?) -> RestDelivery.Destination {

@@ -70,6 +70,7 @@ extension ClusterService.Links {
             found: found,
             room: room,
             executor: maker.executor,
+            factory: maker.replicaStorage,
             logger: configuration.logger
         )
         self.failover.keeper = keeper

@@ -17,6 +17,7 @@ extension LinkFrame {
         case .heartbeat: LinkFrameType.heartbeat.rawValue
         case .acknowledgement: LinkFrameType.acknowledgement.rawValue
         case .held: LinkFrameType.held.rawValue
+        case .outbox: LinkFrameType.outbox.rawValue
         case .backpressure: LinkFrameType.backpressure.rawValue
         case .written: LinkFrameType.written.rawValue
         case .snapshotRequest: LinkFrameType.snapshotRequest.rawValue
@@ -116,6 +117,8 @@ extension LinkFrame {
             body.writeImmutableBuffer(control)
         case .goodbye(let reason):
             body.writeInteger(reason.rawValue)
+        case .outbox(let report):
+            report.encode(into: &body)
         case .backpressure(let filters):
             body.writeLinkInteger(UInt64(filters.count))
             for entry in filters {

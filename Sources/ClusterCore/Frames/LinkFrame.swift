@@ -32,6 +32,7 @@ package enum LinkFrameType: UInt8, CaseIterable, Sendable {
     case held = 132
     case written = 133
     case backpressure = 134
+    case outbox = 135
 
     /// From this number on, unknown frames are skipped, so that later releases can add frames that earlier ones may
     /// ignore.
@@ -139,6 +140,7 @@ package enum LinkFrame: Hashable, Sendable {
     case control(ByteBuffer)
     /// The filters of the initiator's slow and full subscribers. They replace those sent earlier on this connection.
     case backpressure([PressuredFilter])
+    case outbox(OutboxReport)
     case checkRequest(UInt64)
     /// What people want to know of the called node.
     case question(number: UInt64, ByteBuffer)

@@ -120,6 +120,8 @@ package struct LinkFrameDecoder: Sendable {
                     retainedDigest: try reader.integer()
                 )
             )
+        case .outbox:
+            return .outbox(try OutboxReport(&reader))
         case .backpressure:
             return .backpressure(try self.pressuredFilters(&reader))
         case .written:

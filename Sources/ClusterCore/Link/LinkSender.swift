@@ -106,8 +106,9 @@ package struct LinkSender: Sendable {
 
     /// Takes over what the broker has collected for this peer.
     ///
+    /// - Parameter isBounded: the caller bounds the QoS 1 and 2 records, so the hard limit does not apply to them.
     /// - Throws: `malformed` if the bytes are not records. Nothing is taken from the first faulty one on.
-    package mutating func enqueue(_ records: ByteBuffer) throws(LinkError) {
+    package mutating func enqueue(_ records: ByteBuffer, isBounded: Bool = false) throws(LinkError) {
         let span = records.readableBytesSpan
         var cut = RecordCut()
         var offset = 0
@@ -120,7 +121,7 @@ package struct LinkSender: Sendable {
             // In a full queue, QoS 0 gets batches of its own, which can be dropped.
             let isOtherKind = self.isCongested && cut.count > 0 && (step.qos > 0) != (cut.sequenced > 0)
             if isUnwanted || isTooLong || isOtherKind || step.end - cut.start > self.limits.batchBytes {
-                self.append(cut, end: offset, of: records)
+                self.append(cut, end: offset, of: records, isBounded: isBounded)
                 cut = RecordCut(start: offset)
             }
             if isUnwanted || isTooLong {
@@ -133,7 +134,7 @@ package struct LinkSender: Sendable {
             }
             offset = step.end
         }
-        self.append(cut, end: offset, of: records)
+        self.append(cut, end: offset, of: records, isBounded: isBounded)
         if self.sequencedBatches == 0 { self.finished = self.taken }
     }
 
@@ -144,7 +145,7 @@ package struct LinkSender: Sendable {
         var sequenced = 0
     }
 
-    private mutating func append(_ cut: RecordCut, end: Int, of records: ByteBuffer) {
+    private mutating func append(_ cut: RecordCut, end: Int, of records: ByteBuffer, isBounded: Bool) {
         guard cut.count > 0 else { return }
         let index = records.readerIndex + cut.start
         guard let slice = records.getSlice(at: index, length: end - cut.start) else {
@@ -152,7 +153,7 @@ package struct LinkSender: Sendable {
         }
         let content = RecordBatch(count: cut.count, sequenced: cut.sequenced, records: slice)
         self.taken += UInt64(cut.sequenced)
-        if !self.hasRoom(for: cut.count, bytes: end - cut.start) {
+        if !self.hasRoom(for: cut.count, bytes: end - cut.start), !isBounded || cut.sequenced == 0 {
             self.counters.lost += UInt64(cut.sequenced)
             self.counters.droppedAtMostOnce += UInt64(cut.count - cut.sequenced)
             return

@@ -39,6 +39,9 @@ package struct PeerTable: Sendable {
         TableState(sequence: self.sequence, count: UInt64(self.count), digest: self.digest)
     }
 
+    /// The interest in a filter.
+    package subscript(filter: [UInt8]) -> UInt8? { self.entries[filter] }
+
     /// The connection is gone, and with it any snapshot that was asked for or on its way.
     package mutating func onDisconnected() {
         self.snapshot = nil

@@ -44,6 +44,8 @@ struct TableEntries: Equatable, Sendable {
 
     var count: Int { self.values.count }
 
+    subscript(filter: [UInt8]) -> UInt8? { self.values[filter]?.interest }
+
     mutating func reserveCapacity(_ count: Int) {
         self.values.reserveCapacity(count)
     }

@@ -19,6 +19,7 @@ package struct Alert: Codable, Equatable, Sendable {
         case linkCongested = "link_congested"
         case linkBehind = "link_behind"
         case linkDropped = "link_dropped"
+        case outboxWaiting = "outbox_waiting"
         case noReplica = "no_replica"
         case bridgeDown = "bridge_down"
         case bridgeFailing = "bridge_failing"

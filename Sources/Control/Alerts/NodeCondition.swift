@@ -37,6 +37,7 @@ struct NodeCondition: Sendable {
         self.checkAccess(report)
         self.checkStorage(report)
         self.checkReplicas(report)
+        self.checkOutbox(report)
         self.checkLosses(report)
         self.checkCertificates(report)
         for peer in self.status.links?.peers ?? [] { self.check(peer, report) }
@@ -160,6 +161,18 @@ struct NodeCondition: Sendable {
                 "",
                 "Node \(self.name) holds \(Self.messages(backlog)) for unreachable nodes only in memory.",
                 "Bring the unreachable nodes back before you restart this one."
+            )
+        }
+    }
+
+    private func checkOutbox(_ report: Report) {
+        for part in self.status.links?.outbox ?? [] where part.waiting && part.messages > 0 {
+            report(
+                .outboxWaiting,
+                .warning,
+                part.member,
+                "Node \(self.name) stores \(Self.messages(part.messages)) for the absent node \(part.member).",
+                "Bring that node back before the disk fills, or give up its sessions with 'node forget \(part.member)'."
             )
         }
     }

@@ -74,10 +74,12 @@ package struct LinksSection: StatusSection {
     package var failures: [String: UInt64]?
     /// By name.
     package var peers: [Peer]
+    /// Nil from releases without an outbox.
+    package var outbox: [OutboxStatus]?
 
     package enum CodingKeys: String, CodingKey {
         case ownTable = "own_table"
-        case failures, peers
+        case failures, peers, outbox
     }
 }
 
@@ -88,6 +90,7 @@ extension LinksSection {
     package init(_ status: ClusterStatus, members: [Member]) {
         self.ownTable = Table(status.tableSequence, status.tableCount, status.tableDigest)
         self.failures = Counters.json(status.totals.failures.counters)
+        self.outbox = status.outbox
         let unlinked = members.filter(\.isDunlinWithoutLinks).map { member in
             var link = LinkStatistics()
             link.peer = member.name
@@ -111,9 +114,12 @@ extension LinksSection {
     }
 
     package var text: String {
+        let outbox: [(String, String)] = (self.outbox ?? []).filter { $0.messages > 0 }.map {
+            ("outbox", "\($0.messages) (\(StatusText.bytes($0.bytes))) for \($0.member.nodeDisplayName.escaped)")
+        }
         let own = StatusText.section(
             "links",
-            [("local table", self.ownTable.text), ("failures", StatusText.counters(self.failures ?? [:]))]
+            [("local table", self.ownTable.text), ("failures", StatusText.counters(self.failures ?? [:]))] + outbox
         )
         guard !self.peers.isEmpty else { return own }
         let heading = ["peer", "state", "for", "round trip", "queue", "sent", "received", "table"]

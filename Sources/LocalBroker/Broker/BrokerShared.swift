@@ -41,6 +41,8 @@ final class BrokerShared: Sendable {
     let pressure = PressureTable()
     /// Peers that are members but have no link from here.
     let unlinkedPeers = PeerSet()
+    /// The peers whose messages are stored in the outbox.
+    let outboxPeers = PeerSet()
     /// By which share groups are spread over the nodes.
     let nodeHashes = Mutex(ShareChooser.NodeHashes())
     /// Is told of route changes, once there are peers.

@@ -17,6 +17,7 @@ struct HeldAnswers {
         var awaitsEarlierMessages: Bool = false
 
         var outcome: StoragePromise.Outcome? {
+            if self.peers?.hasFailed == true { return .failed }
             if self.awaitsEarlierMessages, self.promise?.isPartial == true { return .failed }
             return self.promise?.outcome
         }

@@ -27,14 +27,7 @@ struct CopiedShares {
     mutating func withhold(_ message: MessageView, for filter: [UInt8], key: UInt32) -> Bool {
         guard message.qos == .exactlyOnce, !self.groups.contains(FilterKey(filter)), var records = self.withheld.take()
         else { return false }
-        var names = ByteBuffer()
-        NamedGroups.begin(key: key, hops: 0, in: &names)
-        NamedGroups.add(filter, to: &names)
-        names.withUnsafeReadableBytes { names in
-            var copy = message
-            copy.groups = names
-            MessageRecord.appendWithLength(copy, qos: copy.qos, to: &records)
-        }
+        NamedGroups.append(message, forGroup: filter, key: key, to: &records)
         self.withheld = records
         return true
     }

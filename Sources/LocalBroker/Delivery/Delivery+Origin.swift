@@ -71,7 +71,12 @@ extension Delivery {
         guard let origin = MessageOrigin(message.origin), let earlier = origin.earlier else { return false }
         if let redirection = Redirection(origin) {
             let node: UInt64 = self.shared.nodeEpoch.load(ordering: .relaxed)
-            return !redirection.selects(session, at: node, hasIdentity: message.id.isPresent)
+            guard redirection.selects(session, at: node, hasIdentity: message.id.isPresent) else { return true }
+            guard message.id.isPresent, session.phase == .present else { return false }
+            self.shard.reconciler.histories.startLedger(of: session)
+            if self.shard.reconciler.queued.contains(message.id, in: session) { return true }
+            session.state.updateLedger { $0.mayHaveDuplicates = true }
+            return false
         }
         if let former = session.state.former, former.node == earlier.node { return earlier.isCopied }
         return earlier.takenAs > session.state.takenBefore

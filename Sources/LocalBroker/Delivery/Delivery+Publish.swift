@@ -358,6 +358,13 @@ extension Delivery {
     private func append(_ message: MessageView, qos: QoS, to outlet: PeerOutlet) {
         if outlet.lastPublish == self.publishSerial || (outlet.isAway && qos == .atMostOnce) { return }
         outlet.lastPublish = self.publishSerial
+        // Redirected messages come from the outbox, and could otherwise circle between those of two linked peers.
+        if outlet.isDiverted, qos != .atMostOnce, outlet.isAway || !message.isRedirected {
+            var record = ByteBuffer()
+            MessageRecord.appendWithLength(message, qos: qos, to: &record)
+            outlet.backing?.storeDiverted(record)
+            return
+        }
         if qos != .atMostOnce { outlet.appended &+= 1 }
         MessageRecord.appendWithLength(message, qos: qos, to: &outlet.pending)
         outlet.pendingCount += 1

@@ -6,45 +6,44 @@ import Synchronization
 extension Delivery {
     /// Routes the messages again, marked so that only the node's former sessions accept them. These sessions have ledgers,
     /// which remove duplicates.
-    func redirect(_ records: ByteBuffer, _ redirection: Redirection, avoiding name: String?) {
+    ///
+    /// - Parameter peers: the peers that may receive them; nil for all.
+    func redirect(_ records: ByteBuffer, _ redirection: Redirection, through peers: Set<PeerSlot>?) {
         let mark: ByteBuffer = redirection.encoded
         // Every receiver copies the message before this closure returns.
         records.withUnsafeReadableBytes { records in
             _ = MessageRecord.forEach(in: records) { message in
-                guard message.id.isPresent, message.groups.isEmpty else { return }
+                guard message.id.isPresent || message.isRedirected, message.groups.isEmpty else { return }
                 let earlier: Redirection? = MessageOrigin(message.origin).flatMap(Redirection.init)
-                self.redirect(message, marked: earlier?.encoded ?? mark, avoiding: name)
+                message.withMark(earlier?.encoded ?? mark) { self.redirect($0, through: peers) }
             }
         }
     }
 
     /// Routes messages to the one session that they were queued for, which has left this node.
     func redirect(_ queue: OutboundLog, of clientID: ClientID) {
+        OutboxRecords.forEach(in: self.records(of: queue, markedFor: clientID)) { self.redirect($0, through: nil) }
+    }
+
+    /// The queue's QoS 1 and 2 messages as records that only this client's session accepts.
+    func records(of queue: OutboundLog, markedFor clientID: ClientID) -> ByteBuffer {
         let mark: ByteBuffer = Redirection(
             formerNode: self.shared.nodeEpoch.load(ordering: .relaxed),
             client: clientID.withBytes { StableHash.hash($0) }
         ).encoded
+        var records = ByteBuffer()
         queue.forEachWaiting { entry, record in
-            guard var message = MessageRecord.read(record) else { return }
-            message.qos = entry.qos
-            self.redirect(message, marked: mark, avoiding: nil)
+            guard entry.qos != .atMostOnce else { return }
+            MessageRecord.read(record)?.withMark(mark) {
+                MessageRecord.appendWithLength($0, qos: entry.qos, to: &records)
+            }
         }
+        return records
     }
 
-    private func redirect(_ message: MessageView, marked mark: ByteBuffer, avoiding name: String?) {
+    private func redirect(_ message: MessageView, through peers: Set<PeerSlot>?) {
         guard message.qos != .atMostOnce else { return }
         if message.id.isWill, !self.shard.wills.admit(message.id, isOwn: true) { return }
-        // Every receiver copies the message before this closure returns.
-        mark.withUnsafeReadableBytes { mark in
-            var message: MessageView = message
-            message.origin = mark
-            message.retain = false
-            message.stamp = 0
-            self.redirect(message, avoiding: name)
-        }
-    }
-
-    private func redirect(_ message: MessageView, avoiding name: String?) {
         self.nodeAtHand = Crossing.ownOrigin
         self.shard.enterTable()
         self.reader.match(topic: message.topic, into: &self.matches)
@@ -57,7 +56,7 @@ extension Delivery {
                 let receiver: Outbox.Receiver = Outbox.Receiver(route, message: message)
                 let shard: Int = Int(route.subscriber.shard)
                 guard receiver.qos != .atMostOnce else { continue }
-                if route.subscriber.isPeer, self.outlets[Int(receiver.slot)]?.name == name { continue }
+                if route.subscriber.isPeer, peers?.contains(receiver.slot) == false { continue }
                 if route.subscriber.isPeer || shard != self.shard.index {
                     self.add(receiver, of: message, from: nil, toShard: shard, touched: &touched)
                 } else if let session = self.slots[Int(receiver.slot)] {
@@ -69,5 +68,18 @@ extension Delivery {
         self.deliverJoined(message)
         self.shard.flushOverdue()
         self.stallRequest = nil
+    }
+}
+
+extension MessageView {
+    /// - Parameter body: must copy the message to keep it, because its origin points into `mark`.
+    fileprivate func withMark(_ mark: ByteBuffer, _ body: (MessageView) -> Void) {
+        mark.withUnsafeReadableBytes { mark in
+            var message: MessageView = self
+            message.origin = mark
+            message.retain = false
+            message.stamp = 0
+            body(message)
+        }
     }
 }

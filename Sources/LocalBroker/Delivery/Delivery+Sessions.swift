@@ -129,6 +129,9 @@ extension Delivery {
             let mayExceed: Bool = qos != .atMostOnce && self.shard.pressure.allowsExcess(in: session)
             guard mayExceed || self.shard.makeRoom(for: size, in: session) else { return }
         }
+        if session.state.ledger != nil, message.id.isPresent, share == 0, qos != .atMostOnce {
+            self.shard.reconciler.queued.insert(message.id, in: session)
+        }
         if session.state.storedNumber != 0, self.shard.continuesInTail(session) {
             self.shard.enqueueInTail(message, for: session, qos, retain, subscriptionIdentifier, share)
         } else if self.sendAtOnce(message, to: session, qos, retain, subscriptionIdentifier, share) {

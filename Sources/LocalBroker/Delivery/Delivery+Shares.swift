@@ -246,14 +246,17 @@ extension Delivery {
         self.beginMessage()
         var message = message
         message.groups = UnsafeRawBufferPointer(start: nil, count: 0)
+        var unassigned = ByteBuffer()
         for filter in groups.filters {
             var question = ShareChooser.Question(key: groups.key, isOwnOnly: true, isForwarded: isOwnFirst)
             if isOwnFirst, self.deliverToGroup(message, filter, question) { continue }
             if self.copiedShares?.withhold(message, for: filter, key: groups.key) == true { continue }
             question.isOwnOnly = groups.hops >= NamedGroups.hopsMax
-            self.deliverToGroup(message, filter, question)
+            if self.deliverToGroup(message, filter, question) || message.qos == .atMostOnce { continue }
+            NamedGroups.append(message, forGroup: filter, key: groups.key, to: &unassigned)
         }
         self.forwardShares(message, from: nil, key: groups.key, hops: groups.hops)
+        if unassigned.readableBytes > 0, self.keepUnassigned?(unassigned) == true { self.awaited.storage = true }
         let awaited = self.awaited
         self.shard.flushOverdue()
         self.stallRequest = nil
@@ -268,7 +271,7 @@ extension Delivery {
     }
 
     /// - Parameter records: records that name groups, each preceded by its length.
-    private func publishToGroups(_ records: ByteBuffer) {
+    func publishToGroups(_ records: ByteBuffer) {
         records.withUnsafeReadableBytes { bytes in
             _ = MessageRecord.forEach(in: bytes) { message in
                 if message.id.isWill, !self.shard.wills.admit(message.id, isOwn: true) { return }

@@ -79,6 +79,8 @@ final class Delivery {
     var groupsServedBefore: Set<FilterKey> = []
     /// Set in a stand-in.
     var copiedShares: CopiedShares?
+    /// See `OutboxRouter.onUnassigned`.
+    var keepUnassigned: ((ByteBuffer) -> Bool)?
 
     /// Nil if the application has none.
     let hook: DeliveryHook?

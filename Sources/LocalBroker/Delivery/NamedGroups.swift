@@ -49,3 +49,18 @@ struct NamedGroups {
         buffer.writeBytes(filter)
     }
 }
+
+extension NamedGroups {
+    /// Appends a record of the message that is for one group only.
+    static func append(_ message: MessageView, forGroup filter: [UInt8], key: UInt32, to records: inout ByteBuffer) {
+        var names = ByteBuffer()
+        Self.begin(key: key, hops: 0, in: &names)
+        Self.add(filter, to: &names)
+        // The names are copied before the closure returns.
+        names.withUnsafeReadableBytes { names in
+            var copy: MessageView = message
+            copy.groups = names
+            MessageRecord.appendWithLength(copy, qos: copy.qos, to: &records)
+        }
+    }
+}

@@ -1,13 +1,24 @@
 import NIOCore
 
 /// Selects the sessions that accept a redirected message. It travels in the message's origin field.
-struct Redirection: Hashable, Sendable {
+package struct Redirection: Hashable, Sendable {
+    /// As `formerNode`, selects the sessions that may have been on any other node.
+    package static let unknownNode: UInt64 = 0
+    /// As `formerNode`, selects all persistent sessions.
+    package static let everySession: UInt64 = .max
+
     /// The boot epoch of the node that the message was queued for. Only its former sessions accept the message.
     var formerNode: UInt64
     /// The boot epoch of that node's next process if it receives the backlog too, otherwise 0.
-    var restartedNode: UInt64 = 0
+    var restartedNode: UInt64
     /// The hash of the only client ID that accepts the message, or 0 for any.
-    var client: UInt64 = 0
+    var client: UInt64
+
+    package init(formerNode: UInt64, restartedNode: UInt64 = 0, client: UInt64 = 0) {
+        self.formerNode = formerNode
+        self.restartedNode = restartedNode
+        self.client = client
+    }
 
     /// No publisher can use packet identifier 0.
     var encoded: ByteBuffer {
@@ -21,6 +32,7 @@ struct Redirection: Hashable, Sendable {
     /// - Parameter node: the boot epoch of the session's node.
     func selects(_ session: Session, at node: UInt64, hasIdentity: Bool) -> Bool {
         guard self.client == 0 || self.client == session.publisherHash else { return false }
+        if self.formerNode == Self.everySession { return session.phase == .arriving || session.state.expirySeconds > 0 }
         // The history of an arriving session is not known yet, and without replication none is kept.
         guard session.phase != .arriving, hasIdentity else { return true }
         guard let ledger = session.state.ledger, ledger.mayHaveLived(at: self.formerNode) else { return false }

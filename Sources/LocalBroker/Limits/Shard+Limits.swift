@@ -85,9 +85,8 @@ extension Shard {
         let configuration = self.shared.configuration
         guard configuration.queueFullPolicy == .dropOldest, !self.pressure.allowsExcess(in: session) else { return }
         self.dropOldest(of: session) {
-            let credit: RetainedCredit = session.state.retainedCredit
-            return session.state.log.waitingCount - Int(credit.count) > configuration.maximumQueuedMessages
-                || session.state.log.byteCount - credit.bytes > configuration.maximumQueuedBytes
+            let (count, bytes): (Int, Int) = session.countedQueue
+            return count > configuration.maximumQueuedMessages || bytes > configuration.maximumQueuedBytes
         }
     }
 
@@ -115,10 +114,8 @@ extension Shard {
 
     @inline(never)
     private func hasRoomOnCredit(for size: Int, in session: Session) -> Bool {
-        let credit: RetainedCredit = session.state.retainedCredit
-        let count: Int = session.state.log.waitingCount - Int(credit.count)
-        let bytes: Int = session.state.log.byteCount - credit.bytes + size
-        return count < self.shared.configuration.maximumQueuedMessages && bytes < self.limits.queuedBytesMax
+        let (count, bytes): (Int, Int) = session.countedQueue
+        return count < self.shared.configuration.maximumQueuedMessages && bytes + size < self.limits.queuedBytesMax
     }
 
     /// Messages of the tail take no memory, so a shortage of it is no reason to drop them.
@@ -155,5 +152,18 @@ extension Shard {
         let bound = NIOLoopBound(self, eventLoop: self.eventLoop)
         // Pause, as a loop reads its sockets only when no task is ready.
         self.eventLoop.scheduleTask(in: .microseconds(50)) { bound.value.shedSome() }
+    }
+}
+
+extension Session {
+    /// The part of the queue that counts towards its limits. Duplicates are dropped only when their turn comes, and must
+    /// not displace other messages until then.
+    fileprivate var countedQueue: (count: Int, bytes: Int) {
+        let credit: RetainedCredit = self.state.retainedCredit
+        let copies: Int = self.state.ledger?.mayHaveDuplicates == true ? 2 : 1
+        return (
+            (self.state.log.waitingCount - Int(credit.count)) / copies,
+            (self.state.log.byteCount - credit.bytes) / copies
+        )
     }
 }

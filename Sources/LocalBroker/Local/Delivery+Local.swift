@@ -24,8 +24,6 @@ struct LocalPublishing {
     /// The broker stops.
     var isClosed = false
     var watchesLoop = false
-    /// See `awaitPeers`.
-    var connection: Connection?
 }
 
 /// The application as a publisher. It is treated as a client is, but has no connection.
@@ -179,27 +177,16 @@ extension Delivery {
         receipt.begin()
         let last = self.local.held.last
         let storage = awaits.storage ? self.shard.awaitStorage() : nil
-        let peers = awaits.peers ? self.awaitPeers() : nil
+        let peers = awaits.peers ? self.shard.awaitPeers() : nil
         if let storage, storage !== last?.storage { storage.afterwards.append { self.releaseReceipts() } }
         if let peers, peers !== last?.peers { peers.afterwards.append { _ in self.releaseReceipts() } }
         self.local.held.append(LocalPublishing.Held(receipt: receipt, storage: storage, peers: peers))
     }
 
-    /// Shards make promises to connections. The one for the application is never opened, and has no answers to release.
-    private func awaitPeers() -> PeerPromise? {
-        if self.local.connection == nil {
-            let listener = BrokerConfiguration.Listener(host: "", port: 0)
-            // This fails only if there are certificates to read.
-            let context = try? ListenerContext(listener, of: self.shared.configuration)
-            self.local.connection = context.map { Connection(shard: self.shard, listener: $0) }
-        }
-        return self.local.connection.map { self.shard.awaitPeers(for: $0) }
-    }
-
     private func releaseReceipts() {
         while let held = self.local.held.first, held.peers?.isOpen != true, held.storage?.outcome != .open {
             self.local.held.removeFirst()
-            held.receipt.end(held.storage?.outcome == .failed ? .unstored : nil)
+            held.receipt.end(held.storage?.outcome == .failed || held.peers?.hasFailed == true ? .unstored : nil)
         }
     }
 

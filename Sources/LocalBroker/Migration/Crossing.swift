@@ -23,7 +23,7 @@ final class Crossing {
     var earlyRest = OutboundLog()
     /// The numbers of messages that are stored for the session although it does not take them. They are for its copy at a backup.
     var storedBeside: Set<UInt64> = []
-    /// Protects `rest` against failures, if the cluster replicates sessions.
+    /// Protects `rest` against failures.
     weak var remnant: Remnant?
     /// If set, every message after this one is taken, even from nodes without a marker. Messages to leave out are
     /// filtered earlier.

@@ -1,5 +1,5 @@
 import Logging
-import NIOCore
+package import NIOCore
 import Protocol
 import Support
 import Synchronization
@@ -31,7 +31,7 @@ package final class Remnant {
     package var onEnded: (Remnant) -> Void = { _ in }
     private let shard: Shard
     private let crossing: Crossing
-    /// The session as storage sees it, which has no slot or routes. Nil before the real one leaves, or without replicas.
+    /// The session as storage sees it, which has no slot or routes. Nil before the real one leaves, or without storage.
     private var provisional: Session?
     /// The stored numbers of the messages in `crossing.rest`.
     private var restNumbers: [UInt64] = []
@@ -64,14 +64,10 @@ package final class Remnant {
         self.chunks[chunk] = Chunk(messages: messages, storedNumbers: exchange(&self.restNumbers, with: []))
     }
 
-    /// Routes a copy of a chunk to the session, wherever it is now.
-    ///
-    /// - Returns: the chunk's size in bytes.
-    package func redirect(_ chunk: Int) -> Int {
-        guard let messages = self.chunks[chunk]?.messages else { return 0 }
-        self.shard.beginTick()
-        self.shard.delivery.redirect(messages, of: ClientID(text: self.clientID))
-        return messages.byteCount
+    /// A chunk's messages as records that only the session accepts, wherever it is now.
+    package func records(of chunk: Int) -> ByteBuffer {
+        let messages: OutboundLog = self.chunks[chunk]?.messages ?? OutboundLog()
+        return self.shard.delivery.records(of: messages, markedFor: ClientID(text: self.clientID))
     }
 
     /// Deletes a chunk that is safe elsewhere.
@@ -86,9 +82,7 @@ package final class Remnant {
 
     /// Call it in the tick that deletes the session from storage, and before the deletion.
     func onLeaving(_ session: Session) {
-        guard session.state.storedNumber != 0, session.state.expirySeconds > 0,
-            self.shard.shared.storage?.hasCopies == true
-        else { return }
+        guard session.state.storedNumber != 0, session.state.expirySeconds > 0 else { return }
         let copy: Session = self.makeProvisional(of: session)
         self.provisional = copy
         let mayReceive: Bool = self.expectsBacklog && !copy.state.subscriptions.isEmpty

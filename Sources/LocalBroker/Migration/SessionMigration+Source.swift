@@ -95,17 +95,22 @@ extension SessionMigration {
         _ subscriptionIdentifier: UInt32,
         _ share: UInt16
     ) {
-        let bytesMax: Int = session.isBridge ? BridgeQueue.transientBytes : self.shard.limits.queuedBytesMax
-        guard crossing.side == .departing,
-            session.isBridge || crossing.keptCount < self.shard.shared.configuration.maximumQueuedMessages,
-            crossing.keptBytes + message.payload.count < bytesMax
-        else { return }
+        guard crossing.side == .departing else { return }
         let isRest: Bool = crossing.isOfStraggler(
             self.shard.delivery.nodeAtHand,
             fanOut: self.shard.delivery.fanOutAtHand,
             isShared: share != 0
         )
         guard isRest || share != 0 || !crossing.isLeft else { return }
+        let bytesMax: Int = session.isBridge ? BridgeQueue.transientBytes : self.shard.limits.queuedBytesMax
+        guard session.isBridge || crossing.keptCount < self.shard.shared.configuration.maximumQueuedMessages,
+            crossing.keptBytes + message.payload.count < bytesMax
+        else {
+            // The destination receives the other messages itself.
+            guard isRest || share != 0 else { return }
+            self.shard.statistics.droppedQueueFull += 1
+            return self.shard.noteDropped(of: session, .queueFull)
+        }
         let log = isRest ? \Crossing.rest : \Crossing.copies
         crossing[keyPath: log].append(
             message,
@@ -193,9 +198,10 @@ extension SessionMigration {
         _ session: Session,
         _ crossing: Crossing
     ) {
-        guard entry.share == 0, entry.qos != .atMostOnce else { return }
+        // A remnant is not a member of the session's share groups.
+        guard entry.qos != .atMostOnce, entry.share == 0 || !crossing.isLeft else { return }
         if crossing.isLeft, let remnant = crossing.remnant { return remnant.store(message, entry) }
-        guard session.state.storedNumber != 0, self.shard.shared.storage?.hasCopies == true else { return }
+        guard session.state.storedNumber != 0 else { return }
         var entry: OutboundLog.Entry = entry
         session.state.log.setNumber(self.shard.delivery.storedNumber(for: session), of: &entry)
         crossing.storedBeside.insert(entry.message)

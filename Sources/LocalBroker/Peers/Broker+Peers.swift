@@ -72,6 +72,7 @@ extension Broker {
         peer.hasConfirmed = false
         if peer.awaitedUntil == nil { peer.releaseAll() }
         self.setLinked(peer.slot, true)
+        self.setCongested(peer.slot, false)
     }
 
     /// Changes some of a peer's subscriptions.
@@ -263,6 +264,8 @@ extension Shard {
                 ? self.delivery.publishToGroups(message, isOwnFirst: true)
                 : self.delivery.publish(message, from: nil, publisher: nil, scope: .clients).awaits
             if awaits.storage, message.qos != .atMostOnce { intake.areStored = false }
+            // A share group's message was passed on. Waiting for that peer could deadlock if it does the same.
+            if awaits.peers, self.storeForwarded() { intake.areStored = false }
         }
         intake.count += count
     }

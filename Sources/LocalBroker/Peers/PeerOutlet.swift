@@ -24,11 +24,15 @@ package final class PeerOutlet {
     @exclusivity(unchecked) package internal(set) var isAway = false
     /// The peer is away, and other nodes have adopted its sessions. No acknowledgement depends on it.
     package var isRedundant: Bool = false
+    /// Nil if unconfirmed messages are kept only in memory.
+    package var backing: (any OutletBacking)?
+    /// New QoS 1 and 2 messages go to `backing` instead of `pending`, behind those that only it has.
+    @exclusivity(unchecked) package var isDiverted: Bool = false
     /// Until then publishers wait though the peer is away, as another node is about to take its place.
     package var awaitedUntil: NIODeadline?
     /// How many QoS 1 and 2 messages were collected, and how many of them, counted from the first, the peer has or will
     /// never get.
-    @exclusivity(unchecked) package internal(set) var appended: UInt64 = 0
+    @exclusivity(unchecked) package var appended: UInt64 = 0
     var finished: UInt64 = 0
     /// Publishers stopped waiting for the messages up to this position because the peer took too long.
     var timedOutThrough: UInt64 = 0
@@ -64,6 +68,7 @@ package final class PeerOutlet {
             self.pending = ByteBuffer()
             self.pendingCount = 0
         }
+        self.backing?.onTaken(self.pending)
         return (self.pending, self.pendingCount)
     }
 }

@@ -59,20 +59,16 @@ extension Delivery {
     /// Appends another shard's records to the peer's outlet. Runs on the link loop.
     func forward(_ batch: PeerRecords) {
         guard let outlet = self.outlets[Int(batch.peer)] else { return }
-        if outlet.isAway {
-            guard batch.sequenced > 0 else { return }
-            // Messages are read in place, and their pointers do not leave the closure.
-            _ = batch.records.withUnsafeReadableBytes { records in
-                MessageRecord.forEach(in: records) { message in
-                    guard message.qos != .atMostOnce else { return }
-                    MessageRecord.appendWithLength(message, qos: message.qos, to: &outlet.pending)
-                }
-            }
-            outlet.pendingCount += Int(batch.sequenced)
-        } else {
-            outlet.pending.appendOrAdopt(batch.records)
-            outlet.pendingCount += batch.count
+        var batch: PeerRecords = batch
+        if outlet.isDiverted, batch.sequenced > 0 {
+            outlet.backing?.storeDiverted(batch.records)
+            (batch.records, batch.count) = OutboxRecords.select(batch.records) { $0.qos == .atMostOnce }
+            batch.sequenced = 0
         }
+        if outlet.isAway { (batch.records, batch.count) = OutboxRecords.sequenced(batch.records) }
+        guard batch.count > 0 else { return }
+        outlet.pending.appendOrAdopt(batch.records)
+        outlet.pendingCount += batch.count
         outlet.appended &+= batch.sequenced
         if !outlet.isDirty { self.shard.markDirty(outlet) }
     }

@@ -7,7 +7,18 @@ import Synchronization
 ///
 /// Owned by the shard's event loop.
 final class PeerPromise {
-    fileprivate(set) var isOpen = true
+    enum Outcome: Sendable {
+        /// The peers have the messages, or the outbox has stored them.
+        case safe
+        /// Some are only in this node's memory, because it has no data directory.
+        case unconfirmed
+        /// The outbox could not store or replicate them.
+        case failed
+    }
+
+    fileprivate var outcome: Outcome?
+    var isOpen: Bool { self.outcome == nil }
+    var hasFailed: Bool { self.outcome == .failed }
     fileprivate var connections: [Connection] = []
     /// Called with whether the peers have the messages; false if they were given up.
     var afterwards: [(_ isConfirmed: Bool) -> Void] = []
@@ -51,9 +62,14 @@ extension Shard {
 
     /// The promise that the connection's next answer waits for.
     func awaitPeers(for connection: Connection) -> PeerPromise {
+        let promise: PeerPromise = self.awaitPeers()
+        if promise.connections.last !== connection { promise.connections.append(connection) }
+        return promise
+    }
+
+    func awaitPeers() -> PeerPromise {
         let promise = self.peerPromises.promise ?? PeerPromise()
         self.peerPromises.promise = promise
-        if promise.connections.last !== connection { promise.connections.append(connection) }
         self.beginTick()
         return promise
     }
@@ -72,7 +88,7 @@ extension Shard {
         let peers = self.peerPromises.areAllMeant ? nil : self.peerPromises.peers
         let hasRetained: Bool = self.peerPromises.hasRetained
         guard self.index != Self.linkShard else {
-            self.whenPeersHave(peers, hasRetained: hasRetained) { self.onPeersHave(number, isConfirmed: $0) }
+            self.whenPeersHave(peers, hasRetained: hasRetained) { self.onPeersHave(number, $0) }
             return
         }
         self.delivery.postOutboxes()
@@ -80,65 +96,75 @@ extension Shard {
         let index = self.index
         mailboxes[Self.linkShard].post(
             .command {
-                $0.whenPeersHave(peers, hasRetained: hasRetained) { isConfirmed in
-                    mailboxes[index].post(.command { $0.onPeersHave(number, isConfirmed: isConfirmed) })
+                $0.whenPeersHave(peers, hasRetained: hasRetained) { outcome in
+                    mailboxes[index].post(.command { $0.onPeersHave(number, outcome) })
                 }
             }
         )
     }
 
-    private func onPeersHave(_ number: UInt64, isConfirmed: Bool) {
+    private func onPeersHave(_ number: UInt64, _ outcome: PeerPromise.Outcome) {
         guard let promise = self.peerPromises.open.removeValue(forKey: number) else { return }
-        promise.isOpen = false
+        promise.outcome = outcome
         let connections = promise.connections
         promise.connections = []
         let afterwards = promise.afterwards
         promise.afterwards = []
         for connection in connections { connection.releaseAnswers() }
-        for body in afterwards { body(isConfirmed) }
+        for body in afterwards { body(outcome == .safe) }
     }
 
     // MARK: On the link loop
 
-    /// Calls `done` when these peers have all QoS 1 and 2 messages that were collected for them, but after a bounded
-    /// time in any case.
+    /// Stores what this tick has forwarded to persistent sessions of peers. Returns false if there is no outbox.
+    func storeForwarded() -> Bool {
+        let backings: [any OutletBacking] = self.peerPromises.peers.compactMap {
+            self.delivery.outlets[Int($0)]?.backing
+        }
+        for backing in backings { backing.storeUnconfirmed() }
+        return !backings.isEmpty
+    }
+
+    /// Calls `done` when these peers have all QoS 1 and 2 messages that were collected for them. Messages for a peer
+    /// that is away or takes too long are stored in its outbox instead, if there is one.
     ///
     /// - Parameters:
     ///   - peers: nil for all.
     ///   - hasRetained: the other peers are awaited too, as `PeerQuorum` decides.
-    ///   - done: called with whether they have them. Nobody waits for a peer that is away, and then it is false.
     private func whenPeersHave(
         _ peers: Set<PeerSlot>?,
         hasRetained: Bool,
-        _ done: @escaping (_ isConfirmed: Bool) -> Void
+        _ done: @escaping (PeerPromise.Outcome) -> Void
     ) {
         let receivers: Set<PeerSlot>? = hasRetained ? nil : peers
         let outlets =
             receivers.map { $0.compactMap { self.delivery.outlets[Int($0)] } }
             ?? self.delivery.outlets.compactMap { $0 }
-        let behind = outlets.filter(\.isBehind)
-        let isSomebodyAway = outlets.contains { !$0.isBehind && !$0.isRedundant && $0.finished < $0.appended }
-        guard !behind.isEmpty else { return done(!isSomebodyAway) }
         let wait = PeerWait(
             shard: self,
             deadline: self.eventLoop.now + self.shared.configuration.peerWaitMax,
             done
         )
-        wait.quorum.isConfirmed = !isSomebodyAway
-        for outlet in behind {
+        for outlet in outlets {
             let isOptional: Bool = hasRetained && peers?.contains(outlet.slot) == false
-            outlet.add(wait, isOptional: isOptional, isCopy: hasRetained && self.storesRetained(outlet))
+            if outlet.isBehind {
+                outlet.add(wait, isOptional: isOptional, isCopy: hasRetained && self.storesRetained(outlet))
+            } else if !outlet.isRedundant, outlet.isAway || outlet.isDiverted {
+                let isStored: Bool = !isOptional && wait.store(for: outlet)
+                if !isStored, outlet.finished < outlet.appended { wait.quorum.isConfirmed = false }
+            }
         }
         // Another shard posts its messages before its request, so a peer may have confirmed them in between.
         if hasRetained, outlets.contains(where: { !$0.isBehind && $0.hasConfirmed && self.storesRetained($0) }) {
             wait.quorum.hasSecondCopy = true
-            wait.review()
         }
+        wait.review()
     }
 
     /// Whether the peer's confirmation proves that a second node has a retained message.
     private func storesRetained(_ outlet: PeerOutlet) -> Bool {
-        !outlet.isPromotedReplica && !outlet.isAway && !self.shared.unlinkedPeers.contains(outlet.slot)
+        !outlet.isPromotedReplica && !outlet.isAway && !outlet.isDiverted
+            && !self.shared.unlinkedPeers.contains(outlet.slot)
     }
 
     /// Checks are counted instead of measuring time, so that a stall of this node is not blamed on its peers.
@@ -168,7 +194,9 @@ extension Shard {
             guard count > 0 else { continue }
             self.statistics.unconfirmedByPeers += UInt64(count)
             self.logger.warning(
-                "peer acknowledgement timed out; messages were acknowledged to publishers but exist only on this node",
+                outlet.backing != nil
+                    ? "peer acknowledgement timed out; storing its messages in the outbox"
+                    : "peer acknowledgement timed out; messages were acknowledged to publishers but exist only on this node",
                 metadata: ["peer": "\(outlet.name.nodeDisplayName)"]
             )
         }
@@ -189,19 +217,29 @@ final class PeerWait {
     fileprivate var quorum: PeerQuorum = PeerQuorum()
     fileprivate let deadline: NIODeadline
     /// Both are released when the quorum is reached.
-    private var pending: (shard: Shard, done: (Bool) -> Void)?
+    private var pending: (shard: Shard, done: (PeerPromise.Outcome) -> Void)?
+    private var awaitsOutbox: Bool = false
 
-    fileprivate init(shard: Shard, deadline: NIODeadline, _ done: @escaping (Bool) -> Void) {
+    fileprivate init(shard: Shard, deadline: NIODeadline, _ done: @escaping (PeerPromise.Outcome) -> Void) {
         self.deadline = deadline
         self.pending = (shard, done)
     }
 
+    /// Waits for the outbox instead of the peer. Returns false if there is none.
+    fileprivate func store(for outlet: PeerOutlet) -> Bool {
+        guard let backing: any OutletBacking = outlet.backing else { return false }
+        backing.storeUnconfirmed()
+        self.awaitsOutbox = true
+        return true
+    }
+
     fileprivate func review() {
-        if self.quorum.isReached {
-            self.pending.take()?.done(self.quorum.isConfirmed)
-        } else if self.quorum.awaitsSpareCopies {
-            self.pending?.shard.scheduleStallCheck()
-        }
+        if self.quorum.awaitsSpareCopies { self.pending?.shard.scheduleStallCheck() }
+        guard self.quorum.isReached, let (shard, done) = self.pending.take() else { return }
+        let outcome: PeerPromise.Outcome = self.quorum.isConfirmed ? .safe : .unconfirmed
+        guard self.awaitsOutbox else { return done(outcome) }
+        let promise: StoragePromise = shard.awaitStorage()
+        promise.afterwards.append { done(promise.outcome == .stored && !promise.isPartial ? outcome : .failed) }
     }
 }
 
@@ -211,7 +249,9 @@ extension PeerWait: Sendable {}
 extension PeerOutlet {
     private static let stallChecksMax: Int = 4
 
-    fileprivate var isBehind: Bool { (!self.isAway || self.awaitedUntil != nil) && self.finished < self.appended }
+    fileprivate var isBehind: Bool {
+        (!self.isAway || self.awaitedUntil != nil) && !self.isDiverted && self.finished < self.appended
+    }
 
     private var isStalled: Bool { self.failedStallChecks >= Self.stallChecksMax }
 
@@ -245,6 +285,7 @@ extension PeerOutlet {
             self.hasConfirmed = true
         }
         self.finished = count
+        self.backing?.onConfirmed(through: count)
         self.release(through: count, isConfirmed: true)
     }
 
@@ -275,7 +316,8 @@ extension PeerOutlet {
         let entry: PeerWait.Entry = self.waits.removeFirst()
         // A promoted replica may have taken over the outlet since the wait began.
         let isCopy: Bool = entry.isCopy && !self.isPromotedReplica
-        entry.wait.quorum.onResponse(of: entry.role, isConfirmed: isConfirmed, isCopy: isCopy)
+        let isSafe: Bool = isConfirmed || entry.role == .required && entry.wait.store(for: self)
+        entry.wait.quorum.onResponse(of: entry.role, isConfirmed: isSafe, isCopy: isCopy && isConfirmed)
         entry.wait.review()
     }
 

@@ -3,7 +3,7 @@ import Synchronization
 
 /// What the cluster tells all shards about possible copies of their sessions.
 final class ReconciliationState: Sendable {
-    /// Some node replicates sessions, so messages need identities.
+    /// Some node replicates sessions or has an outbox, so messages need identities.
     let isEnabled: Atomic<Bool> = Atomic(false)
     /// Any persistent session may have a second copy, so all of them keep ledgers.
     let isRecording: Atomic<Bool> = Atomic(false)
@@ -23,6 +23,7 @@ final class ReconciliationState: Sendable {
 extension Broker {
     /// Gives messages identities from now on.
     package func enableReconciliation() {
+        _ = self.shared.nodeEpoch.compareExchange(expected: 0, desired: self.identity.bootEpoch, ordering: .relaxed)
         self.shared.reconciliation.isEnabled.store(true, ordering: .relaxed)
     }
 
@@ -85,16 +86,4 @@ extension Broker {
     }
 
     package var releasedWillCount: UInt64 { self.shared.reconciliation.releasedWills.load(ordering: .relaxed) }
-
-    /// Delivers the backlog for a node to the sessions that used to be there, wherever they are now. On the link loop.
-    ///
-    /// - Parameter records: each preceded by its length. Those for share groups are ignored.
-    /// - Parameter restarted: the boot epoch of the node's next process, if that receives the backlog itself.
-    /// - Parameter name: a peer that must not receive the messages again.
-    package func redirect(_ records: ByteBuffer, meantFor bootEpoch: UInt64, restarted: UInt64?, avoiding name: String?)
-    {
-        self.linkShard.beginTick()
-        let redirection: Redirection = Redirection(formerNode: bootEpoch, restartedNode: restarted ?? 0)
-        self.linkShard.delivery.redirect(records, redirection, avoiding: name)
-    }
 }

@@ -33,6 +33,9 @@ struct SessionLedger: Sendable {
     var releasesFirst: Bool = false
     /// The session is provisional, and is being merged into a later state of its original. Not encoded.
     var isSuperseded: Bool = false
+    /// The session has accepted redirected messages, which it may have queued before it was loaded, migrated or merged.
+    /// Not encoded.
+    var mayHaveDuplicates: Bool = false
     /// The packet identifiers of the messages that were loaded.
     private var firstRestored: UInt16 = 0
     private var restoredCount: UInt16 = 0
@@ -50,7 +53,9 @@ struct SessionLedger: Sendable {
     /// Whether an earlier process may have sent the queued message that has this identifier. Storage does not say.
     func mayHaveSent(_ packetID: UInt16) -> Bool { packetID &- self.firstRestored < self.restoredCount }
 
-    func mayHaveLived(at node: UInt64) -> Bool { self.isRestored || self.homes.contains { $0.node == node } }
+    func mayHaveLived(at node: UInt64) -> Bool {
+        self.isRestored || self.homes.contains { $0.node == node || node == Redirection.unknownNode }
+    }
 
     mutating func addHome(_ home: SessionHome) {
         guard !self.homes.contains(where: { $0.includes(home) }) else { return }

@@ -8,6 +8,7 @@ import Synchronization
 /// Owned by the shard's event loop.
 final class SessionReconciler {
     let histories: HistoryRecorder
+    var queued = QueuedIdentities()
     private unowned let shard: Shard
     private let shared: ReconciliationState
     private var offsets: PacketIDOffsets
@@ -102,6 +103,7 @@ final class SessionReconciler {
                 session.state.ledger?.retiresAfter = last
             }
         }
+        self.queued.sweep(self.shard.sessions.values)
         self.histories.sweep(isHealthy: isHealthy)
     }
 

@@ -257,6 +257,8 @@ final class Session {
     var heldHandOvers: [HandOver] = []
     /// The deliveries that this connection has sent and the client has not acknowledged, while there is a ledger.
     var deliveriesInFlight: Set<MessageID> = []
+    /// Maintained by `QueuedIdentities`.
+    var queuedIDs = NumberRuns()
     /// How much of the shard's budget for histories it uses.
     var historyWeight: Int = 0
     /// The changes to its history are to be stored with the shard's next submission.

@@ -51,6 +51,8 @@ final class Shard {
     @exclusivity(unchecked) var journal: ShardJournal
     /// Wills to publish as soon as the broker serves clients.
     var leftWills: [(will: Stored.Will, owner: OfflineAccess.Owner?)] = []
+    /// On the link shard, until the cluster takes it.
+    var loadedOutbox: StoredOutbox?
     /// How many wills have been published here.
     var willCount: UInt64 = 0
     @exclusivity(unchecked) var peerPromises = PeerPromises()

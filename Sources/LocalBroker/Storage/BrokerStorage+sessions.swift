@@ -16,9 +16,11 @@ extension BrokerStorage {
         var session: LoadedSession
         /// It was stored as provisional, so the stored time of its will is postponed already.
         var wasProvisional: Bool = false
+        let isOutbox: Bool
 
         init(_ session: LoadedSession) {
             self.session = session
+            self.isOutbox = session.clientID.text.hasPrefix(StoredOutbox.clientPrefix)
         }
 
         var isRemnant: Bool { self.session.state.provisional?.isRemnant == true }
@@ -44,12 +46,14 @@ extension BrokerStorage {
         var histories: StoredHistories = StoredHistories()
         var fingerprints: StoredFingerprints = StoredFingerprints()
         var releases: StoredReleases = StoredReleases()
+        var outbox = StoredOutbox()
         var marks: [String: String] = [:]
         try await self.forEach(.settings) { value in
             if case .setting(let setting) = value {
                 histories.add(setting)
                 fingerprints.add(setting)
                 releases.add(setting)
+                outbox.add(setting)
             }
             guard case .setting(let mark) = value, mark.name.hasPrefix(ProvisionalSession.settingPrefix) else { return }
             marks[mark.name] = mark.value
@@ -61,7 +65,7 @@ extension BrokerStorage {
             standsIn: standsIn,
             hasSuccessor: hasSuccessor
         )
-        let goneCount = areGone ? sessions.count : 0
+        let goneCount = areGone ? sessions.values.count(where: { !$0.isOutbox }) : 0
         if areGone {
             for number in sessions.keys { self.submit(.delete(.session(number))) }
             sessions = [:]
@@ -97,6 +101,10 @@ extension BrokerStorage {
             willOwners[will.session] = OfflineAccess.Owner(clientID: session.clientID, userName: session.state.userName)
         }
         shared.lastSessionNumber.store(max(sessions.keys.max() ?? 0, lastWill, lastOrphan), ordering: .relaxed)
+        for (number, loading) in sessions.filter(\.value.isOutbox).sorted(by: { $0.key < $1.key }) {
+            outbox.add(loading.session.state)
+            sessions[number] = nil
+        }
         var parts = [[(LoadedSession, SessionDirectory.Owner)]](repeating: [], count: shards.count)
         for shard in parts.indices { parts[shard].reserveCapacity(sessions.count / shards.count + 1) }
         shared.directory.reserveCapacity(sessions.count)
@@ -116,10 +124,12 @@ extension BrokerStorage {
             // Neither the client nor the original session has had a remnant's messages.
             let known: OutboundLog = loading.isRemnant ? OutboundLog() : session.state.log
             if !loading.wasProvisional || loading.isRemnant {
-                session.state.provisional = session.state.provisional?.inheriting(known)
+                // A replica that was promoted before has also queued messages that its primary never had.
+                let wasPromoted: Bool = standsIn != nil && self.lastBootEpoch != 0
+                session.state.provisional = session.state.provisional?.inheriting(wasPromoted ? OutboundLog() : known)
             }
             session.state.history = histories.take(session: number, client: session.clientID)
-            if self.hasHadCopies || standsIn != nil || session.state.history != nil {
+            if self.hasHadCopies || !outbox.settings.isEmpty || standsIn != nil || session.state.history != nil {
                 session.state.ledger = SessionLedger(restoring: known)
                 session.state.ledger?.addHome(
                     SessionHome(
@@ -175,7 +185,10 @@ extension BrokerStorage {
         }
         if let shard = shards.first {
             let left: [(will: Stored.Will, owner: OfflineAccess.Owner?)] = wills.map { ($0, willOwners[$0.session]) }
-            try await shard.eventLoop.submit { shard.value.leftWills = left }.get()
+            try await shard.eventLoop.submit { [outbox] in
+                shard.value.leftWills = left
+                shard.value.loadedOutbox = outbox
+            }.get()
         }
         self.noteUse()
         return goneCount
@@ -245,6 +258,7 @@ extension BrokerStorage {
         try await self.forEachDelivery { delivery in
             counts.add(delivery.message)
             last = max(last, delivery.message)
+            if owner(of: delivery)?.isOutbox == true { return false }
             // A remnant's messages may have to move to another session.
             if owner(of: delivery)?.isRemnant == true { return true }
             let hasRoom: Bool = loadedCount < Self.loadedCountMax && loadedBytes < Self.loadedBytesMax

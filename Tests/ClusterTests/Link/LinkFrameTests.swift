@@ -96,6 +96,10 @@ enum GoldenFrames {
         (.acknowledgement(sequence: 301, tableSequence: 2), "04 0c ad 02 02"),
         (.held(sequence: 301), "03 84 ad 02"),
         (.backpressure([.init(.slow, filter: [0x61]), .init(.full, filter: [0x23])]), "08 86 02 00 01 61 01 01 23"),
+        (
+            .outbox(.init(isDurable: true, hasMessages: false, absent: [.init(NodeID(name: "a", epoch: 7), .active)])),
+            "07 87 01 01 01 61 07 01"
+        ),
         (.written(sequence: 301), "03 85 ad 02"),
         (
             .connections(ConnectionPage(connections: [AcceptedConnection(client: 1, epoch: 2)], serial: 300)),

@@ -57,6 +57,8 @@ struct InterruptedFailoverTests {
         hub.gone[name]?.owner = primary
         hub.gone[name]?.outlet = outlet
         hub.collect(forGone: name)
+        var isRedirecting = false
+        hub.failover.backlogs.onRedirect = { _, _, _ in isRedirecting = true }
         return [obstacle, nil].map { (obstacle: Obstacle?) -> State in
             hub.peers["primary"]?.hasAnnouncedState = obstacle != .absentPrimary
             hub.peers["host"]?.hasAnnouncedState = obstacle != .absentHost
@@ -66,7 +68,7 @@ struct InterruptedFailoverTests {
             return State(
                 unsafeMessages: hub.failover.backlogs.unsafeMessages,
                 isCollecting: hub.gone[name]?.outlet != nil,
-                isRedirecting: !hub.failover.backlogs.isIdle
+                isRedirecting: isRedirecting
             )
         }
     }

@@ -17,47 +17,16 @@ struct RestDeliveryTests {
         #expect(decoded == message)
     }
 
-    @Test("an unanswered backlog is redirected, and deleted only when every peer has it")
-    func redirection() {
+    @Test("a backlog moves to the outbox if it is refused, its destination is lost, or a linked one does not respond")
+    func failure() {
         var delivery = RestDelivery(sentAt: self.now)
-        var links = RestDelivery.Links()
-        func expect(_ expected: RestDelivery.Step, at seconds: Int64, _ state: RestDelivery.Destination = .linked) {
-            let step = delivery.onCheck(state, links, now: self.now + .seconds(seconds))
-            #expect(step == expected, "after \(seconds) seconds")
+        func hasFailed(at seconds: Int64, _ state: RestDelivery.Destination = .linked) -> Bool {
+            delivery.hasFailed(state, now: self.now + .seconds(seconds))
         }
-        links.isInSync = false
-        expect(.wait, at: 100, .unlinked)
-        expect(.wait, at: 129)
-        expect(.redirect, at: 130)
-        expect(.wait, at: 131)
-        links.isInSync = true
-        expect(.redirect, at: 132)
-        links.positions = [self.a: (taken: 5, finished: 4)]
-        expect(.wait, at: 1_000)
-        links.positions = [:]
-        links.hasBacklog = true
-        expect(.wait, at: 1_001)
-        links.positions = [self.x: (taken: 7, finished: 6)]
-        links.hasBacklog = false
-        expect(.wait, at: 1_002)
-        links.positions = [self.x: (taken: 9, finished: 7)]
-        expect(.delete, at: 1_003)
-    }
-
-    @Test("a copy is kept until peers have confirmed a backlog that was redirected after it")
-    func laterRedirection() {
-        var delivery = RestDelivery(sentAt: self.now)
-        func check(taken: UInt64, finished: UInt64, hasBacklog: Bool = false) -> RestDelivery.Step {
-            var links = RestDelivery.Links()
-            links.positions = [self.a: (taken: taken, finished: finished)]
-            links.hasBacklog = hasBacklog
-            return delivery.onCheck(.lost, links, now: self.now)
-        }
-        let steps = [
-            check(taken: 1, finished: 1), check(taken: 1, finished: 1, hasBacklog: true),
-            check(taken: 3, finished: 1), check(taken: 4, finished: 3),
-        ]
-        #expect(steps == [.redirect, .wait, .wait, .delete])
+        #expect(!hasFailed(at: 100, .unlinked) && !hasFailed(at: 129) && hasFailed(at: 130))
+        #expect(hasFailed(at: 0, .lost))
+        delivery.onRefused()
+        #expect(hasFailed(at: 0, .unlinked))
     }
 
     /// Node `b` has claimed a session from `a`, while `x` is unreachable.

@@ -27,6 +27,9 @@ protocol PeerLifecycle: AnyObject {
     /// The link has begun sending, and the observer has been notified of it.
     func linkAnnounced(_ name: String)
 
+    /// The peer has sent the state of its outbox.
+    func onReport(_ report: OutboxReport, from peer: LinkPeer)
+
     // MARK: Removing a peer
 
     /// The links with a peer have been closed.

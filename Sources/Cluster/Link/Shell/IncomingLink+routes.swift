@@ -12,12 +12,24 @@ extension IncomingLink {
                 self.keepsDepartedShares(of: peer)
             }
             self.hub.host.applyRoutes(routes, of: peer.outlet)
-            self.hub.observer?.tableAdvanced(peer: peer.name, to: peer.table.sequence)
+            self.onTableAdvanced(of: peer)
         case .replaced(let all):
             self.replaceRoutes(all, of: peer)
-            self.hub.observer?.tableAdvanced(peer: peer.name, to: peer.table.sequence)
+            self.onTableAdvanced(of: peer)
         case .snapshotWanted: self.send(.snapshotRequest)
         }
+    }
+
+    private func onTableAdvanced(of peer: LinkPeer) {
+        let sequence: UInt64 = peer.table.sequence
+        var isDelayed: Bool = false
+        self.hub.host.whenRoutesAreStored { [weak peer] in
+            guard let peer else { return }
+            peer.storedTableSequence = max(peer.storedTableSequence, sequence)
+            if isDelayed { peer.incoming?.onStored(count: 1) }
+        }
+        isDelayed = true
+        self.hub.observer?.tableAdvanced(peer: peer.name, to: sequence)
     }
 
     func replaceRoutes(_ all: [TableChange], of peer: LinkPeer) {

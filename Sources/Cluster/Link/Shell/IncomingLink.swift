@@ -223,6 +223,8 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
             self.hub.host.noteConnections(page.connections, source: peer.connections.onPage(page))
         case .backpressure(let filters):
             self.hub.host.setPressure(filters, of: peer.outlet)
+        case .outbox(let report):
+            self.hub.lifecycle?.onReport(report, from: peer)
         case .checkRequest(let request):
             for part in self.hub.requestHandler?.report(for: request).parts ?? [] { self.send(.checkReport(part)) }
         case .question(let number, let question):
@@ -403,7 +405,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         if self.hub.tellsHeld, peer.receiver.held > peer.receiver.acknowledgeable {
             self.send(.held(sequence: peer.receiver.held), flushes: false)
         }
-        self.send(.acknowledgement(sequence: peer.receiver.acknowledgeable, tableSequence: peer.table.sequence))
+        self.send(.acknowledgement(sequence: peer.receiver.acknowledgeable, tableSequence: peer.storedTableSequence))
     }
 
     func send(_ frame: LinkFrame, flushes: Bool = true) {

@@ -22,7 +22,7 @@ final class LinkFeed {
     private var snapshot: SnapshotCursor?
     private var retained: (any RetainedSource)?
     private let recordBytesMax: Int
-    private let version: UInt8
+    let version: UInt8
     /// The peer may not have this node's current pressured filters.
     var isPressureStale: Bool = true
     private var hasSentPressure: Bool = false

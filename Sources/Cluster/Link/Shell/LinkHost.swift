@@ -32,6 +32,9 @@ package protocol LinkHost: AnyObject {
     func applyRoutes(_ changes: [TableChange], of peer: PeerOutlet)
     func replaceRoutes(_ all: [TableChange], of peer: PeerOutlet)
 
+    /// Calls `done` when the routes of persistent sessions would survive a restart, if this node stores them.
+    func whenRoutesAreStored(_ done: @escaping () -> Void)
+
     /// Delivers messages from the peer to this node's own clients. They go to no other node: a publish crosses one link
     /// at most.
     ///
@@ -99,6 +102,8 @@ package protocol LinkHost: AnyObject {
 
 extension LinkHost {
     package var coalescesAcknowledgements: Bool { true }
+
+    package func whenRoutesAreStored(_ done: @escaping () -> Void) { done() }
 }
 
 /// Retained messages for a peer, read as the link takes them.

@@ -107,6 +107,7 @@ extension LinkHub {
         var routes = peer.keptRoutes
         routes += self.routePolicy?.additionalRoutes(of: peer, besides: routes) ?? []
         let shares = self.takeShares(of: &sender, all: false)
+        peer.outlet.backing?.exclude(shares: shares)
         if routes.isEmpty {
             self.detach(peer.outlet)
         } else {
@@ -165,8 +166,10 @@ extension LinkHub {
     /// No more messages are collected for a peer.
     func detach(_ outlet: PeerOutlet) {
         outlet.onPending = nil
+        // The host may keep the outlet under another name.
+        let name: String = outlet.name
         self.host.detach(outlet)
-        self.observer?.detached(peer: outlet.name)
+        self.observer?.detached(peer: name)
     }
 
     /// Takes out the messages for share groups that a gone member has not acknowledged.
@@ -192,7 +195,7 @@ extension LinkHub {
                 self.gone[name]?.outlet = nil
                 return self.detach(outlet)
             }
-            try self.gone[name]?.sender?.enqueue(records)
+            try self.gone[name]?.sender?.enqueue(records, isBounded: outlet.backing != nil)
             if let owner = self.gone[name]?.owner { self.keep(records, for: owner) }
         } catch {
             self.logger.error(
@@ -257,6 +260,8 @@ extension LinkHub {
     func drop(_ peer: GonePeer, of name: String) {
         if let outlet = peer.outlet { self.detach(outlet) }
         guard var sender = peer.sender else { return }
+        // The outbox goes on waiting for the member.
+        guard peer.outlet?.backing == nil else { return self.past.sender.add(sender.counters) }
         // As long as the member might have come back, nobody else could get these.
         let shares = self.takeShares(of: &sender, all: true)
         if shares.readableBytes > 0, !self.isStopping { self.host.redispatch(shares) }

@@ -15,6 +15,14 @@ extension LinkHub {
         self.peers.values.map(\.statisticsNow).sorted { $0.peer < $1.peer }
     }
 
+    /// The peers that may be running, but cannot be reached or whose subscriptions may be out of date here.
+    var stalePeers: [String] {
+        let linking: [LinkPeer] = self.peers.values.filter {
+            $0.outgoing.phase != .up || $0.incoming?.isTableCurrent != true
+        }
+        return linking.map(\.name) + self.gone.filter(\.value.isSilent).keys
+    }
+
     /// All of it, with round-trip times, for which the system is asked.
     package func status() -> EventLoopFuture<ClusterStatus> {
         var status = ClusterStatus()

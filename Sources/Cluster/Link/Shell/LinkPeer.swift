@@ -11,6 +11,8 @@ package final class LinkPeer {
     let outgoing: OutgoingLink
     var receiver: LinkReceiver
     var table: PeerTable
+    /// The last change of the table that may be acknowledged.
+    var storedTableSequence: UInt64
     var departedShares: DepartedShares
     var retainedSync = RetainedSync()
     var connections: PeerConnections
@@ -42,6 +44,7 @@ package final class LinkPeer {
         self.outgoing = outgoing
         self.receiver = receiver
         self.table = table
+        self.storedTableSequence = table.sequence
         self.connections = PeerConnections(NodeID(name: name, epoch: epoch))
         self.departedShares = DepartedShares(table: table.all)
     }

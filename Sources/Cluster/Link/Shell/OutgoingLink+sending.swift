@@ -35,10 +35,13 @@ extension OutgoingLink {
 
     /// Takes over the messages that the broker has collected.
     func collect() {
-        guard self.outlet.pendingCount > 0 else { return }
+        if self.outlet.pendingCount > 0 { self.enqueue(self.outlet.take().records) }
+    }
+
+    /// Queues records that the outlet has counted.
+    func enqueue(_ records: ByteBuffer) {
         do throws(LinkError) {
-            let records = self.outlet.take().records
-            try self.sender.enqueue(records)
+            try self.sender.enqueue(records, isBounded: self.outlet.backing != nil)
             if let owner = self.owner { self.hub.keep(records, for: owner) }
         } catch {
             self.hub.logger.error(
@@ -77,8 +80,9 @@ extension OutgoingLink {
         if self.sender.finished > self.takenBefore, !self.hub.withheldAcknowledgements.contains(self.name) {
             self.outlet.onFinished(self.sender.finished - self.takenBefore)
         }
-        guard self.sender.isCongested != self.wasCongested else { return }
-        self.wasCongested = self.sender.isCongested
+        let isCongested: Bool = self.sender.isCongested && (self.phase == .up || !self.outlet.isDiverted)
+        guard isCongested != self.wasCongested else { return }
+        self.wasCongested = isCongested
         self.hub.logger.notice(
             self.wasCongested
                 ? "peer is falling behind; applying backpressure to publishers"
@@ -129,12 +133,16 @@ extension OutgoingLink {
         }
     }
 
-    /// A member that is alive but out of reach may hold publishers back only for a bounded time. After that its queue
-    /// is dropped and counted, and they go on.
+    /// A member that is alive but out of reach may hold publishers back only for a bounded time. After that the outbox
+    /// takes their messages. Without one, the queue is dropped and counted.
     private func relieveIfUnreachable(now: NIODeadline) {
         guard self.sender.isCongested, self.phase != .stopped, self.phase != .up,
             now - self.changedAt > self.hub.configuration.stallMax
         else { return }
+        if let backing: any OutletBacking = self.outlet.backing {
+            backing.divert()
+            return self.reportProgress()
+        }
         let shares = self.hub.takeShares(of: &self.sender, all: false)
         if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
         self.report(lost: self.sender.onPeerGone())

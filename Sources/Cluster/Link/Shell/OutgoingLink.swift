@@ -351,9 +351,9 @@ package final class OutgoingLink: LinkOpener {
         return self.sender
     }
 
-    /// Ends the link for good, and drops what the peer has not acknowledged.
+    /// Ends the link for good, and drops what the peer has not acknowledged unless the outbox keeps it.
     func stopNow() {
-        self.report(lost: self.sender.onPeerGone())
+        if self.outlet.backing == nil { self.report(lost: self.sender.onPeerGone()) }
         self.end()
     }
 

@@ -14,6 +14,7 @@ struct OwnerCopies: Sendable {
     let owner: String
     /// Where each copy has a directory; nil for memory.
     let directory: String?
+    var factory: StoredCopy.StorageFactory?
     private(set) var newest: StoredCopy?
     private(set) var older: StoredCopy?
 
@@ -66,7 +67,11 @@ struct OwnerCopies: Sendable {
         }
         let position = CopyPosition(generation: generation, batch: 0, page: 0)
         let head = CopyHead(owner: self.owner, epoch: epoch, position: position, isWhole: false)
-        self.newest = try await StoredCopy(head, in: self.directory.map { "\($0)/\(epoch)-\(generation)" })
+        self.newest = try await StoredCopy(
+            head,
+            in: self.directory.map { "\($0)/\(epoch)-\(generation)" },
+            factory: self.factory
+        )
     }
 
     /// Deletes all but the newest copy, also what could not be opened.

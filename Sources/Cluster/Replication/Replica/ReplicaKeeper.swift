@@ -29,14 +29,16 @@ final class ReplicaKeeper: CopyLaneReceiver {
         /// A sync is scheduled or queued, and will cover every batch that the store has reported so far.
         var isSyncPending: Bool = false
 
-        init(_ copies: OwnerCopies, epoch: UInt64, executor: (any TaskExecutor)?, logger: Logger) {
+        init(_ copies: OwnerCopies, epoch: UInt64, of keeper: ReplicaKeeper) {
+            var copies: OwnerCopies = copies
+            copies.factory = keeper.factory
             let newest = copies.newest.flatMap { $0.isDamaged ? nil : $0.head }
             self.receiver = ReplicaReceiver(
                 epoch: newest?.epoch ?? epoch,
                 applied: newest?.position,
                 isWhole: newest?.isWhole ?? false
             )
-            self.store = ReplicaStore(copies, executor: executor, logger: logger)
+            self.store = ReplicaStore(copies, executor: keeper.executor, logger: keeper.logger)
         }
     }
 
@@ -48,6 +50,7 @@ final class ReplicaKeeper: CopyLaneReceiver {
     let directory: String?
     private let logger: Logger
     private let executor: (any TaskExecutor)?
+    private let factory: StoredCopy.StorageFactory?
     var room: ReplicaRoom
     private var owners: [String: Kept] = [:]
     /// The directories of copies that were taken out and are in use, by owner.
@@ -64,10 +67,12 @@ final class ReplicaKeeper: CopyLaneReceiver {
         found: [OwnerCopies],
         room: ReplicaRoom,
         executor: (any TaskExecutor)? = nil,
+        factory: StoredCopy.StorageFactory? = nil,
         logger: Logger
     ) {
         self.loop = loop
         self.executor = executor
+        self.factory = factory
         self.directory = directory
         self.room = room
         self.logger = logger
@@ -77,7 +82,7 @@ final class ReplicaKeeper: CopyLaneReceiver {
     /// Takes over replicas of primaries that have none here.
     func add(_ found: [OwnerCopies]) {
         for copies in found {
-            self.owners[copies.owner] = Kept(copies, epoch: 0, executor: self.executor, logger: self.logger)
+            self.owners[copies.owner] = Kept(copies, epoch: 0, of: self)
         }
     }
 
@@ -97,8 +102,7 @@ final class ReplicaKeeper: CopyLaneReceiver {
             ?? Kept(
                 OwnerCopies(of: owner, in: self.directory, opened: self.opened[owner]),
                 epoch: epoch,
-                executor: self.executor,
-                logger: self.logger
+                of: self
             )
         self.owners[owner] = kept
         let earlier = kept.link
@@ -301,7 +305,7 @@ final class ReplicaKeeper: CopyLaneReceiver {
     }
 
     private func scheduleSync(of kept: Kept) {
-        guard self.directory != nil, !kept.isSyncPending else { return }
+        guard self.directory != nil || self.factory != nil, !kept.isSyncPending else { return }
         kept.isSyncPending = true
         let bound = NIOLoopBound(kept, eventLoop: self.loop)
         self.loop.scheduleTask(in: Self.syncDelay) {

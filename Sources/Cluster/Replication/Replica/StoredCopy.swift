@@ -62,6 +62,8 @@ struct CopyHead: Hashable, Sendable {
 
 /// One copy of an owner's storage, whole or being filled.
 struct StoredCopy: Sendable {
+    typealias StorageFactory = @Sendable () -> any Storage
+
     private static let pageCount = 1_000
 
     private(set) var head: CopyHead
@@ -89,11 +91,11 @@ struct StoredCopy: Sendable {
     /// Begins an empty one.
     ///
     /// - Parameter directory: where to keep it; nil for memory. What is there is lost.
-    init(_ head: CopyHead, in directory: String?) async throws {
+    init(_ head: CopyHead, in directory: String?, factory: StorageFactory? = nil) async throws {
         self.head = head
         self.directory = directory
         guard let directory else {
-            self.storage = MemoryStorage()
+            self.storage = factory?() ?? MemoryStorage()
             return
         }
         try? FileManager.default.removeItem(atPath: directory)

@@ -1,0 +1,268 @@
+import DunlinClusterCore
+import LocalBroker
+import Logging
+import NIOCore
+import Support
+
+/// Holds messages for other nodes' persistent sessions until their present owners have them. It gives every member that
+/// may have such sessions an `OutboxLane`. `docs/internals/outbox.md` describes the rules.
+///
+/// Owned by the link loop.
+final class OutboxCoordinator {
+    private static let reviewInterval: TimeAmount = .milliseconds(100)
+
+    private unowned let failover: FailoverCoordinator
+    private var hub: LinkHub { self.failover.hub }
+    let queue: OutboxQueue
+    let members: RosterKeeper
+    private let sender: OutboxSender
+    private(set) var routes: StoredRoutes
+    private var lanes: [OutboxLane] = []
+    private var isStarted: Bool = false
+    private var nextReview: (due: NIODeadline, task: Scheduled<Void>)?
+
+    init(_ failover: FailoverCoordinator, broker: Broker) {
+        let storage = OutboxStorage(of: broker)
+        let router = OutboxRouter(of: broker)
+        self.failover = failover
+        self.queue = OutboxQueue(storage)
+        self.members = RosterKeeper(failover, storage: storage)
+        self.sender = OutboxSender(hub: failover.hub, queue: self.queue, router: router)
+        self.routes = StoredRoutes(storage)
+        self.queue.onChange = { [weak self] in self?.scheduleReview(in: .zero) }
+        self.queue.onMissing = { [weak self] in self?.count(lost: $0, for: $1, "they are missing from storage") }
+        router.onUnassigned { [weak self] in self?.keep(unassigned: $0) ?? false }
+    }
+
+    var isDurable: Bool { self.queue.storage.isDurable }
+
+    var isIdle: Bool { self.sender.isIdle(gaps: self.members.gaps) }
+
+    // MARK: Starting
+
+    /// Call it once the sessions are loaded, and before links are opened.
+    func restore() {
+        guard let stored: StoredOutbox = self.queue.storage.takeLoaded() else { return }
+        self.queue.restore(stored.segments)
+        self.members.restore(stored.settings)
+        self.routes = StoredRoutes(self.queue.storage, settings: stored.settings)
+        if self.members.roster != MemberRoster() { self.failover.broker?.enableReconciliation() }
+    }
+
+    /// Uses the stored routes for the members whose own have not arrived. Call it before clients are accepted.
+    func start() {
+        self.isStarted = true
+        for peer in self.hub.peers.values where peer.incoming?.isTableCurrent != true {
+            guard self.members.roster[peer.name]?.state == .active else { continue }
+            peer.oldRoutes = self.routes.all
+            self.hub.host.applyRoutes(peer.oldRoutes(besides: peer.table.all), of: peer.outlet)
+        }
+        self.review()
+        for segment in self.queue.segments where segment.progress.isQueued { segment.lane?.divert() }
+    }
+
+    // MARK: Outlets
+
+    /// The outlet that has collected a member's messages while the links had no state for it.
+    func parkedOutlet(of name: String) -> PeerOutlet? {
+        self.lanes.first { $0.isParked && $0.member.name == name }?.outlet
+    }
+
+    func onAttached(_ outlet: PeerOutlet) {
+        guard self.isDurable else { return }
+        self.lanes.append(OutboxLane(outlet, queue: self.queue, linkBytesMax: self.hub.configuration.sender.bytesMax))
+        self.lanes.last?.activate()
+    }
+
+    func onAdded(_ peer: LinkPeer) {
+        guard let lane: OutboxLane = self.lanes.first(where: { $0.outlet === peer.outlet }) else { return }
+        if exchange(&lane.isParked, with: false) { peer.oldRoutes = self.routes.all }
+        if lane.member.name == peer.name { lane.member.epoch = peer.epoch }
+        lane.activate()
+        self.scheduleReview(in: .zero)
+    }
+
+    func onLinkUp(_ name: String) {
+        self.members.report(hasMessages: !self.queue.segments.isEmpty, newPeer: name)
+    }
+
+    func onReport(_ report: OutboxReport, from peer: LinkPeer) {
+        // An outbox relies on message identities, even without replication.
+        if report.isDurable || self.isDurable { self.failover.broker?.enableReconciliation() }
+        self.members.onReport(report, from: peer)
+        self.members.update()
+        self.review()
+    }
+
+    func onUnlinked(_ peer: LinkPeer) {
+        peer.outlet.lane?.isLinked = false
+        let isKnown: Bool = self.isStarted || peer.table.sequence > 0
+        self.members.roster.onUnlinked(peer.name, hasPersistentRoutes: !isKnown || !peer.keptRoutes.isEmpty)
+        self.scheduleReview(in: .zero)
+    }
+
+    /// The links are done with an outlet.
+    ///
+    /// - Returns: whether it must go on collecting messages.
+    func retains(_ outlet: PeerOutlet) -> Bool {
+        guard let lane: OutboxLane = outlet.lane, self.isStarted else { return false }
+        if self.hub.isStopping {
+            lane.rewind(to: 0)
+            return true
+        }
+        self.members.update()
+        guard self.members.missing.contains(where: { $0.name == lane.member.name }),
+            self.parkedOutlet(of: lane.member.name) == nil
+        else { return false }
+        self.park(lane)
+        return true
+    }
+
+    func onDetached(_ outlet: PeerOutlet) {
+        outlet.lane?.deactivate()
+        self.lanes.removeAll { $0.outlet === outlet }
+        self.routes.doubtAll()
+        self.scheduleReview(in: .zero)
+    }
+
+    func onRoutes(_ changes: [TableChange], areAll: Bool) {
+        guard self.isDurable else { return }
+        self.routes.note(changes)
+        if areAll { self.routes.doubtAll() }
+    }
+
+    private func park(_ lane: OutboxLane) {
+        lane.rewind(to: 0)
+        lane.isParked = true
+        lane.isLinked = false
+        lane.member.epoch = Redirection.unknownNode
+        lane.outlet.name = lane.member.name
+        lane.outlet.awaitedUntil = nil
+        self.hub.host.setAway(lane.outlet, true)
+        self.hub.host.replaceRoutes(self.routes.all, of: lane.outlet)
+    }
+
+    // MARK: Messages
+
+    /// Delivers messages to the sessions that used to be at `owner`.
+    ///
+    /// - Parameter isOrphaned: the owner, or its next process, will not receive them itself.
+    func redirect(_ records: ByteBuffer, of owner: NodeID, isOrphaned: Bool) {
+        self.queue.append(records, SegmentProgress(for: owner, isOrphaned ? .abandoned : .confirmed))
+    }
+
+    /// Gives messages to other members of their share groups.
+    func reassign(_ shares: ByteBuffer) {
+        self.queue.append(shares, SegmentProgress(for: NodeID(name: "", epoch: 0), .abandoned, reassignsShares: true))
+    }
+
+    /// Keeps messages for share groups whose members may be on nodes that this one cannot reach yet.
+    private func keep(unassigned shares: ByteBuffer) -> Bool {
+        let missed: Set<SegmentProgress.Gap>? = self.isStarted ? self.members.gaps : nil
+        guard self.isDurable, missed?.isEmpty != true else { return false }
+        let nobody = NodeID(name: "", epoch: 0)
+        self.queue.append(shares, SegmentProgress(for: nobody, .abandoned, missed: missed, reassignsShares: true))
+        return true
+    }
+
+    /// Calls `body` when the messages added so far are as safe as this node can make them.
+    func whenStored(_ body: @escaping () -> Void) {
+        if self.isDurable { self.queue.storage.whenStored(body) } else { body() }
+    }
+
+    /// The operator states that a member will not return.
+    func forget(_ name: String) {
+        guard let member: NodeID = self.members.roster[name]?.node else { return }
+        self.members.roster.learn(MemberRoster.Entry(member, .released))
+        if !self.failover.hasSuccessor(member) {
+            let queued: [OutboxSegment] = self.queue.segments.filter {
+                $0.progress.isQueued && $0.progress.member.name == name
+            }
+            self.count(lost: queued.reduce(0) { $0 + $1.count }, for: name, "the member was forgotten")
+        }
+        self.review()
+    }
+
+    private func count(lost: Int, for name: String, _ reason: String) {
+        guard lost > 0 else { return }
+        self.hub.past.sender.lost += UInt64(lost)
+        self.hub.logger.warning(
+            "dropped messages from the outbox: \(reason)",
+            metadata: ["peer": "\(name.nodeDisplayName)", "messages": "\(lost)"]
+        )
+    }
+
+    // MARK: Review
+
+    /// Brings lanes and segments in line with the cluster. Call it at every heartbeat.
+    func review() {
+        guard self.isStarted, !self.hub.isStopping else { return }
+        self.members.update()
+        let gaps: Set<SegmentProgress.Gap> = self.members.gaps
+        self.reviewLanes(isComplete: gaps.isEmpty)
+        self.assignSegments()
+        for lane in self.lanes where lane.isActive {
+            lane.gaps = gaps
+            if lane.hasRoom { lane.endDiversionIfCaughtUp() }
+            self.queue.storage.setStoring(lane.outlet.isAway || lane.outlet.isDiverted, for: lane.outlet.slot)
+        }
+        if gaps.isEmpty { self.routes.sweep(self.hub.peers.values) }
+        let hasMessages: Bool = !self.queue.segments.isEmpty
+        if hasMessages || self.members.expectsRedirections { self.failover.onDisturbance() }
+        self.members.report(hasMessages: hasMessages)
+        self.sender.resume(gaps: gaps)
+        if hasMessages { self.scheduleReview(in: Self.reviewInterval) }
+    }
+
+    private func reviewLanes(isComplete: Bool) {
+        let missing: [String] = self.members.missing.map(\.name)
+        for lane in self.lanes where lane.isActive && lane.outlet.isAway {
+            if lane.isParked {
+                if !missing.contains(lane.member.name) { self.hub.host.detach(lane.outlet) }
+            } else if lane.outlet.awaitedUntil == nil {
+                let isReleased: Bool = self.members.roster[lane.member.name]?.state == .released
+                if lane.outlet.isRedundant || isReleased || isComplete {
+                    lane.deactivate()
+                } else {
+                    lane.storeUnconfirmed()
+                }
+            }
+        }
+        for name in missing where self.isDurable && self.lane(to: name) == nil {
+            if let lane: OutboxLane = self.hub.host.attach(peer: name).lane { self.park(lane) }
+        }
+    }
+
+    private func lane(to name: String) -> OutboxLane? {
+        self.hub.peers[name]?.outlet.lane ?? self.lanes.last { $0.isActive && $0.member.name == name }
+    }
+
+    private func assignSegments() {
+        for segment in self.queue.segments where segment.lane == nil && segment.progress.awaitsMember {
+            let name: String = segment.progress.member.name
+            self.queue.evict(segment)
+            if name == self.hub.configuration.name {
+                self.queue.update(segment) { $0.onArrivedAtMember() }
+            } else if let lane: OutboxLane = self.lane(to: name), segment.progress.isQueued || lane.isParked {
+                self.queue.update(segment) { $0.onLinkLost() }
+                segment.lane = lane
+            } else {
+                self.queue.update(segment) { $0.abandon() }
+            }
+        }
+    }
+
+    private func scheduleReview(in delay: TimeAmount) {
+        let due: NIODeadline = self.hub.loop.now + delay
+        guard !self.hub.isStopping, due < self.nextReview?.due ?? .distantFuture else { return }
+        self.nextReview?.task.cancel()
+        let task: Scheduled<Void> = self.hub.loop.assumeIsolated().scheduleTask(deadline: due) { [weak self] in
+            self?.nextReview = nil
+            self?.review()
+        }
+        self.nextReview = (due, task)
+    }
+}
+
+@available(*, unavailable)
+extension OutboxCoordinator: Sendable {}

@@ -1,0 +1,175 @@
+import DequeModule
+import DunlinClusterCore
+import LocalBroker
+import NIOCore
+
+/// Connects one outlet to the outbox. While the peer confirms messages in time, it only refers to the link's buffers.
+///
+/// Owned by the link loop.
+final class OutboxLane: OutletBacking {
+    /// Messages that the link has, up to a position of the outlet.
+    private struct Batch {
+        var position: UInt64
+        var records: ByteBuffer
+    }
+
+    let outlet: PeerOutlet
+    /// Unlike the outlet's name, it stays the same when a promoted replica takes over.
+    var member: NodeID
+    /// The links have no state for the member, so all of its messages are diverted.
+    var isParked: Bool = false
+    var isLinked: Bool = false
+    /// The cluster's gaps, as of the last review.
+    var gaps: Set<SegmentProgress.Gap> = []
+
+    private let queue: OutboxQueue
+    private let linkBytesMax: Int
+    private var unstored: Deque<Batch> = []
+    private var unstoredBytes: Int = 0
+    /// The segments of which the link has a copy.
+    private var sent: Deque<OutboxSegment> = []
+    /// How much of the outlet's pending records is stored already.
+    private var storedPendingBytes: Int = 0
+    private var lastPosition: UInt64 = 0
+
+    init(_ outlet: PeerOutlet, queue: OutboxQueue, linkBytesMax: Int) {
+        self.outlet = outlet
+        self.member = NodeID(name: outlet.name, epoch: Redirection.unknownNode)
+        self.queue = queue
+        self.linkBytesMax = linkBytesMax
+    }
+
+    var isActive: Bool { self.outlet.backing != nil }
+
+    /// Whether the link has room for another segment.
+    var hasRoom: Bool { self.linkBytes <= self.linkBytesMax / 16 }
+
+    private var linkBytes: Int { self.sent.reduce(self.unstoredBytes) { $0 + $1.bytes } }
+
+    // MARK: The outlet
+
+    func onTaken(_ records: ByteBuffer) {
+        self.track(records)
+        self.storedPendingBytes = 0
+        // No publisher waits for a will, so nothing else would store it.
+        if self.outlet.isAway, self.outlet.awaitedUntil == nil { self.storeTracked() }
+        // Backpressure begins at half of the link's limit.
+        if self.linkBytes > self.linkBytesMax / 4 * 3 {
+            self.storeTracked()
+            self.outlet.isDiverted = true
+        }
+    }
+
+    func onConfirmed(through position: UInt64) {
+        while let batch: Batch = self.unstored.first, batch.position <= position {
+            self.unstoredBytes -= self.unstored.removeFirst().records.readableBytes
+        }
+        while let segment: OutboxSegment = self.sent.first {
+            self.queue.update(segment) { $0.onConfirmed(through: position) }
+            guard !segment.progress.awaitsMember else { return }
+            self.sent.removeFirst()
+            self.queue.onChange()
+        }
+    }
+
+    func storeUnconfirmed() {
+        self.track(self.outlet.pending)
+        self.storeTracked()
+    }
+
+    func storeDiverted(_ records: ByteBuffer) {
+        let progress = SegmentProgress(for: self.member, .queued(isLate: self.outlet.isAway), missed: self.gaps)
+        self.queue.append(records, progress, lane: self)
+    }
+
+    private func track(_ pending: ByteBuffer) {
+        guard self.outlet.appended != self.lastPosition else { return }
+        var records: ByteBuffer = pending
+        records.moveReaderIndex(forwardBy: self.storedPendingBytes)
+        self.storedPendingBytes = pending.readableBytes
+        self.lastPosition = self.outlet.appended
+        self.unstored.append(Batch(position: self.lastPosition, records: records))
+        self.unstoredBytes += records.readableBytes
+    }
+
+    private func storeTracked() {
+        while let batch: Batch = self.unstored.popFirst() {
+            let progress = SegmentProgress(for: self.member, .sent(through: batch.position), missed: [])
+            guard let segment: OutboxSegment = self.queue.append(batch.records, progress, lane: self) else { continue }
+            if self.sent.last !== segment { self.sent.append(segment) }
+        }
+        self.unstoredBytes = 0
+        if !self.isLinked, self.linkBytes > self.linkBytesMax / 8 { self.outlet.isDiverted = true }
+    }
+
+    // MARK: The link
+
+    func exclude(shares: ByteBuffer) {
+        var remaining: ByteBuffer = OutboxRecords.sequenced(shares).records
+        for index in self.unstored.indices where remaining.readableBytes > 0 {
+            self.unstored[index].records = OutboxRecords.removing(&remaining, from: self.unstored[index].records)
+        }
+        self.unstoredBytes = self.unstored.reduce(0) { $0 + $1.records.readableBytes }
+    }
+
+    func divert() {
+        self.storeUnconfirmed()
+        self.outlet.isDiverted = true
+    }
+
+    /// Passes a queued segment to the link.
+    func send(_ segment: OutboxSegment, _ records: ByteBuffer, over link: OutgoingLink) {
+        // Release 0.3.0 would not deliver marked records.
+        let marks: Bool = link.feed?.version != 3 && segment.progress.direct == .queued(isLate: true)
+        link.collect()
+        self.outlet.appended += UInt64(segment.count)
+        self.lastPosition = self.outlet.appended
+        self.queue.update(segment) { $0.onSent(through: self.lastPosition) }
+        self.sent.append(segment)
+        link.enqueue(marks ? OutboxRecords.forPersistentSessions(records) : records)
+        link.drain()
+        self.endDiversionIfCaughtUp()
+    }
+
+    func endDiversionIfCaughtUp() {
+        guard self.outlet.isDiverted, !self.outlet.isAway else { return }
+        self.outlet.isDiverted = self.queue.segments.contains { $0.lane === self && $0.progress.isQueued }
+    }
+
+    /// The link's copies no longer count, and the outlet's positions start again.
+    func rewind(to position: UInt64) {
+        self.divert()
+        for segment in self.queue.segments where segment.lane === self {
+            self.queue.update(segment) { $0.onLinkLost() }
+        }
+        self.sent = []
+        _ = self.outlet.take()
+        self.outlet.renumber(unconfirmed: position)
+        self.lastPosition = position
+    }
+
+    // MARK: Beginning and ending
+
+    func activate() {
+        guard !self.isActive else { return }
+        self.outlet.backing = self
+        self.lastPosition = self.outlet.appended
+    }
+
+    /// Stops storing. The segments are left to be assigned again.
+    func deactivate() {
+        self.outlet.backing = nil
+        self.outlet.isDiverted = false
+        self.queue.storage.setStoring(false, for: self.outlet.slot)
+        (self.unstored, self.unstoredBytes, self.sent, self.storedPendingBytes) = ([], 0, [], 0)
+        for segment in self.queue.segments where segment.lane === self { segment.lane = nil }
+    }
+}
+
+@available(*, unavailable)
+extension OutboxLane: Sendable {}
+
+extension PeerOutlet {
+    /// Nil unless the outbox stores what the peer does not confirm.
+    var lane: OutboxLane? { self.backing as? OutboxLane }
+}

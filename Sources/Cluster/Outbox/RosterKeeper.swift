@@ -1,0 +1,108 @@
+import DunlinClusterCore
+import LocalBroker
+import NIOCore
+
+/// Keeps the `MemberRoster` up to date, stores it and exchanges it with peers.
+///
+/// Owned by the link loop.
+final class RosterKeeper {
+    private static let settingName: String = "members"
+    /// How long a member is waited for after its sessions were recovered from a replica that may have lacked some.
+    private static let recoveredPatience: TimeAmount = .hours(24)
+
+    private unowned let failover: FailoverCoordinator
+    private var hub: LinkHub { self.failover.hub }
+    private let storage: OutboxStorage
+    var roster = MemberRoster()
+    private var stored = MemberRoster()
+    private var recoveredAt: [NodeID: NIODeadline] = [:]
+    private var lastReport: OutboxReport?
+    private var peersWithMessages: Set<String> = []
+
+    init(_ failover: FailoverCoordinator, storage: OutboxStorage) {
+        self.failover = failover
+        self.storage = storage
+    }
+
+    func restore(_ settings: [String: String]) {
+        self.stored = MemberRoster(text: settings[Self.settingName] ?? "")
+        for entry in self.stored.all where entry.node.name != self.hub.configuration.name { self.roster.learn(entry) }
+    }
+
+    /// The absent members that may have persistent sessions.
+    var missing: [NodeID] { self.absent.filter { $0.state == .active }.map(\.node) }
+
+    private var absent: [MemberRoster.Entry] {
+        self.roster.all.filter { $0.state != .idle && self.hub.peers[$0.node.name] == nil }
+    }
+
+    /// Whether a peer's outbox has messages.
+    var expectsRedirections: Bool { !self.peersWithMessages.isEmpty }
+
+    /// Where sessions may be that this node cannot reach.
+    var gaps: Set<SegmentProgress.Gap> {
+        let core: FailoverCore = self.failover.core
+        let promotions: Set<NodeID> = core.pendingPromotions.union(
+            self.failover.orphaned.keys.filter(core.expectsPromotion)
+        )
+        let members: [SegmentProgress.Gap] = self.missing.map {
+            core.isRecovered($0) ? .recoveredMember($0.name) : .member($0.name)
+        }
+        return Set(
+            members + self.hub.stalePeers.map(SegmentProgress.Gap.member)
+                + promotions.map(SegmentProgress.Gap.promotion)
+        )
+    }
+
+    func onReport(_ report: OutboxReport, from peer: LinkPeer) {
+        if report.isDurable || self.failover.hasCopies(peer.name) {
+            self.roster.onLinked(NodeID(name: peer.name, epoch: peer.epoch))
+        }
+        if report.hasMessages {
+            self.peersWithMessages.insert(peer.name)
+        } else {
+            self.peersWithMessages.remove(peer.name)
+        }
+        for entry in report.absent where self.hub.peers[entry.node.name] == nil {
+            if entry.node.name != self.hub.configuration.name { self.roster.learn(entry) }
+        }
+    }
+
+    /// Applies what the links and failovers have shown.
+    func update() {
+        let now: NIODeadline = self.hub.loop.now
+        self.peersWithMessages = self.peersWithMessages.filter { self.hub.peers[$0] != nil }
+        // Release 0.3.0 sends no reports.
+        for peer in self.hub.peers.values where peer.outgoing.feed?.version == 3 && self.failover.hasCopies(peer.name) {
+            self.roster.onLinked(NodeID(name: peer.name, epoch: peer.epoch))
+        }
+        let earlier: [NodeID: NIODeadline] = exchange(&self.recoveredAt, with: [:])
+        for entry in self.roster.all where entry.state != .released && self.hub.peers[entry.node.name] == nil {
+            guard let successor: LinkHello.Successor = self.failover.core.successors[entry.node.name],
+                successor.epoch >= entry.node.epoch
+            else { continue }
+            let since: NIODeadline = earlier[entry.node] ?? now
+            if successor.isOld, now < since + Self.recoveredPatience, !self.storage.isFull {
+                self.recoveredAt[entry.node] = since
+            } else {
+                self.roster.learn(MemberRoster.Entry(NodeID(name: entry.node.name, epoch: successor.epoch), .released))
+            }
+        }
+        guard self.storage.isDurable, self.roster != self.stored else { return }
+        self.stored = self.roster
+        self.storage.set(Self.settingName, to: self.roster.text)
+    }
+
+    /// Reports to all peers if something has changed, and to a newly linked one in any case.
+    func report(hasMessages: Bool, newPeer: String? = nil) {
+        guard !self.storage.isPromotedReplica else { return }
+        let report = OutboxReport(isDurable: self.storage.isDurable, hasMessages: hasMessages, absent: self.absent)
+        let hasChanged: Bool = exchange(&self.lastReport, with: report) != report
+        for name in self.hub.peers.keys.sorted() where hasChanged || name == newPeer {
+            self.hub.peers[name]?.outgoing.send(.outbox(report))
+        }
+    }
+}
+
+@available(*, unavailable)
+extension RosterKeeper: Sendable {}

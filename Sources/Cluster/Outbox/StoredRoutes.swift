@@ -1,0 +1,95 @@
+import DunlinClusterCore
+import LocalBroker
+
+/// The filters of persistent sessions on other nodes, which select the messages for members that are absent.
+///
+/// They are not stored by member, because sessions can migrate while this node is down.
+///
+/// Owned by the link loop.
+final class StoredRoutes {
+    private static let prefix: String = "route/"
+
+    private let storage: OutboxStorage
+    private var interests: [[UInt8]: UInt8] = [:]
+    /// The filters that may be obsolete; nil for all.
+    private var doubtful: Set<[UInt8]>?
+    private var added: UInt64 = 0
+    private var written: UInt64 = 0
+
+    init(_ storage: OutboxStorage, settings: [String: String] = [:]) {
+        self.storage = storage
+        for (name, value) in settings where name.hasPrefix(Self.prefix) {
+            let change = TableChange(filter: Array(value.utf8.dropFirst()), interest: value.utf8.first.map { $0 & 7 })
+            if change.isPersistent, Self.name(of: change.filter) == name {
+                self.interests[change.filter] = change.interest
+            } else {
+                storage.set(name, to: nil)
+            }
+        }
+    }
+
+    var all: [TableChange] {
+        self.interests.map { (filter: [UInt8], interest: UInt8) -> TableChange in
+            var route = TableChange(filter: filter, interest: interest)
+            if route.isShared { route.members = 1 }
+            return route
+        }
+    }
+
+    /// Notes changes to the routes of a peer.
+    func note(_ changes: [TableChange]) {
+        for change in changes {
+            let stored: UInt8? = self.interests[change.filter]
+            if !change.isPersistent {
+                if stored != nil { self.doubtful?.insert(change.filter) }
+            } else if let interest: UInt8 = change.interest, interest > stored ?? 0 {
+                self.interests[change.filter] = interest
+                self.added += 1
+                self.storage.set(
+                    Self.name(of: change.filter),
+                    to: "\(interest)\(String(decoding: change.filter, as: UTF8.self))"
+                )
+            }
+        }
+    }
+
+    /// Calls `body` once the filters noted so far are written, or that has failed.
+    func whenWritten(_ body: @escaping () -> Void) {
+        guard self.written < self.added else { return body() }
+        self.storage.afterWrite { [added] in
+            self.written = max(self.written, added)
+            body()
+        }
+    }
+
+    /// A peer's routes were replaced or removed.
+    func doubtAll() {
+        self.doubtful = nil
+    }
+
+    /// Deletes the filters that no peer has. Call it only when all sessions are accounted for.
+    func sweep(_ peers: some Collection<LinkPeer>) {
+        for filter in self.doubtful ?? Set(self.interests.keys) {
+            let isUsed: Bool = peers.contains { TableChange(filter: filter, interest: $0.table[filter]).isPersistent }
+            guard !isUsed else { continue }
+            self.interests[filter] = nil
+            self.storage.set(Self.name(of: filter), to: nil)
+        }
+        self.doubtful = []
+    }
+
+    /// Escapes all but ASCII, because Swift treats some different filters as equal strings.
+    private static func name(of filter: [UInt8]) -> String {
+        filter.reduce(into: Self.prefix) { (name: inout String, byte: UInt8) in
+            if byte < 0x80, byte != UInt8(ascii: "%") {
+                name.unicodeScalars.append(Unicode.Scalar(byte))
+            } else {
+                name += "%" + String(byte, radix: 16)
+            }
+        }
+    }
+}
+
+extension TableChange {
+    fileprivate var isPersistent: Bool { self.interest == Self.keptBit | 1 || self.interest == Self.keptBit | 2 }
+}

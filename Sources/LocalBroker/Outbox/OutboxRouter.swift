@@ -1,0 +1,63 @@
+package import NIOCore
+
+/// Routes messages from the outbox to the sessions that they were meant for, wherever those are now.
+///
+/// Confined to the link loop.
+package struct OutboxRouter {
+    private let shard: Shard
+
+    package init(of broker: Broker) {
+        self.shard = broker.linkShard
+    }
+
+    /// Calls `body` when all earlier changes to the routes are in effect.
+    package func whenRoutesApply(_ body: @escaping () -> Void) {
+        let bound = NIOLoopBound(body, eventLoop: self.shard.eventLoop)
+        let mailbox: ShardMailbox = self.shard.shared.mailboxes[self.shard.index]
+        self.shard.shared.routes.apply([], quiesced: { mailbox.post(.command { _ in bound.value() }) })
+    }
+
+    /// Whether a slow or full subscriber on any node would receive one of the messages.
+    package func isPressured(_ records: ByteBuffer) -> Bool {
+        let pressure: PressureTable = self.shard.shared.pressure
+        var isPressured: Bool = false
+        OutboxRecords.forEach(in: records) {
+            isPressured = isPressured || pressure.has(.slow, for: $0) || pressure.has(.full, for: $0)
+        }
+        return isPressured
+    }
+
+    /// Routes the records that are not for share groups to the selected sessions of this node and of `peers`.
+    package func redirect(_ records: ByteBuffer, _ redirection: Redirection, through peers: Set<PeerSlot>) {
+        self.shard.beginTick()
+        self.shard.delivery.redirect(records, redirection, through: peers)
+    }
+
+    /// Gives each record for share groups to members that exist now.
+    package func reassign(_ records: ByteBuffer) {
+        self.shard.beginTick()
+        self.shard.delivery.publishToGroups(OutboxRecords.select(records) { !$0.groups.isEmpty }.records)
+    }
+
+    /// Passes `keep` the forwarded or reassigned records of groups without a known member. It returns whether it stores them.
+    package func onUnassigned(_ keep: @escaping (ByteBuffer) -> Bool) {
+        self.shard.delivery.keepUnassigned = keep
+    }
+
+    /// Calls `done` when this tick's messages are with their next holders.
+    package func whenHandedOver(_ done: @escaping () -> Void) {
+        let shard: Shard = self.shard
+        let storage: StoragePromise? = shard.shared.storage == nil ? nil : shard.awaitStorage()
+        let peers: PeerPromise = shard.awaitPeers()
+        let check: () -> Void = {
+            guard !peers.isOpen, storage?.outcome != .open else { return }
+            // `whenStored` also waits for unrelated messages, which may need the space that `done` frees.
+            if peers.hasFailed || storage?.outcome == .failed { shard.whenStored(done) } else { done() }
+        }
+        storage?.afterwards.append(check)
+        peers.afterwards.append { _ in check() }
+    }
+}
+
+@available(*, unavailable)
+extension OutboxRouter: Sendable {}

@@ -1,0 +1,22 @@
+package import NIOCore
+
+/// Stores the QoS 1 and 2 messages of a `PeerOutlet` when its peer does not confirm them. Called on the link loop.
+package protocol OutletBacking: AnyObject {
+    /// The link has taken these records, which end at the outlet's `appended`.
+    func onTaken(_ records: ByteBuffer)
+
+    /// The peer has the messages up to this position.
+    func onConfirmed(through position: UInt64)
+
+    /// Adds all unconfirmed messages to the link shard's next write.
+    func storeUnconfirmed()
+
+    /// Adds records that bypass the link to that write.
+    func storeDiverted(_ records: ByteBuffer)
+
+    /// Takes new messages in place of the link, until that has caught up.
+    func divert()
+
+    /// These records have been taken from the link for other members of their share groups.
+    func exclude(shares: ByteBuffer)
+}

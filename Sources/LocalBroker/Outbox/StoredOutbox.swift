@@ -1,0 +1,30 @@
+/// The outbox as an earlier process left it. `docs/internals/outbox.md` describes the format.
+package struct StoredOutbox: Sendable {
+    package struct Segment: Sendable {
+        package var number: UInt64
+        package var label: String
+        package var count: Int
+        package var bytes: Int
+    }
+
+    /// No client can use this prefix, and no bridge's name begins with a slash.
+    static let clientPrefix: String = "$bridge//outbox/"
+    static let settingPrefix: String = "outbox/"
+
+    /// Oldest first.
+    package private(set) var segments: [Segment] = []
+    /// By name, without the prefix.
+    package private(set) var settings: [String: String] = [:]
+
+    mutating func add(_ setting: Stored.Setting) {
+        guard setting.name.hasPrefix(Self.settingPrefix) else { return }
+        self.settings[String(setting.name.dropFirst(Self.settingPrefix.count))] = setting.value
+    }
+
+    mutating func add(_ state: SessionState) {
+        let label: String = state.userName?.text ?? ""
+        self.segments.append(
+            Segment(number: state.storedNumber, label: label, count: state.log.tail.count, bytes: state.log.tail.bytes)
+        )
+    }
+}

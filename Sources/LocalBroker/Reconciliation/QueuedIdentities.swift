@@ -1,0 +1,30 @@
+/// Keeps redirected messages out of the queues of one shard that already have them. A ledger would drop such duplicates
+/// before they are sent, but until then they would displace other messages.
+struct QueuedIdentities {
+    /// 8 MiB. Beyond this, only the ledgers remove duplicates.
+    private static let weightMax: Int = 512 << 10
+
+    private var weight: Int = 0
+
+    func contains(_ id: MessageID, in session: Session) -> Bool {
+        session.queuedIDs.contains(id) || session.state.hasDelivered(id, hasIdentity: true)
+    }
+
+    /// The message is about to be queued.
+    mutating func insert(_ id: MessageID, in session: Session) {
+        guard session.phase == .present else { return }
+        let before: Int = session.queuedIDs.weight
+        if session.state.log.isEmpty, session.state.log.tail.count == 0 { session.queuedIDs = NumberRuns() }
+        if self.weight < Self.weightMax { session.queuedIDs.insert(id) }
+        self.weight += session.queuedIDs.weight - before
+    }
+
+    /// Frees the identities of sessions that have ended or no longer have a ledger.
+    mutating func sweep(_ sessions: some Sequence<Session>) {
+        self.weight = 0
+        for session in sessions {
+            if session.state.ledger == nil { session.queuedIDs = NumberRuns() }
+            self.weight += session.queuedIDs.weight
+        }
+    }
+}

@@ -1,0 +1,67 @@
+import LocalBroker
+import Testing
+
+@testable import DunlinClusterCore
+
+@Suite("The outbox's decisions")
+struct OutboxCoreTests {
+    private let member = NodeID(name: "b 2", epoch: 7)
+
+    @Test("a segment that its link delivers needs no redirection")
+    func confirmation() {
+        var progress = SegmentProgress(for: self.member, .sent(through: 5), missed: [])
+        progress.onConfirmed(through: 4)
+        #expect(!progress.isFinished && !progress.isDue(isMemberLinked: true, gaps: []))
+        progress.onConfirmed(through: 5)
+        #expect(progress.isFinished)
+    }
+
+    @Test("a segment is redirected again whenever a gap closes, and kept until none is left")
+    func gaps() {
+        var progress = SegmentProgress(for: self.member, .abandoned)
+        for gaps: Set<SegmentProgress.Gap> in [[.member("c")], [.recoveredMember("c")], []] {
+            #expect(progress.isDue(isMemberLinked: false, gaps: gaps))
+            let attempts = [progress.beginRedirection(gaps: gaps), progress.beginRedirection(gaps: gaps)]
+            #expect(attempts == [true, false] && !progress.isFinished)
+            progress.onRedirected(withShares: false)
+            #expect(!progress.isDue(isMemberLinked: false, gaps: gaps.union([.member("d")])))
+            #expect(progress.isFinished == gaps.isEmpty)
+        }
+    }
+
+    @Test("labels keep what remains to be done")
+    func labels() {
+        var progress = SegmentProgress(for: self.member, .sent(through: 5), missed: [])
+        #expect(progress.label == "send 7 b 2")
+        progress = SegmentProgress(label: progress.label)
+        #expect(progress.direct == .queued(isLate: true))
+        progress.abandon()
+        #expect(progress.label == "reassign 0 b 2" && SegmentProgress(label: progress.label) == progress)
+        #expect(!SegmentProgress(label: "redirect 0 ").reassignsShares)
+        #expect(SegmentProgress(label: "?").member.epoch == Redirection.everySession)
+    }
+
+    @Test("a member is waited for unless it had no persistent subscriptions or its latest process was released")
+    func roster() {
+        var roster = MemberRoster()
+        roster.onLinked(self.member)
+        roster.onUnlinked(self.member.name, hasPersistentRoutes: true)
+        roster.onLeft(self.member)
+        roster.learn(.init(NodeID(name: self.member.name, epoch: 6), .released))
+        #expect(roster.text == "1 7 b 2")
+        roster.onUnlinked(self.member.name, hasPersistentRoutes: false)
+        roster.onLeft(self.member)
+        roster.learn(.init(self.member, .active))
+        #expect(roster.text == "2 7 b 2")
+        roster.learn(.init(NodeID(name: self.member.name, epoch: 8), .active))
+        #expect(MemberRoster(text: "9 1 x\n1 8 b 2\n1") == roster)
+    }
+
+    @Test("replaced hosts leave a bounded roster, which keeps those that are waited for")
+    func bound() {
+        var roster = MemberRoster()
+        roster.onLinked(self.member)
+        for epoch: UInt64 in 10..<280 { roster.learn(.init(NodeID(name: "\(epoch)", epoch: epoch), .released)) }
+        #expect(roster.all.count == 257 && roster[self.member.name]?.state == .active && roster["10"] == nil)
+    }
+}

@@ -1,0 +1,119 @@
+import Protocol
+
+@testable import Cluster
+@testable import LocalBroker
+
+/// Scripts in which an outbox or a promoted replica has the only copy of acknowledged messages.
+/// The third node holds no replica of the subscriber's session.
+extension ClusterSimulation {
+    static let smallLinkBytes = 4_096
+
+    func restartOneByOne() {
+        let subscribers = self.nodes.map { self.join($0, subscribing: ["t/0"]) }
+        self.ledger.owedByAllNodes = Set(subscribers.map(\.index))
+        for subscriber in subscribers { subscriber.drop() }
+        for node in self.nodes { self.stopGracefully(node) }
+        for node in self.nodes.dropLast() {
+            self.startAndWait(node)
+            self.fillOutbox(of: node)
+        }
+        self.startAndWait(self.nodes[2])
+        self.waitForRecovery()
+    }
+
+    func restartBehindPartition(_ roles: Roles) {
+        self.subscribeAndIsolate(roles)
+        for isGraceful in [false, true] {
+            self.fillOutbox(of: roles.third)
+            self.switchOff(roles.third, gracefully: isGraceful)
+            self.switchOn(roles.third)
+        }
+        self.healWhilePublishing(self.fillOutbox(of: roles.third))
+    }
+
+    func exceedLinkBacklog(_ roles: Roles, seconds: Double) {
+        self.subscribeAndIsolate(roles)
+        let publisher = self.fillOutbox(of: roles.third)
+        for _ in 0..<20 { self.sendAndWait(10, by: publisher) }
+        self.runWhileSound(milliseconds: 1_000 * seconds)
+        self.sendAndWait(3, by: publisher)
+        self.healWhilePublishing(publisher)
+    }
+
+    func migrateBeforeOutboxDrains(_ roles: Roles) {
+        let subscriber = self.subscribeAndIsolate(roles)
+        self.fillOutbox(of: roles.third)
+        self.switchOff(roles.third, gracefully: false)
+        self.move(subscriber, to: roles.backup)
+        self.switchOn(roles.third)
+        self.healPartition()
+        self.waitForRecovery()
+    }
+
+    /// The subscriber's node and its replica node lose power. A new node replicates the outbox, whose own disk is lost.
+    func loseDiskWithOutbox(_ roles: Roles) {
+        self.join(roles.owner, subscribing: ["t/0", "$share/g/s/#"]).drop()
+        self.hasSilentLinks = true
+        for node in [roles.owner, roles.backup] { self.switchOff(node, gracefully: false) }
+        self.joinNewNode()
+        self.waitForReplicas()
+        self.sendAndWait(3, on: "s/0", by: self.fillOutbox(of: roles.third))
+        self.end(roles.third, isTold: true)
+        roles.third.replaceDisk(with: VirtualDisk())
+        self.wait("the replica node has the outbox") { self.outboxCount(of: self.nodes[3]) >= 6 }
+        for node in [roles.owner, roles.backup, roles.third] { self.switchOn(node) }
+        self.waitForRecovery()
+    }
+
+    /// The replica is promoted a second time, and merged into the original session.
+    func dieBeforeAdoption(_ roles: Roles) {
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        subscriber.drop()
+        let publisher = self.join(roles.third, isKept: false)
+        self.end(roles.owner, isTold: true)
+        self.publish(publisher, topic: "t/0", qos: .atLeastOnce, retain: false)
+        self.wait("the message is acknowledged", stepMilliseconds: 0.05) { !publisher.hasUnacknowledged }
+        if roles.backup.process?.session(of: subscriber.clientID)?.phase == .present {
+            self.breaks("the session is adopted already")
+        }
+        for node in [roles.backup, roles.third] { self.end(node, isTold: true) }
+        for node in [roles.owner, roles.backup, roles.third] { self.switchOn(node) }
+        self.waitForRecovery()
+    }
+
+    @discardableResult
+    private func subscribeAndIsolate(_ roles: Roles) -> VirtualClient {
+        self.ledger.reportsAllAnomalies = true
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        self.ledger.owedByAllNodes.insert(subscriber.index)
+        self.isolate(roles.third)
+        return subscriber
+    }
+
+    /// - Returns: the publisher.
+    @discardableResult
+    private func fillOutbox(of node: VirtualNode) -> VirtualClient {
+        let publisher = self.join(node, isKept: false)
+        self.sendAndWait(3, by: publisher)
+        if self.outboxCount(of: node) < 3 { self.breaks("the outbox of \(node.name) lacks the messages") }
+        return publisher
+    }
+
+    private func outboxCount(of node: VirtualNode) -> Int {
+        node.process?.failover.outbox?.queue.segments.reduce(0) { $0 + $1.count } ?? 0
+    }
+
+    private func sendAndWait(_ count: Int, on topic: String = "t/0", by publisher: VirtualClient) {
+        self.send(count, on: topic, by: publisher)
+        self.wait("the messages are acknowledged") { !publisher.hasUnacknowledged }
+    }
+
+    private func healWhilePublishing(_ publisher: VirtualClient) {
+        self.healPartition()
+        for _ in 0..<50 {
+            self.send(1, by: publisher)
+            self.runWhileSound(milliseconds: 20)
+        }
+        self.waitForRecovery()
+    }
+}
