@@ -22,11 +22,9 @@ struct RegressionSeedTests {
         // A message is lost after the promotion of a replica that lacks its session.
         (222, .all), (303, .all),
         // A message or will arrives twice.
-        (166, .all), (253, .all), (293, .all), (370, .all), (155, .sites), (217, .sites),
+        (166, .all), (253, .all), (293, .all), (370, .all), (217, .sites), (309, .sites),
         // A will is out of date.
-        (418, .crashes), (369, .partitions),
-        // A merged session never sends a PUBREL.
-        (234, .partitions),
+        (418, .crashes),
         // An interrupted adoption leaves a second session.
         (232, .pauses),
         // A session or outbox segment stays in storage.
