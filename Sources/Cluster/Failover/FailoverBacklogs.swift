@@ -45,6 +45,7 @@ final class FailoverBacklogs {
         }
         self.redirectForPossibleFailovers()
         self.reassignSharesOfDeparted()
+        self.reassignSharesOfOrphans()
         self.retireDeadStandIns()
     }
 
@@ -168,6 +169,24 @@ final class FailoverBacklogs {
             guard var sender = self.hub.gone[owner.name]?.sender else { continue }
             let shares: ByteBuffer = self.hub.takeShares(of: &sender, all: true)
             self.hub.gone[owner.name]?.sender = sender
+            if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
+        }
+    }
+
+    /// No promoted replica will take the backlog of a restarted member whose failover this node has missed.
+    private func reassignSharesOfOrphans() {
+        let core: FailoverCore = self.failover.core
+        for (owner, var orphan) in self.failover.orphaned.sorted(by: { $0.key < $1.key }) {
+            guard core.isRecovered(owner), !core.expectsPromotion(of: owner), core.openCopies[owner] == nil,
+                let outlet: PeerOutlet = orphan.outlet, var sender: LinkSender = orphan.sender,
+                orphan.routes.contains(where: \.isShared)
+            else { continue }
+            let shares: ByteBuffer = self.hub.takeShares(of: &sender, all: false)
+            outlet.backing?.exclude(shares: shares)
+            orphan.sender = sender
+            orphan.routes.removeAll(where: \.isShared)
+            self.failover.orphaned[owner] = orphan
+            self.hub.host.replaceRoutes(orphan.routes, of: outlet)
             if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
         }
     }
