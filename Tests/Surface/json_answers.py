@@ -105,6 +105,6 @@ class Answers:
 
 def json_answers(sources: Path) -> Surface:
     """The fields of all commands of the program in a folder `Sources`."""
-    folders = ("Auth/Directory", "Control", "node")
+    folders = ("Auth/Directory", "Cluster/Outbox", "Control", "node")
     files = [path for folder in folders for path in sorted((sources / folder).rglob("*.swift"))]
     return Answers([path.read_text() for path in files]).surface()

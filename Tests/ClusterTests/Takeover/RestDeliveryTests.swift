@@ -57,6 +57,8 @@ struct RestDeliveryTests {
         _ = core.onInstalled(number, oldOwner: "a", tableSequence: 4, now: self.now)
         _ = core.onQuiesced(key, oldOwner: "a", now: self.now)
         _ = core.onMessage(.marker(key, oldOwner: "a"), from: "a", now: self.now)
+        let state = TakeoverMessage.state(claim: number, isLast: true, stragglers: [self.x], ByteBuffer())
+        _ = core.onMessage(state, from: "a", now: self.now)
         _ = core.onWhole(number, oldOwner: "a", isReadable: true, now: self.now)
         #expect(core.moves.sessions(from: self.a).isEmpty)
         let rest = TakeoverMessage.rest(claim: number, straggler: self.x, isMarked: false, isLast: true, ByteBuffer())
