@@ -62,6 +62,7 @@ extension SessionMigration {
             var reply: ClaimReply = reply
             // Their routes were just removed, so the merge must not add these subscriptions.
             for filter in known { session.state.subscriptions[filter] = nil }
+            self.shard.reconciler.allowForDuplicates(in: session)
             reply.states.append(session.state)
             self.shard.forget(session)
             let group: StorageGroup? = self.shard.leaveArrived(session, to: Int(claim.target.shard))

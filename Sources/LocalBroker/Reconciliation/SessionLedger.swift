@@ -77,6 +77,7 @@ struct SessionLedger: Sendable {
         self.unidentified.formUnion(other.unidentified)
         for home in other.homes { self.addHome(home) }
         self.isRestored = self.isRestored || other.isRestored
+        self.mayHaveDuplicates = self.mayHaveDuplicates || other.mayHaveDuplicates
     }
 
     // MARK: Encoding

@@ -73,9 +73,20 @@ final class SessionReconciler {
         session.state.updateLedger { $0.addHome(home) }
     }
 
+    /// Restores `mayHaveDuplicates`, which does not migrate with a session, for a queue that already relies on it.
+    func allowForDuplicates(in session: Session) {
+        let limits: BrokerConfiguration = self.shard.shared.configuration
+        guard self.shared.isRecording.load(ordering: .relaxed),
+            session.state.log.waitingCount > limits.maximumQueuedMessages
+                || session.state.log.byteCount > limits.maximumQueuedBytes
+        else { return }
+        session.state.ledger?.mayHaveDuplicates = true
+    }
+
     /// A client has connected to its existing session.
     func onResumed(_ session: Session) {
         guard self.isEnabled || session.state.provisional != nil else { return }
+        self.allowForDuplicates(in: session)
         let mayBeStale: Bool =
             session.state.ledger?.isRestored == true && self.shared.isRecording.load(ordering: .relaxed)
         if mayBeStale || session.state.provisional != nil || self.shared.hasUnreachableMembers.load(ordering: .relaxed)
