@@ -368,6 +368,10 @@ def test_a_reader_goes_on_at_another_node_until_it_is_interrupted(cluster):
     # It is told of the other node at the next interval.
     until(lambda: knows(first, second), "the first node tells of the second one")
     with reading(*place(first), "-V", "5", "-t", "numbers") as reader:
+        # The list of servers may follow the first message, but precedes this one.
+        command = [BINARY, "pub", *place(first), "-t", "numbers", "-m", "later", "-q", "1"]
+        subprocess.run(command, check=True, timeout=PATIENCE, env=ENVIRONMENT)
+        assert reader.stdout.readline() == "later\n"
         first.kill()
         assert reader.stdout.readline() == "ready\n"
         reader.send_signal(signal.SIGINT)
