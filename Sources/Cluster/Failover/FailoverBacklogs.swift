@@ -95,7 +95,10 @@ final class FailoverBacklogs {
         let groups: Set<[UInt8]> = Set(gone.routes.lazy.filter(\.isShared).map(\.filter))
         // The sender validated these records when it queued them.
         let shares: ByteBuffer? = try? gone.sender?.takeShares(all: true) { MessageRecord.names(anyOf: groups, $0) }
-        gone.routes.removeAll(where: \.isShared)
+        // An old replica may have lacked a group's only member, whose messages must then wait here or in the outbox.
+        if self.failover.core.successors[name]?.isOld != true || self.failover.outbox?.isDurable == true {
+            gone.routes.removeAll(where: \.isShared)
+        }
         gone.isPassedOn = true
         gone.isAdopted = true
         self.hub.gone[name] = gone

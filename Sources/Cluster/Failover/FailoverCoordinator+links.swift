@@ -51,16 +51,17 @@ extension FailoverCoordinator: PeerLifecycle {
         let process: NodeID = NodeID(name: node.name, epoch: earlier.epoch)
         self.onProvenDead(process)
         // Sessions may have left it without this node's knowledge.
-        if !earlier.isPassedOn, wasUnreachable || self.hasSuccessor(process) {
+        if !earlier.isPassedOn, wasUnreachable || self.isReplaced(process) {
             self.backlogs.redirect(earlier.sender, of: process, isOrphaned: self.beginsAnew(node.name))
         }
-        guard self.beginsAnew(node.name) || self.isStoodInFor(process) else { return true }
+        guard self.beginsAnew(node.name) || self.inheritsBacklog(of: process) else { return true }
         self.orphan(earlier, of: node.name)
         return false
     }
 
     func didAddPeer(_ node: NodeID) {
         if let peer: LinkPeer = self.hub.peers[node.name] { self.outbox?.onAdded(peer) }
+        for owner in self.core.standIns.keys.sorted() where owner.name == node.name { self.meetStandIn(of: owner) }
         self.succession?.onAlive(node)
     }
 

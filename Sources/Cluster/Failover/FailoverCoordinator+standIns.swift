@@ -186,6 +186,12 @@ extension FailoverCoordinator {
     /// Whether the member's process has a stand-in.
     func isStoodInFor(_ owner: NodeID) -> Bool { self.core.standIns[owner].map { !$0.isOver } ?? false }
 
+    /// Whether a promoted replica takes over the messages for this process. An old one may lack sessions that are on
+    /// the member's disk, so the member keeps its backlog, and the replica is merely another peer.
+    func inheritsBacklog(of process: NodeID) -> Bool {
+        self.core.standIns[process].map { !$0.isOver && !$0.notice.isOld } ?? false
+    }
+
     /// Whether a member that is back has not accepted this node's link yet. Its former sessions may be at a stand-in that is not
     /// known here, and then their routes are still needed.
     func keepsOldRoutes(of peer: LinkPeer) -> Bool {
@@ -195,7 +201,7 @@ extension FailoverCoordinator {
     /// The member was back before this node had heard of the stand-in. What waits for its last process is the stand-in's.
     private func reclaim(for owner: NodeID) {
         guard let known = self.core.standIns[owner], let peer = self.hub.peers[owner.name], peer.epoch > owner.epoch,
-            peer.outgoing.connects == 0, self.hub.peers[known.notice.node.name] == nil,
+            self.inheritsBacklog(of: owner), peer.outgoing.connects == 0, self.hub.peers[known.notice.node.name] == nil,
             self.hub.gone[known.notice.node.name]?.owner != owner, self.orphaned[owner] == nil
         else { return }
         self.hub.forget(peer)
@@ -276,10 +282,15 @@ extension FailoverCoordinator {
         guard let epoch = self.hub.gone[owner.name]?.epoch, epoch >= owner.epoch else { return nil }
         self.hub.collect(forGone: owner.name)
         self.backlogs.countUnsafe()
+        if isOwnerDead { self.confirmDeath(of: owner) }
+        guard self.inheritsBacklog(of: NodeID(name: owner.name, epoch: epoch)) else {
+            self.hub.gone[owner.name]?.outlet?.awaitedUntil = self.hub.loop.now
+            self.backlogs.redirect(self.hub.gone[owner.name]?.sender, of: owner)
+            return nil
+        }
         // If the owner lives it needs all of this, too. So does the next stand-in if this one dies.
         let isKept = !isOwnerDead || self.hasSeveralCopies(owner.name)
         if isKept { self.hub.expect(owner.name) }
-        if isOwnerDead { self.confirmDeath(of: owner) }
         guard let gone = self.hub.gone[owner.name] else { return nil }
         if isKept { self.hub.gone[owner.name]?.outlet = nil } else { self.hub.gone[owner.name] = nil }
         self.hub.gone[owner.name]?.isPassedOn = true
@@ -370,6 +381,10 @@ extension FailoverCoordinator {
     private func takeBack(from standIn: String, for owner: NodeID) {
         var outlet: PeerOutlet?
         if let peer = self.hub.peers[standIn] {
+            guard self.hub.gone[owner.name]?.outlet == nil else {
+                // It has not inherited the member's outlet.
+                return self.hub.memberGone(name: standIn, epoch: peer.epoch, hasLeft: true)
+            }
             outlet = self.hub.surrender(peer)
         } else if self.hub.gone[standIn]?.owner == owner {
             self.hub.collect(forGone: standIn)

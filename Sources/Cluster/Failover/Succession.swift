@@ -260,7 +260,8 @@ final class Succession {
         self.closeOutdated()
         self.declineLost()
         self.keeper.noteUnfollowed { [unowned hub] owner in
-            hub.peers[owner.name]?.epoch == owner.epoch && hub.peers[owner.name]?.outgoing.phase == .up
+            guard let link: OutgoingLink = hub.peers[owner.name]?.outgoing else { return nil }
+            return link.epoch == owner.epoch && link.phase == .up ? link.lastHeard : nil
         }
         self.decide()
         self.announceReplicas()

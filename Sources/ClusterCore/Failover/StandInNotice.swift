@@ -8,7 +8,7 @@ package struct StandInNotice: Hashable, Sendable {
     package var port: UInt16
     /// The last batch that the copy had, by the owner's numbers.
     package var batch: UInt64
-    /// The copy may lack what was acknowledged last: its host had been restarted.
+    /// The replica may lack acknowledged changes, because its host has restarted or it was out of sync.
     package var isOld: Bool
     /// The owner's process is proven dead, and not merely silent.
     package var isOwnerDead: Bool

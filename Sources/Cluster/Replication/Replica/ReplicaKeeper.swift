@@ -20,6 +20,8 @@ final class ReplicaKeeper: CopyLaneReceiver {
         var unfollowedSince: NIODeadline?
         /// When the owner was heard last.
         var lastHeard: NIODeadline?
+        /// When it was last heard on the link for messages.
+        var lastHeardOnLink: NIODeadline?
         /// The store compares the copy with a page.
         var isComparing = false
         /// The owner has had another backup since, or none.
@@ -186,14 +188,16 @@ final class ReplicaKeeper: CopyLaneReceiver {
 
     /// Finds copies whose owners have chosen another backup, and could not tell this node so.
     ///
-    /// - Parameter isLinked: whether there is a link for messages to this process.
-    func noteUnfollowed(isLinked: (NodeID) -> Bool) {
+    /// - Parameter lastHeard: when this process was last heard on the link for messages; nil if that is down.
+    func noteUnfollowed(lastHeard: (NodeID) -> NIODeadline?) {
         let now = self.loop.now
-        for kept in self.owners.values where kept.link == nil {
+        for kept in self.owners.values {
+            let heard: NIODeadline? = kept.store.wholeOwner.flatMap(lastHeard)
+            kept.lastHeardOnLink = heard ?? kept.lastHeardOnLink
+            guard kept.link == nil else { continue }
             let since = kept.unfollowedSince ?? now
             kept.unfollowedSince = since
-            guard now - since > Self.unfollowedMax, let owner = kept.store.wholeOwner, isLinked(owner) else { continue }
-            kept.isOutdated = true
+            if now - since > Self.unfollowedMax, heard != nil { kept.isOutdated = true }
         }
     }
 
@@ -221,8 +225,16 @@ final class ReplicaKeeper: CopyLaneReceiver {
         self.owners[owner].flatMap { $0.backlog.lastConfirmed ?? $0.store.wholeHead?.position.batch } ?? 0
     }
 
-    /// Whether the whole copy of an owner may lack what was acknowledged last.
-    func isOld(_ owner: String) -> Bool { self.owners[owner]?.store.wholeHead?.isOld ?? false }
+    /// Whether the complete replica may lack acknowledged changes: it was found at startup, it was being rebuilt, or its
+    /// primary has continued without it.
+    func isOld(_ owner: String) -> Bool {
+        guard let kept: Kept = self.owners[owner], let head: CopyHead = kept.store.wholeHead else { return false }
+        guard !head.isOld, kept.receiver.isWhole else { return true }
+        guard let replicated: NIODeadline = kept.lastHeard, let alive: NIODeadline = kept.lastHeardOnLink else {
+            return false
+        }
+        return alive - replicated > ReplicaSender.Limits().silenceMax
+    }
 
     /// The owners whose whole copies have a session of the client.
     func owners(of clientID: String) -> [NodeID] {
@@ -242,6 +254,7 @@ final class ReplicaKeeper: CopyLaneReceiver {
     ///
     /// - Parameter done: called on the link loop.
     func takeOut(_ owner: String, _ done: @escaping (StoredCopy?) -> Void) {
+        let isOld: Bool = self.isOld(owner)
         guard let kept = self.owners.removeValue(forKey: owner) else { return done(nil) }
         kept.link?.close(.superseded)
         self.takingOut.insert(owner)
@@ -255,6 +268,7 @@ final class ReplicaKeeper: CopyLaneReceiver {
                 keeper.opened[owner] = copy?.directory
                 var dated: StoredCopy? = copy
                 dated?.lastContact = lastHeard
+                if isOld { dated?.markOld() }
                 done(dated)
             }
         }

@@ -19,8 +19,8 @@ struct CopyHead: Hashable, Sendable {
     var isWhole: Bool
     /// How far the owner's clock for message expiry was behind this node's.
     var shift: Int64 = 0
-    /// Another process has left the copy, and nothing has come since. It is not stored. Such a copy may lack the last batches
-    /// though they were acknowledged: only the owner's own disk is waited for.
+    /// The replica may lack acknowledged batches, because an earlier process has left it and nothing has arrived since,
+    /// or because it was out of sync when it was promoted. Not stored.
     var isOld = false
     /// The replica has been promoted before, so it may have messages that its primary never had. Not stored.
     var wasPromoted: Bool = false
@@ -144,6 +144,10 @@ struct StoredCopy: Sendable {
             for value in page { self.note(.put(value)) }
             key = page.last?.key
         } while key != nil
+    }
+
+    mutating func markOld() {
+        self.head.isOld = true
     }
 
     /// Carries out all changes, or throws and carries out none.
