@@ -46,6 +46,11 @@ final class OutboxCoordinator {
         self.queue.restore(stored.segments)
         self.members.restore(stored.settings)
         self.routes = StoredRoutes(self.queue.storage, settings: stored.settings)
+        // The adopting node may fail before its subscription table arrives.
+        self.onRoutes(
+            stored.adoptedFilters.map { TableChange(filter: $0, interest: TableChange.keptBit | $1) },
+            areAll: true
+        )
         if self.members.roster != MemberRoster() { self.failover.broker?.enableReconciliation() }
     }
 

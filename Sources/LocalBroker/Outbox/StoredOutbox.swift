@@ -15,6 +15,15 @@ package struct StoredOutbox: Sendable {
     package private(set) var segments: [Segment] = []
     /// By name, without the prefix.
     package private(set) var settings: [String: String] = [:]
+    /// The filters of this node's former persistent sessions, which other nodes have adopted, with their highest QoS.
+    package private(set) var adoptedFilters: [[UInt8]: UInt8] = [:]
+
+    mutating func add(adopted subscription: Stored.Subscription) {
+        self.adoptedFilters[subscription.filter] = max(
+            subscription.options & 3,
+            self.adoptedFilters[subscription.filter] ?? 0
+        )
+    }
 
     mutating func add(_ setting: Stored.Setting) {
         guard setting.name.hasPrefix(Self.settingPrefix) else { return }

@@ -76,7 +76,8 @@ extension BrokerStorage {
             if isValid, sessions[subscription.session] != nil {
                 sessions[subscription.session]?.session.add(subscription)
             } else {
-                // This is left of a damaged database.
+                // Its session has been adopted, or the database is corrupt.
+                if isValid, areGone { outbox.add(adopted: subscription) }
                 self.submit(.delete(value.key))
             }
         }
@@ -88,6 +89,7 @@ extension BrokerStorage {
         }
         var (wills, lastWill) = try await self.readWills(
             into: sessions,
+            shared,
             nowMilliseconds: nowMilliseconds,
             isPromoted: standsIn != nil
         )
@@ -208,6 +210,7 @@ extension BrokerStorage {
     /// - Returns: the wills to publish at once, and the highest number of all.
     private func readWills(
         into sessions: [UInt64: Loading],
+        _ shared: BrokerShared,
         nowMilliseconds: UInt64,
         isPromoted: Bool
     ) async throws -> (due: [Stored.Will], last: UInt64) {
@@ -216,6 +219,11 @@ extension BrokerStorage {
         try await self.forEach(.wills) { value in
             guard case .will(var stored) = value else { return }
             last = max(last, stored.session)
+            // The node may have failed before it announced the connection, and a peer may still send an earlier will.
+            if let id: MessageID = stored.record.withUnsafeBytes({ MessageRecord.read($0)?.id }), id.isWill {
+                shared.observe(epoch: id.connection.epoch)
+                shared.wills.note([id.connection], nowSeconds: 0)
+            }
             let wasConnected = stored.dueAt == 0
             let loading: Loading? = sessions[stored.session]
             // The delay ends when the session expires, even if a provisional session is kept for longer.
