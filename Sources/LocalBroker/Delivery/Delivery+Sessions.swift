@@ -129,6 +129,9 @@ extension Delivery {
             let mayExceed: Bool = qos != .atMostOnce && self.shard.pressure.allowsExcess(in: session)
             guard mayExceed || self.shard.makeRoom(for: size, in: session) else { return }
         }
+        if share != 0, qos != .atMostOnce, let crossing: Crossing = session.crossing, crossing.side == .arriving {
+            self.shard.migration.protectShare(message, share, of: session, crossing)
+        }
         if session.state.ledger != nil, message.id.isPresent, share == 0, qos != .atMostOnce {
             self.shard.reconciler.queued.insert(message.id, in: session)
         }

@@ -160,6 +160,7 @@ extension Delivery {
     func redistribute(_ session: Session) {
         guard !session.state.shares.isEmpty else { return }
         self.shard.enterTable()
+        var unassigned = ByteBuffer()
         session.state.log.forEachUndelivered { share, record in
             guard let filter = session.state.shares.filter(share), let message = MessageRecord.read(record) else {
                 return
@@ -167,15 +168,18 @@ extension Delivery {
             if message.id.isWill, !self.shard.wills.admit(message.id, isOwn: true) { return }
             let question = self.shareQuestion(message, publisher: nil, scope: .everyone)
             self.beginMessage()
-            self.deliverToGroup(message, filter, question)
+            if !self.deliverToGroup(message, filter, question), session.crossing != nil {
+                NamedGroups.append(message, forGroup: filter, key: question.key, to: &unassigned)
+            }
             self.forwardShares(message, from: nil, key: question.key, hops: 0)
         }
+        // A migrating session has not ended, and may be on a node that this one cannot reach.
+        if unassigned.readableBytes > 0 { _ = self.keepUnassigned?(unassigned) }
         self.shard.flushOverdue()
         self.stallRequest = nil
     }
 
     /// - Returns: whether there is a member.
-    @discardableResult
     private func deliverToGroup(
         _ message: MessageView,
         _ filter: [UInt8],

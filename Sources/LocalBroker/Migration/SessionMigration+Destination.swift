@@ -29,6 +29,18 @@ extension SessionMigration {
         return ArrivingSession(session, crossing, shard: self.shard)
     }
 
+    /// Stores a share group's message that an arriving session has accepted. The source has no copy of it, so it is
+    /// stored as an outbox segment, which only a later process loads and reassigns.
+    func protectShare(_ message: MessageView, _ share: UInt16, of session: Session, _ crossing: Crossing) {
+        let outbox = OutboxStorage(on: self.shard)
+        guard outbox.isDurable, let filter: [UInt8] = session.state.shares.filter(share) else { return }
+        let segment: UInt64 = crossing.shareSegment ?? outbox.makeSegmentNumber()
+        if exchange(&crossing.shareSegment, with: segment) == nil { outbox.setLabel("reassign 0 ", of: segment) }
+        var records = ByteBuffer()
+        NamedGroups.append(message, forGroup: filter, key: 0, to: &records)
+        outbox.append(records, to: segment)
+    }
+
     /// Discards an arriving session whose migration has been cancelled.
     func abandon(_ session: Session) {
         session.phase = .departing
@@ -38,6 +50,8 @@ extension SessionMigration {
             // Messages for its share groups have no other receiver yet.
             self.shard.delivery.redistribute(session)
             self.shard.forget(session)
+            guard let segment: UInt64 = session.crossing?.shareSegment else { return }
+            OutboxRouter(on: self.shard).whenHandedOver { OutboxStorage(on: self.shard).delete(segment) }
         }
     }
 
@@ -64,6 +78,13 @@ extension SessionMigration {
             for filter in known { session.state.subscriptions[filter] = nil }
             self.shard.reconciler.allowForDuplicates(in: session)
             reply.states.append(session.state)
+            if let segment: UInt64 = session.crossing?.shareSegment {
+                let mailbox: ShardMailbox = self.shard.shared.mailboxes[self.shard.index]
+                reply.onTaken = { [onTaken = reply.onTaken] in
+                    mailbox.post(.command { OutboxStorage(on: $0).delete(segment) })
+                    onTaken()
+                }
+            }
             self.shard.forget(session)
             let group: StorageGroup? = self.shard.leaveArrived(session, to: Int(claim.target.shard))
             let rest: ArraySlice<ArrivingSession> = arrived.dropFirst()

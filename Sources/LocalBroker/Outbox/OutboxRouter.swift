@@ -7,7 +7,11 @@ package struct OutboxRouter {
     private let shard: Shard
 
     package init(of broker: Broker) {
-        self.shard = broker.linkShard
+        self.init(on: broker.linkShard)
+    }
+
+    init(on linkShard: Shard) {
+        self.shard = linkShard
     }
 
     /// Calls `body` when all earlier changes to the routes are in effect.

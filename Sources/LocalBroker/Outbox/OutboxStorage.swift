@@ -8,7 +8,11 @@ package struct OutboxStorage {
     private let shard: Shard
 
     package init(of broker: Broker) {
-        self.shard = broker.linkShard
+        self.init(on: broker.linkShard)
+    }
+
+    init(on linkShard: Shard) {
+        self.shard = linkShard
     }
 
     package var isPromotedReplica: Bool { self.shard.shared.configuration.standsIn != nil }
