@@ -79,6 +79,7 @@ extension TakeoverCore {
         if hasCopies, self.known[peer] != nil, self.goneSince[peer] == nil { self.goneSince[peer] = now }
         self.backupAwaitedUntil = self.backupAwaitedUntil.filter { $0.value > now }
         if hasCopies { self.backupAwaitedUntil[peer] = now + self.settings.standInTimeout }
+        let keepsSessions: Bool = hasCopies || isStopping || self.standIns.values.contains(peer)
         self.expectStandIn(of: peer, now: now)
         var actions: [Action] = []
         // Drop the peer's held claims first: the end of a departure starts the next one.
@@ -114,7 +115,7 @@ extension TakeoverCore {
                 self.endings.note(.cancelled(claim: number), to: peer, until: now + self.settings.giveTimeout)
                 if hasCopies { self.awaitStandIn(of: peer, for: number, now: now) }
                 // A session that no client waits for comes later, as a whole, from the copy.
-                if arrival.transfer == nil || (hasCopies || isStopping) && self.claims[number]?.isForAnyNode == false {
+                if arrival.transfer == nil || keepsSessions && self.claims[number]?.isForAnyNode == false {
                     actions += self.drop(number, peer)
                 }
             }

@@ -192,16 +192,21 @@ extension TakeoverCore {
     /// A node that was restarted, or a stand-in, says which sessions it has. Among them may be some that were on their way
     /// there when the node died.
     mutating func onOwnedAgain(_ sessions: [HeldSession], by peer: String, now: NIODeadline) -> [Action] {
-        let owner = self.standIns.first { $0.value == peer }?.key.name ?? peer
+        let primary: NodeID? = self.standIns.first { $0.value == peer }?.key
         var leaving: [String: ClaimKey] = [:]
-        for (key, departure) in self.departures where departure.awaitsStandIn && key.newOwner == owner {
-            // If its client has connected there since, the session may be a new one.
-            guard !departure.held.contains(where: { $0.from == peer }) else { continue }
+        for (key, departure) in self.departures where departure.awaitsStandIn && key.newOwner == primary?.name ?? peer {
+            // If its client has connected there since, the session may be a new one. It is then taken back and merged.
+            guard !departure.held.contains(where: { $0.from == peer }), primary?.epoch ?? 0 <= key.bootEpochMax else {
+                continue
+            }
             leaving[departure.claim.clientID] = key
         }
         guard !leaving.isEmpty else { return [] }
-        return sessions.compactMap { leaving[$0.clientID] }.flatMap {
-            self.onTaken($0, self.departures[$0]?.snapshot?.stragglers.sorted() ?? [], now: now)
+        return sessions.flatMap { (session: HeldSession) -> [Action] in
+            guard let key: ClaimKey = leaving[session.clientID], let departure: Departure = self.departures[key],
+                primary != nil || session.epoch <= departure.claim.epoch
+            else { return [] }
+            return self.onTaken(key, departure.snapshot?.stragglers.sorted() ?? [], now: now)
         }
     }
 

@@ -426,6 +426,9 @@ package struct TakeoverCore: Sendable {
 }
 
 extension ClaimKey {
+    /// No process with a higher boot epoch can have made the claim, as its numbers begin with that epoch.
+    var bootEpochMax: UInt64 { self.number >> 16 }
+
     /// Any fixed order: the same inputs must give the same outputs.
     static func order(_ left: ClaimKey, _ right: ClaimKey) -> Bool {
         (left.newOwner, left.number) < (right.newOwner, right.number)

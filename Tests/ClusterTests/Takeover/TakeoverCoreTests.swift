@@ -36,14 +36,18 @@ struct TakeoverCoreTests {
         return (core, number)
     }
 
-    @Test("a stopping node leaves an incompletely transferred session with its source")
-    func stopDuringTransfer() {
+    @Test(
+        "an incomplete transfer is dropped if this node stops, or if its source was a promoted replica",
+        arguments: [false, true]
+    )
+    func stopDuringTransfer(isStopping: Bool) {
         var (core, number) = self.merging()
+        if !isStopping { _ = core.onStandIn("b", of: NodeID(name: "c", epoch: 1), now: self.now) }
         let offer = TakeoverMessage.subscriptions(claim: number, epoch: 5, isLast: true, stragglers: [], ByteBuffer())
         _ = core.onMessage(offer, from: "b", now: self.now)
         _ = core.onInstalled(number, oldOwner: "b", tableSequence: 1, now: self.now)
         #expect(core.claims[number]?.arrivals["b"]?.transfer != nil)
-        let actions = core.onPeerGone("b", isStopping: true, now: self.now)
+        let actions = core.onPeerGone("b", isStopping: isStopping, now: self.now)
         #expect(actions == [.abandon(number, oldOwner: "b"), .finish(number, oldOwners: [], nil)])
     }
 
