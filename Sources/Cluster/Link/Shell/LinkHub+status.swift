@@ -20,7 +20,8 @@ extension LinkHub {
         let linking: [LinkPeer] = self.peers.values.filter {
             $0.outgoing.phase != .up || $0.incoming?.isTableCurrent != true
         }
-        return linking.map(\.name) + self.gone.filter(\.value.isSilent).keys
+        // An entry with epoch 0 only holds control messages for a node that has never been a peer.
+        return linking.map(\.name) + self.gone.filter { $0.value.isSilent && $0.value.epoch != 0 }.keys
     }
 
     /// All of it, with round-trip times, for which the system is asked.
