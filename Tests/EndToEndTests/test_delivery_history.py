@@ -36,16 +36,18 @@ def drain_alone(primary, replica):
     assert primary.terminate() == 0
 
 
-def test_a_healthy_cluster_stores_no_history(pair, tmp_path):
+@pytest.mark.parametrize("migrates", [False, True])
+def test_a_healthy_cluster_stores_a_history_only_after_a_migration(pair, tmp_path, migrates):
     first, second = pair
     expect_queued(first, "meter", pair, parts=range(20))
-    expect_queued(second, "meter", pair)
+    expect_queued(second if migrates else first, "meter", pair)
     assert status(second)["replicas"]["ledger_overflows"] == 0
     for node in pair:
         node.pause()
     for node in pair:
         node.kill()
-    assert history_rows(tmp_path / "data0") == history_rows(tmp_path / "data1") == set()
+    assert history_rows(tmp_path / "data0") == set()
+    assert migrates or history_rows(tmp_path / "data1") == set()
 
 
 @pytest.mark.full

@@ -172,8 +172,8 @@ final class FailoverCoordinator {
             self.broker?.onProvenDead(bootEpoch: epoch)
         }
         self.checkReplication(now: now)
-        let broken: [LinkPeer] = self.hub.peers.values.filter { $0.outgoing.connects > 0 && $0.outgoing.phase != .up }
-        self.core.onBrokenLinks(Set(broken.map(\.name)), now: now)
+        // Until an outage is noticed, acknowledgements are recorded only in memory.
+        if self.hub.peers.values.contains(where: \.outgoing.hasMissedHeartbeat) { self.core.onDisturbance(now: now) }
         let isBusy: Bool = self.isMerging() || self.isAdopting() || self.isForwarding()
         self.core.onTime(now, isSettled: self.hub.peers.values.allSatisfy(\.isInStep) && !isBusy)
         let isHealthy: Bool = self.core.isHealthy(at: now)

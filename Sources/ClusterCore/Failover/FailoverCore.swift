@@ -40,7 +40,6 @@ package struct FailoverCore: Sendable {
     private var storedDepartures: Set<String> = []
     /// Another node may have a replica of this one, from this process or an earlier one.
     package var hasHadReplica: Bool = false
-    private var brokenLinks: Set<String> = []
     private var disturbedUntil: NIODeadline = .distantPast
 
     package init() {}
@@ -198,12 +197,6 @@ package struct FailoverCore: Sendable {
         } else if self.hasHadReplica {
             self.onDisturbance(now: now)
         }
-    }
-
-    /// Call it at every heartbeat. A peer whose link stays down may declare this node dead without its knowledge.
-    package mutating func onBrokenLinks(_ peers: Set<String>, now: NIODeadline) {
-        if !peers.isDisjoint(with: self.brokenLinks) { self.onDisturbance(now: now) }
-        self.brokenLinks = peers
     }
 
     /// - Parameter isSettled: all links and replicas are in sync, and no session is waiting to be merged.

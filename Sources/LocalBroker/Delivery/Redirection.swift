@@ -35,6 +35,8 @@ package struct Redirection: Hashable, Sendable {
         if self.formerNode == Self.everySession { return session.phase == .arriving || session.state.expirySeconds > 0 }
         // The history of an arriving session is not known yet, and without replication none is kept.
         guard session.phase != .arriving, hasIdentity else { return true }
+        // A merge can give a ledger to a session that is not persistent, and so has recorded nothing so far.
+        guard self.client != 0 || session.state.expirySeconds > 0 else { return false }
         guard let ledger = session.state.ledger, ledger.mayHaveLived(at: self.formerNode) else { return false }
         // A session that has never left the restarted node gets the backlog directly.
         return self.restartedNode == 0 || self.restartedNode != node

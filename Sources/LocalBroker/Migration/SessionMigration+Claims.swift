@@ -88,6 +88,7 @@ extension SessionMigration {
         if !reply.states.isEmpty {
             session.wasSubscribed = true
             self.shard.noteEarly(session)
+            self.shard.reconciler.histories.onArrived(session)
         }
         if !isFound { self.shard.limitSessions(connection, &request) }
         // The client has gone and does not know of a new session. It may find its old one when it comes again.

@@ -11,6 +11,8 @@ final class HistoryRecorder {
     private static let nodeWeightMax: Int = 2 << 20
     private static let streamsMax: Int = 1_024
     private static let streamsMin: Int = 16
+    /// How long the source of a migration and its replicas need to delete the session and sync that.
+    private static let sourceSyncTime: TimeAmount = .seconds(2)
 
     private unowned let shard: Shard
     private let shared: ReconciliationState
@@ -54,6 +56,7 @@ final class HistoryRecorder {
             session.state.ledger?.unidentified.insert(delivery.id)
         }
         self.onChanged(session, stream: delivery.id.stream)
+        if self.shard.now < session.sourceSyncedAt { self.markDirty(session) }
     }
 
     /// Records a bridge's own publication as delivered. Another copy of the session does not know the publisher, so a
@@ -99,6 +102,11 @@ final class HistoryRecorder {
             }
         }
         if session.state.history != nil { self.onChanged(session) }
+    }
+
+    /// The session has migrated here. A power failure can bring back the source's copy until its deletion is synced.
+    func onArrived(_ session: Session) {
+        session.sourceSyncedAt = self.shard.now + Self.sourceSyncTime
     }
 
     /// Another copy is about to be merged into the session.
@@ -151,10 +159,13 @@ final class HistoryRecorder {
 
     // MARK: Storage
 
-    /// Migrations and reconnections in a healthy cluster write nothing.
+    /// A healthy cluster writes only the acknowledgements that follow a migration closely.
     private func scheduleStoring(_ session: Session) {
-        guard !session.isHistoryDirty, session.state.storedNumber != 0, session.state.history?.hasChanges == true,
-            self.isRecording || self.retainsHistory && session.state.ledger != nil
+        if self.isRecording || self.retainsHistory && session.state.ledger != nil { self.markDirty(session) }
+    }
+
+    private func markDirty(_ session: Session) {
+        guard !session.isHistoryDirty, session.state.storedNumber != 0, session.state.history?.hasChanges == true
         else { return }
         session.isHistoryDirty = true
         self.shard.journal.dirtyHistories.append(session)

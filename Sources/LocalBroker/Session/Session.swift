@@ -247,6 +247,8 @@ final class Session {
     var isUnstored = false
     /// Until then its client's QoS 2 messages wait, as the backup may not have the session yet.
     var copyAwaitedUntil = NIODeadline.distantPast
+    /// Until then, the node that it has migrated from may still have it on disk.
+    var sourceSyncedAt: NIODeadline = .distantPast
     /// The client is connected here, and its other session is being fetched from another node.
     var isUniting = false
     /// It only stands for the application as a publisher, and is in no slot.

@@ -18,17 +18,6 @@ struct ClusterConditionTests {
         #expect(health == [true, true, false])
     }
 
-    @Test("a link that is down at two consecutive heartbeats is a disturbance")
-    func brokenLinks() {
-        var core = FailoverCore()
-        var health: [Bool] = []
-        for peer in ["a", "b", "a", "a"] {
-            core.onBrokenLinks([peer], now: self.start)
-            health.append(core.isHealthy(at: self.start))
-        }
-        #expect(health == [true, true, true, false])
-    }
-
     @Test("a reported absence keeps its age, and only a failure is unhealthy", arguments: [false, true])
     func absences(hasLeft: Bool) {
         var witness = FailoverCore()

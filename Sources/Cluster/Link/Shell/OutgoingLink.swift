@@ -208,10 +208,13 @@ package final class OutgoingLink: LinkOpener {
     }
 
     /// Whether the link is open and the peer has answered the last heartbeat, or is about to.
-    var isLively: Bool {
-        let interval = self.hub.configuration.heartbeatInterval
-        return self.phase == .up
-            && self.hub.loop.now - self.lastHeard <= interval + .nanoseconds(interval.nanoseconds / 4)
+    var isLively: Bool { self.phase == .up && !self.hasMissedHeartbeat }
+
+    /// Whether the link has been up, and has then been silent or down for longer than a heartbeat takes.
+    var hasMissedHeartbeat: Bool {
+        let interval: TimeAmount = self.hub.configuration.heartbeatInterval
+        let silence: TimeAmount = self.hub.loop.now - (self.phase == .up ? self.lastHeard : self.changedAt)
+        return self.connects > 0 && silence > interval + .nanoseconds(interval.nanoseconds / 4)
     }
 
     func onFrame(_ frame: LinkFrame) throws(LinkError) {
