@@ -26,7 +26,7 @@ extension ClusterSimulation {
 
     func judgeExpiry(of publish: Publish, for client: VirtualClient) {
         // Wills do not expire.
-        guard !publish.topic.hasPrefix(Self.willTopic) else { return }
+        guard !publish.topic.hasPrefix(Self.willTopic), client.version == .v5 else { return }
         let payload = String(buffer: publish.payload)
         guard let number = Int(payload), self.ledger.messages.indices.contains(number) else { return }
         guard let expiry = Self.expiry(ofMessage: number) else { return }

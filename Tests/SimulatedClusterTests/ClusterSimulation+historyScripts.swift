@@ -1,6 +1,5 @@
 import Protocol
 
-@testable import DunlinStorage
 @testable import LocalBroker
 
 /// Scripts in which an older copy of a session returns with messages that the client has acknowledged. Nothing excuses
@@ -74,22 +73,10 @@ extension ClusterSimulation {
         self.waitForReplicas()
         let subscriber = self.addOfflineSubscriber(at: node, publishingAt: partner)
         self.drainQueue(of: subscriber, at: node)
-        guard let process = node.process, let disk = node.disk else { return self.breaks("the node has no storage") }
-        if process.session(of: subscriber.clientID)?.state.ledger != nil {
+        if node.process?.session(of: subscriber.clientID)?.state.ledger != nil {
             self.breaks("a session has a ledger although nothing has failed")
         }
-        Task(executorPreference: process.executor) {
-            do {
-                let values = try await disk.read(.settings, after: nil, limit: 1_000)
-                for value in values {
-                    guard case .setting(let name) = value.key, name.hasPrefix("ledger/") else { continue }
-                    self.breaks("\(name) is stored although nothing has failed")
-                }
-            } catch {
-                self.breaks("cannot read the settings: \(error)")
-            }
-        }
-        self.run(milliseconds: 1)
+        self.expectStoredHistory(false, at: node)
     }
 
     private func addOfflineSubscriber(at node: VirtualNode, publishingAt source: VirtualNode) -> VirtualClient {

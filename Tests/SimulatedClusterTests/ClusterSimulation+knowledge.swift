@@ -39,6 +39,14 @@ extension ClusterSimulation {
         self.living.filter { $0 === node || self.hasWorkingLink($0, node) }.map(\.epoch)
     }
 
+    /// Whether a fault explains why some session may have only one copy now. The brokers' status can only rule that out.
+    var mayLackReplica: Bool {
+        let since: UInt64 = max(self.startedAt, self.time.now - Self.failoverTime)
+        let isExplained: Bool =
+            !self.network.silent.isEmpty || self.faults.wasDisturbed(during: since..<self.time.now + 1)
+        return isExplained && self.isShortOfCopies
+    }
+
     func noteExit(of node: VirtualNode, _ process: VirtualNode.Process) {
         self.sampleSeparations()
         let inSync: [String] = process.links.backups?.inStep.map(\.name) ?? []
@@ -48,7 +56,9 @@ extension ClusterSimulation {
             isGraceful: node.hasLeft,
             replicas: self.living.filter { inSync.contains($0.name) }.map(\.index),
             clients: [],
-            otherCopies: [:]
+            otherCopies: [:],
+            epoch: process.epoch,
+            wasReplicated: self.hasReplicas && !self.mayLackReplica
         )
         for client in self.clients where client.isKept {
             if let session = process.session(of: client.clientID), session.state.provisional == nil {

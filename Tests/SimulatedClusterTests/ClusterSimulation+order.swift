@@ -6,9 +6,13 @@ extension ClusterSimulation {
     /// Checks the client's latest receipt, which is its first of an ordinary message.
     func checkOrder(_ receipt: ClusterLedger.Receipt, of client: Int) {
         guard !self.ledger.allowsReordering else { return }
-        guard self.ledger.reportsAllAnomalies || !self.ledger.mayBeReordered(receipt.message, for: client),
-            let later = self.ledger.overtaker(client, receipt.message)
-        else { return }
+        guard let later = self.ledger.overtaker(client, receipt.message) else { return }
+        let wasExposed: Bool = self.faults.hasFault(
+            since: self.ledger.messages[receipt.message].sentAt - Self.acquaintance
+        )
+        if wasExposed, !self.ledger.reportsAllAnomalies, self.ledger.mayBeReordered(receipt.message, for: client) {
+            return
+        }
         let mayBeRedirected: Bool =
             self.mayHaveMissedFailover(receipt.message, of: client) || self.hasMissedHandover(receipt, of: client)
         let cause: Finding.Cause? = mayBeRedirected ? .redirected : nil

@@ -102,6 +102,7 @@ extension ClusterSimulation {
         for client in self.clients where !self.publishing[client.index].isEmpty {
             self.keepPublishing(client, until: .max)
         }
+        self.planExtraWork()
         return offline
     }
 

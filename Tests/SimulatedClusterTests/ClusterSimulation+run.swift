@@ -46,6 +46,7 @@ extension ClusterSimulation {
         self.run(milliseconds: 1_000)
         let seconds = Double(Int.random(in: 4...12, using: &self.generator))
         self.planWork(until: self.time.now + UInt64(seconds * 1e9))
+        self.planExtraWork()
         self.planFaults(milliseconds: seconds * 1_000)
         self.runWhileSound(milliseconds: seconds * 1_000)
     }

@@ -141,6 +141,20 @@ extension ClusterSimulation {
         case outboxFailover
         /// A promoted replica stores a message, its host dies, and the primary returns first.
         case deathBeforeAdoption
+        /// A restarted node promotes a replica that lacks a session, while a third node publishes to that session.
+        case oldReplica
+        /// As `oldReplica`, but the replica node has kept running, and the primary has stopped using it.
+        case abandonedReplica
+        /// A node discards sessions that were adopted, and then gets no routes from the adopting node.
+        case restartAfterAdoption
+        /// The destination of a migration dies after the arriving session has taken messages for its share group.
+        case arrivingMember
+        /// A client acknowledges messages while another node is silent and not yet declared dead.
+        case silentBystander
+        /// A client acknowledges messages while the source of its migration may still have them on disk.
+        case acknowledgedAfterMigration
+        /// A node restarts before any peer has heard of a client's latest connection.
+        case unannouncedConnection
 
         /// Whether it simulates minutes, which needs the optimized build.
         var isLong: Bool {
@@ -157,6 +171,9 @@ extension ClusterSimulation {
                 .outboxFailover, .deathBeforeAdoption:
                 true
             case .healthyPair, .willsAfterRestart, .willsAfterUnreplicatedRestart: true
+            case .restartAfterAdoption, .arrivingMember: true
+            case .oldReplica, .abandonedReplica, .silentBystander, .acknowledgedAfterMigration, .unannouncedConnection:
+                true
             default: false
             }
         }
@@ -191,6 +208,9 @@ extension ClusterSimulation {
             case .staggeredRestart, .isolatedRestart, .deepOutbox, .longPartition, .migrationPastOutbox,
                 .outboxFailover, .deathBeforeAdoption:
                 .all
+            case .oldReplica, .abandonedReplica, .silentBystander, .acknowledgedAfterMigration, .unannouncedConnection:
+                .all
+            case .restartAfterAdoption, .arrivingMember: .all
             case .deathDuringDeferral, .deathAfterLazyWrite: .crashes
             case .healthyPair, .subscriptionOnLossyLink, .slowSubscriber, .reconnectStorm: .links
             }
@@ -225,6 +245,12 @@ extension ClusterSimulation {
         case .migrationPastOutbox: self.migrateBeforeOutboxDrains(roles)
         case .outboxFailover: self.loseDiskWithOutbox(roles)
         case .deathBeforeAdoption: self.dieBeforeAdoption(roles)
+        case .oldReplica, .abandonedReplica: self.promoteOldReplica(roles, isRestarted: script == .oldReplica)
+        case .silentBystander: self.acknowledgeBesideSilentNode(roles)
+        case .acknowledgedAfterMigration: self.acknowledgeAfterMigration(roles)
+        case .unannouncedConnection: self.restartWithUnannouncedConnection(roles)
+        case .restartAfterAdoption: self.restartAfterAdoption(roles)
+        case .arrivingMember: self.dieWithArrivingMember(roles)
         case .lostBatch: self.loseBatch(roles)
         case .deathBeforeCopy: self.dieWhilePublishing(roles, cutFrom: backup)
         case .deathBeforeAnswer: self.dieWhilePublishing(roles, cutFrom: third)

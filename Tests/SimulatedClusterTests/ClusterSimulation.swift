@@ -185,6 +185,7 @@ final class ClusterSimulation: @unchecked Sendable {
             client.reportsPresence = self.hasAccurateClocks || client.index.isMultiple(of: 2)
         }
         if self.adaptsToLoad { self.assignAcknowledgementDelays() }
+        if self.hasExtraWork { self.downgradeSubscribers() }
         self.ledger.clients = self.clients.map { _ in ClusterLedger.Client() }
         self.ledger.areNodesSound = self.weather == .links
     }
@@ -233,7 +234,7 @@ final class ClusterSimulation: @unchecked Sendable {
     /// All nodes except those that are gone for good.
     var members: [VirtualNode] { self.nodes.filter { !$0.isRetired } }
 
-    /// Whether the guarantee for `--data` applies, which excuses no loss for a persistent session here.
+    /// Whether the guarantee for `--data` applies.
     var isDurable: Bool { self.nodes.allSatisfy { $0.disk != nil } }
 
     /// The nodes that clients choose from.
@@ -268,7 +269,7 @@ final class ClusterSimulation: @unchecked Sendable {
         guard let process = node.process else { return }
         self.tell("\(node.name) \(node.hasLeft ? "exits" : isTold ? "is killed" : "vanishes")")
         if self.weather != .outages, self.ledger.hasCopies, !self.ledger.wasShortOfCopies, !self.ledger.hasSecondDeath,
-            self.isShortOfCopies
+            self.mayLackReplica
         {
             self.tell("some sessions may have no copy")
             self.ledger.wasShortOfCopies = true
@@ -293,7 +294,7 @@ final class ClusterSimulation: @unchecked Sendable {
     /// Whether some session is at one node alone. After a death it takes a while until all have copies again.
     var isShortOfCopies: Bool {
         !self.network.silent.isEmpty
-            || self.ledger.deaths.values.contains { self.time.now - $0 < 3_000_000_000 }
+            || self.ledger.deaths.values.contains { self.time.now - $0 < Self.exposureTime }
             || self.living.contains { node in
                 guard let failover = node.process?.failover else { return true }
                 return failover.lacksBackup() || failover.standIns.values.contains { !$0.isOver }
@@ -484,6 +485,11 @@ final class ClusterSimulation: @unchecked Sendable {
         guard let node = client.node, let process = node.process else { return }
         var linked: Set<UInt64> = [process.epoch]
         for link in process.hub.statistics where link.isUp { linked.insert(link.peerEpoch) }
+        // A node that has been reachable for long counts even if the broker has no link to it.
+        let since = self.ledger.subscriptions[numbers[0]].requestedAt - Self.acquaintance
+        for other in self.living where other !== node && client.isKept && !self.hasSilentLinks {
+            if !self.membership.wereParted(node.index, other.index, since: since) { linked.insert(other.epoch) }
+        }
         for number in numbers {
             self.ledger.subscriptions[number].acknowledgedAt = self.time.now
             let waited = self.time.now - self.ledger.subscriptions[number].requestedAt

@@ -30,6 +30,9 @@ struct FaultHistory {
         var clients: Set<Int>
         /// For each client, the other nodes that may have had a copy of its session.
         var otherCopies: [Int: Set<Int>]
+        var epoch: UInt64 = 0
+        /// The cluster has replicas, and no fault explains why one would have been out of sync.
+        var wasReplicated = false
     }
 
     static let second: UInt64 = 1_000_000_000

@@ -16,19 +16,27 @@ struct RegressionSeedTests {
         (353, .all),
         // A share group's message reaches a node that does not know the members yet.
         (177, .sites), (357, .sites),
+        // A node without a disk has a share group's message, and an old replica lacks the only member.
+        (303, .all),
+        // A session that is not persistent is merged with a copy that was loaded for its will.
+        (309, .sites),
+        // A primary restarts before a peer has linked with its old replica.
+        (232, .crashes), (364, .crashes),
+        // The destination of a migration restarts, begins a new session for the client, and fails again.
+        (483, .all),
+        // A control message is queued for a promoted replica that never becomes a peer.
+        (43, .partitions), (164, .all),
     ]
 
     static let unfixed: [(UInt64, ClusterSimulation.Weather)] = [
-        // A message is lost after the promotion of a replica that lacks its session.
-        (222, .all), (303, .all),
-        // A message or will arrives twice.
-        (166, .all), (253, .all), (293, .all), (370, .all), (217, .sites), (309, .sites),
-        // A will is out of date.
-        (418, .crashes),
-        // An interrupted adoption leaves a second session.
-        (232, .pauses),
-        // A session or outbox segment stays in storage.
-        (213, .outages),
+        // A node without a disk or replica dies as it delivers a QoS 2 message to a share group. Another member gets it too.
+        (166, .all), (253, .all),
+        // Without replicas, a backlog is redirected to a migrated session that has received the message.
+        (140, .all),
+        // A merge gives an unfinished QoS 2 delivery a new packet identifier.
+        (224, .all), (419, .sites),
+        // An old replica publishes a will after the birth message of a later connection.
+        (163, .sites),
     ]
 
     @Test(arguments: Self.fixed)

@@ -3,7 +3,7 @@ import Protocol
 
 @testable import LocalBroker
 
-/// An MQTT 5 client that remembers what a client must: unacknowledged messages, and the QoS 2 messages that it has
+/// An MQTT client that remembers what a client must: unacknowledged messages, and the QoS 2 messages that it has
 /// begun to receive.
 final class VirtualClient {
     /// A message of this client on its way to the broker.
@@ -36,6 +36,7 @@ final class VirtualClient {
     /// Its will is retained, and each connection begins with a retained birth message on the same topic.
     var reportsPresence = false
     var pubAckDelayMilliseconds: Double = 0
+    var version = ProtocolVersion.v5
     private unowned let simulation: ClusterSimulation
     private let loop: VirtualLoop
     private var channel: VirtualChannel?
@@ -133,7 +134,7 @@ final class VirtualClient {
     fileprivate func onActive(_ channel: VirtualChannel) {
         self.channel = channel
         let cleanStart = self.startsClean || (!self.isKept && !self.resumes)
-        var connect = Connect(version: .v5, cleanStart: cleanStart, clientIdentifier: self.name)
+        var connect = Connect(version: self.version, cleanStart: cleanStart, clientIdentifier: self.name)
         if self.isKept { connect.properties.sessionExpiryInterval = self.sessionExpirySeconds }
         if let delay = self.willDelaySeconds {
             let number = self.simulation.makeWill(of: self, delaySeconds: delay)
@@ -168,7 +169,7 @@ final class VirtualClient {
         guard let channel = self.channel else { return }
         var buffer = ByteBuffer()
         do {
-            try packet.encode(into: &buffer, version: .v5)
+            try packet.encode(into: &buffer, version: self.version)
         } catch {
             return self.simulation.breaks("\(self.name) made what is no packet: \(error)")
         }
@@ -346,7 +347,9 @@ final class VirtualClient {
                 let span = raw.bytes
                 do throws(ProtocolError) {
                     while let frame = try FrameScanner.next(in: span, from: at, maximumPacketSize: .max) {
-                        packets.append(try PacketDecoder.decode(frame, in: span, version: .v5, from: .server))
+                        packets.append(
+                            try PacketDecoder.decode(frame, in: span, version: self.client.version, from: .server)
+                        )
                         at = frame.end
                     }
                 } catch {
