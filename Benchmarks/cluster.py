@@ -173,6 +173,13 @@ class Client:
             )
             self.take(4 * len(part))
 
+    def receive(self) -> bytes:
+        """Acknowledges a QoS 1 message of less than 128 bytes, and returns its payload."""
+        body: bytes = self.take(self.take(2)[1])
+        start: int = 2 + body[1]
+        self._socket.sendall(packet(0x40, body[start : start + 2]))
+        return body[start + 2 :]
+
     def close(self):
         self._socket.close()
 
