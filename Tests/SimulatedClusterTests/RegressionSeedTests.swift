@@ -26,17 +26,19 @@ struct RegressionSeedTests {
         (483, .all),
         // A control message is queued for a promoted replica that never becomes a peer.
         (43, .partitions), (164, .all),
+        // A backlog is redirected to a session that has received the message on a node without a disk.
+        (140, .all),
+        // An adopted session is resumed, its node restarts, and it is merged with its original.
+        (224, .all),
+        // A connected session is merged with a stored one from a node whose clock is ahead.
+        (419, .sites),
+        // A node restarts with a replica that it knew to be superseded.
+        (163, .sites),
     ]
 
     static let unfixed: [(UInt64, ClusterSimulation.Weather)] = [
         // A node without a disk or replica dies as it delivers a QoS 2 message to a share group. Another member gets it too.
         (166, .all), (253, .all),
-        // Without replicas, a backlog is redirected to a migrated session that has received the message.
-        (140, .all),
-        // A merge gives an unfinished QoS 2 delivery a new packet identifier.
-        (224, .all), (419, .sites),
-        // An old replica publishes a will after the birth message of a later connection.
-        (163, .sites),
     ]
 
     @Test(arguments: Self.fixed)

@@ -310,7 +310,7 @@ extension Connection {
         self.shard.noteAcknowledged(session, ack.kind, ack.packetID, ack.reason)
         if session.state.ledger != nil || self.shard.shared.reconciliation.isRecording.load(ordering: .relaxed) {
             self.shard.reconciler.histories.onAcknowledgement(ack.kind, ack.packetID, of: session)
-        } else if session.state.storedNumber != 0, self.shard.shared.reconciliation.isEnabled.load(ordering: .relaxed) {
+        } else if session.state.expirySeconds > 0, self.shard.shared.reconciliation.isEnabled.load(ordering: .relaxed) {
             self.shard.rememberAcknowledgement(ack.kind, ack.packetID, of: session)
         }
         switch ack.kind {

@@ -174,7 +174,7 @@ extension Broker {
         let link = self.shared.mailboxes[Shard.linkShard]
         self.shared.mailboxes[owner.shard].post(
             .command { shard in
-                let union = shard.migration.union(clientID, owner, isNewer: isNewer)
+                let union = shard.migration.union(clientID, owner, otherEpoch: other.epoch, isNewer: isNewer)
                 link.post(.command { _ in done(union) })
             }
         )

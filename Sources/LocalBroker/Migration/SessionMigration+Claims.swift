@@ -167,11 +167,16 @@ extension SessionMigration {
     func union(
         _ clientID: ClientID,
         _ owner: SessionDirectory.Owner,
+        otherEpoch: UInt64,
         isNewer: (_ epoch: UInt64) -> Bool
     ) -> Union {
         guard let session = self.shard.sessions[clientID], session.owner == owner, session.phase == .present,
             !session.isUniting
         else { return .later }
+        if session.connection?.isOpen == true, LoadedEpoch.isEstimate(otherEpoch), otherEpoch >= session.state.epoch {
+            session.state.epoch = otherEpoch + 1
+            self.shard.shared.observe(epoch: session.state.epoch)
+        }
         guard isNewer(session.state.epoch) else {
             return .older(HeldSession(clientID: clientID.text, epoch: session.state.epoch))
         }

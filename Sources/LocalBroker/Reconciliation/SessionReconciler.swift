@@ -93,8 +93,7 @@ final class SessionReconciler {
         {
             session.state.updateLedger { $0.releasesFirst = true }
         }
-        self.deleteMark(of: session)
-        session.state.provisional = nil
+        if session.state.provisional.take() != nil { session.state.hasResumeMark = true }
     }
 
     /// Drops the ledgers that are no longer needed. That takes two sweeps in a row in a healthy cluster, and every message
@@ -162,16 +161,19 @@ final class SessionReconciler {
     // MARK: Provisional sessions
 
     func storeMark(of session: Session) {
-        guard let provisional = session.state.provisional, session.state.storedNumber != 0 else { return }
-        let setting: Stored.Setting = provisional.setting(
-            ofSession: session.state.storedNumber,
-            client: session.clientID
-        )
-        self.shard.store(.put(.setting(setting)))
+        let number: UInt64 = session.state.storedNumber
+        guard number != 0 else { return }
+        if let provisional = session.state.provisional {
+            self.shard.store(.put(.setting(provisional.setting(ofSession: number, client: session.clientID))))
+        } else if session.state.hasResumeMark {
+            let epoch: UInt64 = session.state.epoch
+            self.shard.store(.put(.setting(LoadedEpoch.setting(epoch, session: number, client: session.clientID))))
+        }
     }
 
     func deleteMark(of session: Session) {
-        guard session.state.provisional != nil, session.state.storedNumber != 0 else { return }
+        let hasMark: Bool = exchange(&session.state.hasResumeMark, with: false) || session.state.provisional != nil
+        guard hasMark, session.state.storedNumber != 0 else { return }
         self.shard.store(.delete(.setting(ProvisionalSession.settingName(ofSession: session.state.storedNumber))))
     }
 

@@ -16,6 +16,7 @@ extension Shard {
             return self.forgetStored(session)
         }
         if session.state.storedNumber == 0 { session.state.storedNumber = self.shared.makeSessionNumber() }
+        if disconnectedAt != 0, session.state.hasResumeMark { self.reconciler.deleteMark(of: session) }
         self.reconciler.storeMark(of: session)
         self.store(
             .put(
@@ -153,10 +154,9 @@ struct LoadedSession: Sendable {
         self.wasConnected = stored.disconnectedAt == 0
         // A clock that was set back must not prolong the session.
         self.disconnectedAt = self.wasConnected ? nowMilliseconds : min(stored.disconnectedAt, nowMilliseconds)
-        // If the client was connected until the end it may have gone anywhere since, so any other session of it counts
-        // as newer.
-        let endedAt = stored.disconnectedAt == 0 ? 0 : stored.disconnectedAt.shifted(by: wallLead)
-        self.state.epoch = max(ProvisionalSession.epoch + 1, HybridTimestamp(milliseconds: endedAt).rawValue)
+        self.state.epoch =
+            self.wasConnected
+            ? LoadedEpoch.unknown : LoadedEpoch.estimate(disconnectedAt: stored.disconnectedAt.shifted(by: wallLead))
     }
 
     mutating func add(_ stored: Stored.Subscription) {

@@ -322,10 +322,12 @@ extension BrokerStorage {
         try await self.forEach(.sessions) { value in
             guard case .session(var stored) = value else { return }
             var session = LoadedSession(stored, nowMilliseconds: nowMilliseconds, wallLead: wallLead)
-            if !marks.isEmpty, !session.wasConnected,
-                let mark = marks[ProvisionalSession.settingName(ofSession: stored.number)]
-            {
-                session.state.provisional = ProvisionalSession(settingValue: mark, client: session.clientID)
+            if !marks.isEmpty, let mark = marks[ProvisionalSession.settingName(ofSession: stored.number)] {
+                if !session.wasConnected {
+                    session.state.provisional = ProvisionalSession(settingValue: mark, client: session.clientID)
+                } else if let epoch: UInt64 = LoadedEpoch.resumedAt(settingValue: mark, client: session.clientID) {
+                    session.state.epoch = epoch
+                }
             }
             let wasProvisional: Bool = session.state.provisional != nil
             if !wasProvisional, let standsIn, standsIn.willsHeldSeconds > 0 {

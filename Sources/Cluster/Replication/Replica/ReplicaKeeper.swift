@@ -217,7 +217,8 @@ final class ReplicaKeeper: CopyLaneReceiver {
             let copied = kept.store.wholeOwner, copied == owner || goesOn && copied.epoch < owner.epoch,
             self.batch(of: owner.name) <= batch
         else { return }
-        kept.isOutdated = true
+        // Kept on disk, it would be promoted after a restart, with sessions and wills that are long obsolete.
+        self.remove(kept, of: owner.name)
     }
 
     /// The last batch in the whole copy of an owner.
@@ -293,13 +294,19 @@ final class ReplicaKeeper: CopyLaneReceiver {
     func removeUnusable(where isGone: (String) -> Bool) {
         for (owner, kept) in self.owners
         where kept.link == nil && (kept.isOutdated || kept.store.wholeOwner == nil) && isGone(owner) {
-            guard self.takingOut.insert(owner).inserted else { continue }
-            let keeper: NIOLoopBound<ReplicaKeeper> = NIOLoopBound(self, eventLoop: self.loop)
-            kept.store.delete {
-                keeper.eventLoop.execute {
-                    keeper.value.takingOut.remove(owner)
-                    keeper.value.owners.removeValue(forKey: owner)?.store.finish()
-                }
+            self.remove(kept, of: owner)
+        }
+    }
+
+    private func remove(_ kept: Kept, of owner: String) {
+        guard self.takingOut.insert(owner).inserted else { return }
+        kept.isOutdated = true
+        kept.link?.close(.superseded)
+        let keeper: NIOLoopBound<ReplicaKeeper> = NIOLoopBound(self, eventLoop: self.loop)
+        kept.store.delete {
+            keeper.eventLoop.execute {
+                keeper.value.takingOut.remove(owner)
+                keeper.value.owners.removeValue(forKey: owner)?.store.finish()
             }
         }
     }

@@ -1,0 +1,34 @@
+/// The epoch of a session that was loaded from storage. It decides which of two copies is the newer one.
+///
+/// Storage has the time at which a client disconnected, but not the epoch of its connection.
+enum LoadedEpoch {
+    /// Identifies an epoch that was estimated from a stored time. A clock does not count this far in a millisecond.
+    private static let estimateCounter: UInt16 = .max - 1
+
+    /// If the client was connected until the process ended, it may have gone anywhere since. Any other copy that is not
+    /// provisional then counts as newer.
+    static let unknown: UInt64 = ProvisionalSession.epoch + 1
+
+    static func estimate(disconnectedAt milliseconds: UInt64) -> UInt64 {
+        HybridTimestamp(milliseconds: milliseconds, counter: Self.estimateCounter).rawValue
+    }
+
+    /// Whether no client has resumed the session since it was loaded. It then yields to a connected session even if its
+    /// epoch is higher, because the other node's clock may be behind, as after a power failure.
+    static func isEstimate(_ epoch: UInt64) -> Bool {
+        HybridTimestamp(rawValue: epoch).counter == Self.estimateCounter
+    }
+
+    /// Replaces the mark of a provisional session that a client has resumed. Until the client disconnects, nothing else in
+    /// storage shows that this copy is newer than its original.
+    static func setting(_ epoch: UInt64, session number: UInt64, client: ClientID) -> Stored.Setting {
+        let hash: UInt64 = client.withBytes { StableHash.hash($0) }
+        return Stored.Setting(name: ProvisionalSession.settingName(ofSession: number), value: "\(epoch) \(hash)")
+    }
+
+    /// Returns nil if the value is another kind of mark, or belongs to another client.
+    static func resumedAt(settingValue: String, client: ClientID) -> UInt64? {
+        let fields: [UInt64] = settingValue.split(separator: " ").compactMap { UInt64($0) }
+        return fields.count == 2 && fields[1] == client.withBytes({ StableHash.hash($0) }) ? fields[0] : nil
+    }
+}
