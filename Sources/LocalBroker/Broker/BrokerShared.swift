@@ -117,10 +117,11 @@ final class BrokerShared: Sendable {
         self.mailboxes = eventLoops.map { ShardMailbox(eventLoop: $0) }
         self.entrances = eventLoops.map { _ in LocalEntrance() }
         self.routes = Self.makeRoutes(eventLoops, seed: seed)
+        let budget = MemoryBudget(markBytes: configuration.memoryMark.bytes(ofLimit: ProcessMemory.limitBytes()) ?? 0)
         self.retained = RetainedStore(
-            limits: RetainedLimits(
-                countMax: configuration.maximumRetainedMessages,
-                bytesMax: configuration.maximumRetainedBytes
+            limits: budget.retainedLimits(
+                count: configuration.maximumRetainedMessages,
+                bytes: configuration.maximumRetainedBytes
             ),
             notesRemovals: storage != nil
         )

@@ -26,7 +26,7 @@ extension Connection {
     /// The limit, if any, that keeps the client out, whoever it is. Checked before authentication, as it costs little.
     func limitReached(by connect: Connect) -> Limit? {
         if let limit = self.admission?.limit { return limit }
-        if self.shard.limits.refusesClients { return .memory }
+        if self.shard.limits.refusesClients, !self.resumesSession(connect) { return .memory }
         let admission = self.shard.shared.admission
         if let origin = admission.origin(of: self.remoteAddress), self.admission?.origin == nil {
             guard admission.enter(from: origin) else { return .addressConnections }
@@ -34,6 +34,11 @@ extension Connection {
         }
         guard let topic = connect.will?.topic else { return nil }
         return self.shard.isWithinLimits(topic: topic.utf8) ? nil : .topic
+    }
+
+    /// Whether the client asks for a session that is on this node. Letting it fetch its queue frees memory.
+    private func resumesSession(_ connect: Connect) -> Bool {
+        !connect.cleanStart && self.shard.shared.directory.owner(of: ClientID(text: connect.clientIdentifier)) != nil
     }
 
     /// Answers CONNECT with the reason, or with the nearest return code of MQTT 3, and closes.

@@ -128,9 +128,11 @@ extension Shard {
 
     /// The memory level has changed.
     func onMemory(level: Int, refusesClients: Bool) {
+        let wasCalm: Bool = self.limits.memoryLevel == 0
         let isWorse = level > self.limits.memoryLevel
         self.limits.setMemory(level: level, refusesClients: refusesClients)
         guard isWorse else { return }
+        if wasCalm { self.spillOfflineQueues() }
         let isShedding = !self.connectionsToShed.isEmpty
         self.connectionsToShed = self.connections.values.filter { $0.backlog > self.limits.queuedBytesMax }
         if !isShedding { self.shedSome() }

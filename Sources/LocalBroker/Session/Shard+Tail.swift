@@ -2,6 +2,7 @@ import Logging
 import NIOCore
 import Protocol
 import Support
+import Synchronization
 
 /// The tail of a stored session's queue: messages that only the storage has, as too many wait for memory.
 ///
@@ -22,16 +23,33 @@ extension Shard {
         if let memory = BridgeQueue(session, shard: self)?.tailThreshold {
             return session.state.log.continuesInTail(memory: memory)
         }
-        let memory = self.shared.configuration.queueMemoryBytes
-        return session.state.log.continuesInTail(
-            memory: session.connection == nil ? memory : memory * Self.connectedFactor
-        ) && (session.state.log.tail.count > 0 || session.state.shares.isEmpty)
+        let memory: Int =
+            session.connection == nil
+            ? self.offlineQueueBytes : self.shared.configuration.queueMemoryBytes * Self.connectedFactor
+        return session.state.log.continuesInTail(memory: memory)
+            && (session.state.log.tail.count > 0 || session.state.shares.isEmpty)
+    }
+
+    /// The memory for one offline session's queue.
+    private var offlineQueueBytes: Int {
+        let configured: Int = self.shared.configuration.queueMemoryBytes
+        guard self.shared.configuration.showsStorage else { return configured }
+        guard self.limits.memoryLevel == 0 else { return 0 }
+        let budget = MemoryBudget(markBytes: self.shared.memoryMarkBytes.load(ordering: .relaxed))
+        return min(configured, budget.queueBytes(sessions: self.sessions.count * self.shared.shardCount))
+    }
+
+    /// Memory is short, so the queues of offline sessions stay only on disk.
+    func spillOfflineQueues() {
+        for session in self.sessions.values where session.connection == nil && session.phase == .present {
+            self.shrinkQueue(of: session)
+        }
     }
 
     /// The client has gone away, so its queue gets less memory.
     func shrinkQueue(of session: Session) {
         guard session.state.storedNumber != 0, session.state.shares.isEmpty else { return }
-        session.state.log.moveToTail(memory: self.shared.configuration.queueMemoryBytes)
+        session.state.log.moveToTail(memory: self.offlineQueueBytes)
     }
 
     /// Frees the memory of an offline session's queue once it is stored. Thousands can arrive from another node at once.
@@ -76,7 +94,9 @@ extension Shard {
     @inline(never)
     private func readSome(of session: Session) {
         let bridge: BridgeQueue? = BridgeQueue(session, shard: self)
-        let memory: Int = bridge?.residentBytes ?? self.shared.configuration.queueMemoryBytes
+        var memory: Int = bridge?.residentBytes ?? self.shared.configuration.queueMemoryBytes
+        // All clients may fetch their queues at once.
+        if self.limits.memoryLevel > 0 { memory = min(memory, Self.residentBytesMax) }
         guard !session.isReadingTail, session.phase == .present,
             session.state.log.wantsPage(memory: memory) || !session.state.shares.isEmpty
         else { return }

@@ -1,0 +1,23 @@
+/// The shares of the memory high-water mark that stored data may take, so that it never keeps clients out.
+struct MemoryBudget: Sendable {
+    /// What a retained message takes besides its topic and record.
+    private static let retainedOverheadBytes: Int = 150
+
+    /// 0 if there is no mark.
+    let markBytes: Int
+
+    /// The memory for each offline session's queue. Buffers can be twice as large as their contents.
+    func queueBytes(sessions: Int) -> Int {
+        self.markBytes == 0 ? .max : self.markBytes / 8 / max(1, sessions)
+    }
+
+    /// Lowers the limits that have their default values.
+    func retainedLimits(count: Int, bytes: Int) -> RetainedLimits {
+        let standard = RetainedLimits()
+        var limits = RetainedLimits(countMax: count, bytesMax: bytes)
+        guard self.markBytes > 0 else { return limits }
+        if count == standard.countMax { limits.countMax = min(count, self.markBytes / 4 / Self.retainedOverheadBytes) }
+        if bytes == standard.bytesMax { limits.bytesMax = min(bytes, self.markBytes / 3) }
+        return limits
+    }
+}
