@@ -26,6 +26,8 @@ package struct ReplicaSender: Sendable {
         package var silenceMax = TimeAmount.seconds(2)
         /// The same for a backup that confirms something now and then, but too little.
         package var lagMax = TimeAmount.seconds(4)
+        /// The same while a replica is filled and nobody waits for it. Creating its database takes about 20 syncs.
+        package var fillLagMax: TimeAmount = .seconds(60)
         /// How long the first connection may take. Nobody waits for the backup yet.
         package var connectMax = TimeAmount.seconds(10)
         /// After this time without a batch the backup is asked for a sign of life.
@@ -264,16 +266,16 @@ package struct ReplicaSender: Sendable {
         let patience = self.phase == .none ? self.limits.connectMax : self.limits.silenceMax
         if let since = self.waitingSince, now - since >= patience { return self.giveUp(.silent) }
         let isAwaited = self.phase == .inStep || self.isFull
-        if isAwaited, let first = self.unconfirmed.first, now - first.since >= self.limits.lagMax {
-            return self.giveUp(.silent)
-        }
+        let lagMax: TimeAmount = isAwaited ? self.limits.lagMax : self.limits.fillLagMax
+        if let first = self.unconfirmed.first, now - first.since >= lagMax { return self.giveUp(.silent) }
         return self.askIfIdle(now) + self.compareNext(now)
     }
 
     private mutating func askIfIdle(_ now: NIODeadline) -> [Instruction] {
-        let isIdle = self.isConnected && self.phase != .none && self.waitingSince == nil
+        // A slow disk can hold up a page for many seconds, and its node must not count as unresponsive meanwhile.
+        let isIdle = self.isConnected && (self.phase == .filling || self.phase == .inStep && self.waitingSince == nil)
         guard isIdle, now - self.lastSent >= self.limits.idleMax else { return [] }
-        self.waitingSince = now
+        self.waitingSince = self.waitingSince ?? now
         self.lastSent = now
         // The backup has this batch already, and says so.
         return [.send(BatchCopy(generation: self.generation, batch: self.copied.batch))]
