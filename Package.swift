@@ -162,7 +162,7 @@ let package = Package(
             name: "Dunlin",
             dependencies: [
                 "DunlinBridge", "DunlinBridgeCore", "DunlinControl", "LocalBroker", "Protocol", "Cluster", "Gossip",
-                "Support", nioCore, logging, serviceLifecycle,
+                "Support", nioCore, nioPosix, logging, serviceLifecycle,
             ],
             swiftSettings: settings
         ),

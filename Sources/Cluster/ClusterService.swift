@@ -113,7 +113,9 @@ package final class ClusterService: Sendable {
         guard (1...255).contains(configuration.name.utf8.count) else {
             throw ClusterError.invalidName(configuration.name)
         }
-        let configuration = configuration.goingOn(after: broker.lastBootEpoch, batch: broker.lastStoredBatch)
+        // To its peers, a repaired database is like an empty one, so they promote their replicas of it.
+        let lastBootEpoch: UInt64 = broker.isStorageIncomplete ? 0 : broker.lastBootEpoch
+        let configuration = configuration.goingOn(after: lastBootEpoch, batch: broker.lastStoredBatch)
         let loop = broker.linkLoop
         let ring = Ring()
         let bound = try await loop.submit {

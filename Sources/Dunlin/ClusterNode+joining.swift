@@ -70,6 +70,9 @@ extension ClusterNode {
                 )
             }
         } catch {
+            if case .corrupt(let reason)? = self.broker.storageStatus?.health {
+                self.fate.fail(.storageCorrupt(reason))
+            }
             self.fate.fail(ClusterNodeError(.cannotLoadSessions, plainDescription(of: error)))
         }
         cluster.beginLinks()

@@ -126,6 +126,7 @@ public final class ClusterNode: Service {
         var cluster: ClusterService?
         do {
             try configuration.checkBridgeFiles(node: broker.identity.name)
+            try await Self.awaitWritableDisk(configuration, broker)
             if configuration.replicaCount > 0, !configuration.asksForSessions(of: broker) {
                 _ = try await broker.loadSessions(taken: nil)
             }
@@ -214,6 +215,8 @@ public final class ClusterNode: Service {
         package var drainHint = ""
         /// Called when no client is left, before the node leaves the cluster.
         package var onClientsGone: @Sendable () async -> Void = {}
+        /// Called before the node stops because of its disk. It may end the process instead.
+        package var onDiskFault: @Sendable (ClusterNodeError) -> Void = { _ in }
 
         package init() {}
     }
@@ -221,7 +224,7 @@ public final class ClusterNode: Service {
     /// Waits until the service group shuts down, sends the clients to other nodes, and stops. If its task is cancelled it waits for
     /// no client.
     ///
-    /// - Throws: `ClusterNodeError` if the node cannot go on, as another one has its name.
+    /// - Throws: `ClusterNodeError` if the node cannot go on: another one has its name, or its data directory is failing or corrupt.
     public func run() async throws { try await self.run(Conduct()) }
 
     /// The same for a node that may not serve clients yet.
@@ -229,7 +232,15 @@ public final class ClusterNode: Service {
         var isServing = self.state.withLock(\.isServing)
         if !isServing { isServing = await self.serve() }
         if isServing { await conduct.onServing() }
+        let watch = Task { await self.watchDisk() }
         await self.fate.wait()
+        watch.cancel()
+        await watch.value
+        if let error = self.fate.error, error.code == .storageFailing || error.code == .storageCorrupt {
+            conduct.onDiskFault(error)
+            await self.abandon()
+            throw error
+        }
         // A node that has not served clients has none. It keeps the sessions of its storage.
         if isServing {
             await conduct.drain {

@@ -20,7 +20,7 @@ extension ClusterNodeConfiguration {
     var hasLinks: Bool { self.gossipPort != nil && self.linkPort != nil }
 
     /// The data directory as it was set.
-    private var dataPath: String? {
+    var dataPath: String? {
         if case .directory(let path) = self.broker.storage { path } else { nil }
     }
 
@@ -50,6 +50,9 @@ extension ClusterNodeConfiguration {
         broker.name = self.name
         broker.defaultName = defaultName
         broker.bridgePolicies = self.bridgePolicies
+        // The folder of replicas shows that this node has had a partner, before the database is opened.
+        broker.hasReplicaNode =
+            self.replicaCount > 0 && self.replicaConfiguration.directory.flatMap { FileFacts($0) } != nil
         if self.replicaCount > 0, case .none = broker.storage {
             broker.storage = .custom(MemoryStorage.forCopies())
             broker.showsStorage = false

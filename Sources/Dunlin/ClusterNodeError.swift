@@ -21,6 +21,10 @@ public struct ClusterNodeError: Error, Hashable, Sendable, CustomStringConvertib
         public static let cannotLoadSessions = Code("cannotLoadSessions")
         /// The cluster has a live node of this name already. Also ends a node that runs.
         public static let nameTaken = Code("nameTaken")
+        /// The disk of the data directory is failing, and the node has stopped so that its replica takes over.
+        public static let storageFailing = Code("storageFailing")
+        /// The database in the data directory is corrupt. Starting the node again repairs it.
+        public static let storageCorrupt = Code("storageCorrupt")
     }
 
     public let code: Code
@@ -39,6 +43,17 @@ extension ClusterNodeError {
             .nameTaken,
             "the cluster already has a live node named \(name) at \(holder); start this node with a different name"
         )
+    }
+
+    static func storageFailing(_ reason: String) -> ClusterNodeError {
+        ClusterNodeError(
+            .storageFailing,
+            "storage is failing: \(reason); another node takes over the sessions; replace the disk or memory card"
+        )
+    }
+
+    static func storageCorrupt(_ reason: String) -> ClusterNodeError {
+        ClusterNodeError(.storageCorrupt, "the database is corrupt: \(reason); a restart repairs it")
     }
 
     /// An error of links or gossip; nil for any other one.

@@ -11,6 +11,10 @@ package struct SystemCallError: Error, Equatable, CustomStringConvertible {
     /// The value of `errno` after the call.
     package let code: CInt
 
+    package init(code: CInt) {
+        self.code = code
+    }
+
     /// The error of the call that has just failed on this thread.
     package static var last: SystemCallError { SystemCallError(code: errno) }
 

@@ -135,6 +135,7 @@ struct NodeProcess {
         conduct.drain = { body in await self.stopping.drain(body) }
         conduct.drainHint = "; send SIGTERM or press Ctrl-C again to skip the wait"
         conduct.onClientsGone = { await control?.stop() }
+        conduct.onDiskFault = { self.stopping.abort(restarting: $0.code == .storageCorrupt) }
         let member = Member(node: node, conduct: conduct)
         // At the debug level, the service group logs a dump of each service's internal state.
         var groupLogger: Logger = self.logger

@@ -10,7 +10,7 @@ from typing import Any
 from test_members import command
 
 CHANGE_LOG: str = "dunlin.changes"
-FORMAT: int = 3
+FORMAT: int = 4
 
 
 def _query(directory: str, query: str) -> list[Any]:

@@ -45,6 +45,8 @@ enum control {
     SYNCS_BEGUN,
     DIE_AT_WAL_WRITE,  // like DIE_AT_CALL, for writes to SQLite's log, which apply the change log
     CHANGE_LOG_SYNCS,  // included in LOG_SYNCS
+    BAD_INODE,      // the low 31 bits of the inode of a file with an unreadable block, or 0
+    BAD_BLOCK,
 };
 
 enum { SECTOR = 512, FILES = 256, DESCRIPTORS = 1 << 16 };
@@ -347,9 +349,19 @@ ssize_t read(int descriptor, void *bytes, size_t count) {
     return next(descriptor, bytes, count);
 }
 
+static bool is_unreadable(struct file *file, long long offset, size_t count) {
+    long long start = control[BAD_BLOCK] * 4096LL;
+    if ((int)(file->inode & INT_MAX) != control[BAD_INODE]) return false;
+    if (offset >= start + 4096 || offset + (long long)count <= start) return false;
+    errno = EIO;
+    return true;
+}
+
 #define PREAD(name, offset_type)                                                \
     ssize_t name(int descriptor, void *bytes, size_t count, offset_type offset) { \
-        if (tracked(descriptor) && fails(FAIL_READ)) return -1;                 \
+        struct file *file = tracked(descriptor);                                \
+        if (file && fails(FAIL_READ)) return -1;                                \
+        if (file && is_unreadable(file, offset, count)) return -1;              \
         return NEXT(name)(descriptor, bytes, count, offset);                    \
     }
 

@@ -16,7 +16,7 @@ STALLED = -1
 # As in power.c.
 FAIL_WRITE, FAIL_SYNC, FAIL_READ, FAIL_OPEN, IGNORES_SYNC, SYNC_DELAY = range(6)
 DIE_AT_CALL, DIE_AT_DATABASE_WRITE, WRITES, LOG_SYNCS, OTHER_SYNCS, DIRECTORY_SYNCS, FAULTS, SYNCS_BEGUN = range(6, 14)
-DIE_AT_WAL_WRITE, CHANGE_LOG_SYNCS = range(14, 16)
+DIE_AT_WAL_WRITE, CHANGE_LOG_SYNCS, BAD_INODE, BAD_BLOCK = range(14, 18)
 
 
 class Disk:
@@ -47,6 +47,11 @@ class Disk:
 
     def set(self, which, value):
         self.control[which] = value
+
+    def make_unreadable(self, path: pathlib.Path, offset: int) -> None:
+        """Reads of the 4 KiB block at this offset of the file fail from now on."""
+        self.control[BAD_BLOCK] = offset // 4096
+        self.control[BAD_INODE] = path.stat().st_ino & 0x7FFFFFFF
 
     def empty(self):
         """Another disk takes its place."""

@@ -107,7 +107,7 @@ def test_rows_survive_a_restart_and_are_deleted_when_invalid_or_unused(pair, tmp
     assert rows
     with contextlib.closing(sqlite3.connect(data / "dunlin.db")) as database, database:
         invalid = [("ledger/1/7", "corrupt"), ("ledger/999/0", "1 1 AAAAAA==")]
-        database.executemany("INSERT INTO setting VALUES (?, ?)", invalid)
+        database.executemany("INSERT INTO setting (name, value) VALUES (?, ?)", invalid)
     primary.start()
     send(primary, "parts", range(20, 25))
     assert primary.terminate() == 0

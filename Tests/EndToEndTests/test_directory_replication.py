@@ -253,7 +253,7 @@ def test_a_node_does_not_start_with_an_unreadable_record(cluster, tmp_path):
     change(node, "ban", "add", "client", "stolen")
     assert node.terminate() == 0
     with contextlib.closing(sqlite3.connect(tmp_path / "data" / "dunlin.db")) as database, database:
-        database.execute("UPDATE setting SET value = 'AAAA' WHERE name LIKE 'directory/%'")
+        database.execute("UPDATE setting SET value = 'AAAA', checksum = NULL WHERE name LIKE 'directory/%'")
     arguments = [*node.command(), "--control-socket", "off"]
     done = subprocess.run(arguments, capture_output=True, text=True, timeout=PATIENCE, env=dunlin.ENVIRONMENT)
     assert done.returncode > 0 and "is corrupt or from a newer release" in done.stderr

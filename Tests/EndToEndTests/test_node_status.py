@@ -276,6 +276,8 @@ def test_every_field_is_documented_and_every_documented_field_is_there(cluster, 
     missing |= {f"links.outbox[].{field}" for field in ("member", "messages", "bytes", "waiting")}
     # It has no listener with TLS.
     missing |= {"node.certificate_expiry"}
+    # Its disk works.
+    missing |= {"storage.error"}
     assert names(page, "field") == (paths(answer) | missing) - set(BY_TOPIC) - {"gossip.health_score"}
 
     topics = names(page, "topic")

@@ -3,13 +3,18 @@
 `released_data.py` has written them, and says why they can be read at any time: nothing here depends on the date.
 """
 
+import os
+import random
 import shutil
+import signal
+import subprocess
 from dataclasses import replace
 
 import pytest
 
 from data_files import CHANGE_LOG, FORMAT, database_format
-from dunlin import PATIENCE, Node, unique
+from dunlin import ENVIRONMENT, PATIENCE, Node, require, scaled, unique
+from power import DIE_AT_CALL, WRITES, Disk
 from released_data import (
     EARLY,
     EXPIRY,
@@ -39,6 +44,7 @@ from released_data import (
     Session,
     flags,
 )
+from test_full_disk import SmallDisk
 from test_replicas import wait_for_backup
 from wire import CONNACK, PUBCOMP, PUBREC, PUBREL, Raw, connect, packet, u16
 
@@ -227,6 +233,56 @@ def test_format_2_is_migrated_and_survives_a_kill(cluster, tmp_path):
     assert taken == [message.payload for message in [*QUEUED, added]]
     assert node.terminate() == 0
     assert database_format(tmp_path / "data") == FORMAT
+
+
+def expect_queue(node):
+    with returning(node, "queue") as session:
+        taken = [delivery.message.payload for delivery in session.take(len(QUEUED))]
+    assert taken == [message.payload for message in QUEUED]
+    assert "corrupt" not in node.log()
+
+
+@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("free", [0, 40_000, 200_000])
+@pytest.mark.matrix(every=4)
+def test_a_migration_on_a_nearly_full_disk_loses_nothing(cluster, tmp_path, release, free):
+    require(os.geteuid() == 0, "mounts need root")
+    disk = SmallDisk(tmp_path / "disk")
+    try:
+        shutil.copytree(FOLDER / release, disk.data)
+        (disk.path / "spare").write_bytes(bytes(free))
+        disk.fill()
+        (disk.path / "spare").unlink()
+        node = Successor(tmp_path, release, flags=["--data", disk.data])
+        cluster.nodes.append(node)
+        node.start().kill()
+        disk.free()
+        expect_queue(node.start_anywhere())
+        assert node.terminate() == 0
+        assert database_format(disk.path / "data") == FORMAT
+    finally:
+        cluster.stop()
+        disk.unmount()
+
+
+@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.matrix(every=2)
+def test_a_migration_survives_power_failures(cluster, tmp_path, release, seed):
+    disk, generator = Disk(tmp_path / "power"), random.Random(seed)
+    shutil.copytree(FOLDER / release, tmp_path / "sample/data")
+    node = Successor(tmp_path, release, flags=["--data", disk.data], environment=disk.environment)
+    cluster.nodes.append(node)
+    disk.put(tmp_path / "sample")
+    node.start().kill()
+    writes = disk.control[WRITES]
+    for cut in range(scaled(3, 20)):
+        disk.put(tmp_path / "sample")
+        disk.set(DIE_AT_CALL, generator.randint(1, writes))
+        done = subprocess.run(node.command(), env=ENVIRONMENT | disk.environment, timeout=PATIENCE, capture_output=True)
+        assert done.returncode == -signal.SIGKILL
+        disk.cut(f"{seed} {cut}", generator.choice([0, 50, 100]))
+        expect_queue(node.start_anywhere())
+        node.kill()
 
 
 def test_wills_are_published_when_they_are_due(node):

@@ -32,7 +32,7 @@ package enum ProcessArguments {
     package static var first: String? { Self.known?.dropFirst().first }
 
     /// The same words as `read` returns, without replacing bytes that are not valid UTF-8.
-    static func readBytes() throws -> [[UInt8]] {
+    package static func readBytes() throws -> [[UInt8]] {
         let count: Int = try Self.read().count
         var words: [ArraySlice<UInt8>] = Self.kernelBytes().split(separator: 0, omittingEmptySubsequences: false)
         if words.last?.isEmpty == true { words.removeLast() }

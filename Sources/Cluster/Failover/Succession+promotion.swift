@@ -18,24 +18,47 @@ extension Succession {
         )
         let held = isOwnerDead ? 0 : UInt32(self.settings.willPostponement.nanoseconds / 1_000_000_000)
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
-        self.keeper.takeOut(owner.name) { [maker, logger = self.hub.logger] copy in
+        self.keeper.takeOut(owner.name) { copy in
             guard var copy else { return bound.value.onClosed(owner) }
-            bound.value.opened[owner]?.copy = copy
             copy.turn = bound.value.order.predecessors(for: owner).count
-            Task(executorPreference: maker.executor) { [copy] in
-                do {
-                    let standIn = try await maker.make(copy, willsHeldSeconds: held)
-                    bound.eventLoop.execute { bound.value.onOpened(standIn) }
-                } catch {
-                    await copy.close()
-                    logger.error(
-                        "cannot promote the replica of a failed node; this node cannot serve its sessions",
-                        metadata: ["owner": "\(owner.name)", "reason": "\(plainDescription(of: error))"]
-                    )
-                    bound.eventLoop.execute { bound.value.onClosed(owner) }
+            bound.value.promote(copy, willsHeldSeconds: held, failures: 0)
+        }
+    }
+
+    private func promote(_ copy: StoredCopy, willsHeldSeconds held: UInt32, failures: Int) {
+        let owner: NodeID = copy.head.process
+        let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
+        self.opened[owner]?.copy = copy
+        Task(executorPreference: self.maker.executor) { [maker, logger = self.hub.logger] in
+            var copy: StoredCopy = copy
+            do {
+                if failures > 0 { try await copy.reopen() }
+                let standIn = try await maker.make(copy, willsHeldSeconds: held)
+                bound.eventLoop.execute { [copy] in
+                    bound.value.opened[owner]?.copy = copy
+                    bound.value.onOpened(standIn)
+                }
+            } catch {
+                await copy.close()
+                logger.log(
+                    level: failures == 0 ? .error : .debug,
+                    "cannot promote the replica of a failed node; its sessions are unavailable; retrying",
+                    metadata: ["owner": "\(owner.name)", "reason": "\(plainDescription(of: error))"]
+                )
+                bound.eventLoop.scheduleTask(in: .seconds(1)) { [copy] in
+                    bound.value.retry(copy, willsHeldSeconds: held, failures: failures + 1)
                 }
             }
         }
+    }
+
+    private func retry(_ copy: StoredCopy, willsHeldSeconds held: UInt32, failures: Int) {
+        let owner: NodeID = copy.head.process
+        guard !self.isStopping else { return }
+        // The next replica node gets its turn once this one has given up.
+        let yields: Bool = failures >= 3 && self.failover.hasSeveralCopies(owner.name)
+        guard self.opened[owner]?.isClosing == false, !yields else { return self.onClosed(owner) }
+        self.promote(copy, willsHeldSeconds: held, failures: failures)
     }
 
     private func onOpened(_ standIn: StandIn) {
@@ -115,7 +138,8 @@ extension Succession {
         let copy: StoredCopy? = isDone ? nil : self.opened[notice.owner]?.copy
         self.opened[notice.owner]?.ending = Task(executorPreference: self.maker.executor) {
             let stored: UInt64 = await standIn.stop()
-            let unfinished: StoredCopy? = stored > 0 || copy?.head.wasPromoted == true ? copy : nil
+            let isNeeded: Bool = stored > 0 || copy?.head.wasPromoted == true || copy?.needsRepair == true
+            let unfinished: StoredCopy? = isNeeded ? copy : nil
             if deletes, unfinished == nil { standIn.deleteStorage() }
             bound.eventLoop.execute {
                 bound.value.unsafeMessages += stored

@@ -50,8 +50,8 @@ final class Succession {
     private var awaited: (owners: Set<NodeID>, promise: EventLoopPromise<Void>)?
     /// Tells whether a member has the sessions of its last boot epoch.
     var goesOn: (String) -> Bool = { _ in true }
-    /// The last batch that a member found in its storage at startup.
-    var startBatch: (String) -> UInt64? = { _ in nil }
+    /// Whether a member has started with less than a replica of its earlier process has.
+    var lacks: (_ batch: UInt64, _ process: NodeID) -> Bool = { _, _ in false }
     /// Messages that promoted replicas have stored. They had no replica until their sessions were adopted.
     var unsafeMessages: UInt64 = 0
     /// Up to which batch the backups of this node have its copy, if a member is none of them.
@@ -103,7 +103,7 @@ final class Succession {
         if let owner = self.keeper.wholeOwners.first(where: { $0.name == node.name }) {
             if self.keeper.wasPromoted(node.name) {
                 self.salvage(owner)
-            } else if owner.epoch < node.epoch, self.startBatch(node.name) ?? .max < self.keeper.batch(of: node.name) {
+            } else if owner.epoch < node.epoch, self.lacks(self.keeper.batch(of: node.name), owner) {
                 goesOn = false
                 self.core.onGone(owner, isDead: true, now: self.hub.loop.now)
                 self.core.onClient(of: owner, now: self.hub.loop.now)
@@ -267,6 +267,10 @@ final class Succession {
         self.announceReplicas()
         for opened in self.opened.values { opened.standIn?.follow(self.view) }
         for (owner, opened) in self.opened where opened.isGiven { self.close(owner, isDone: true) }
+        // It is repaired and promoted again.
+        for (owner, opened) in self.opened where opened.standIn != nil && opened.copy?.needsRepair == true {
+            self.close(owner, isDone: false)
+        }
     }
 
     /// This node and its peers, for a stand-in. Stand-ins find each other through their hosts.

@@ -14,7 +14,9 @@ extension ClusterService {
     ) async throws {
         let replicas = configuration.replicas
         var found: [OwnerCopies] = []
-        if let directory = replicas.directory { found = await OwnerCopies.find(in: directory, configuration.logger) }
+        if let directory = replicas.directory {
+            found = await OwnerCopies.find(in: directory, configuration.logger, onCorruption: broker.onCorruptReplica)
+        }
         let room = ReplicaRoom(in: replicas.directory, of: broker)
         let maker = LocalStandInMaker(host: broker, configuration: configuration)
         try await broker.linkLoop.submit { [found] in
@@ -30,6 +32,16 @@ extension ClusterService {
             self.state.value.failover.succession?.openLeft(within: timeout)
                 ?? self.loop.makeSucceededVoidFuture()
         }.get()
+    }
+
+    /// Whether another node could take over this one's sessions without loss.
+    package func hasInSyncReplica() async -> Bool {
+        await self.run { self.state.value.backups?.inStep.isEmpty == false } ?? false
+    }
+
+    /// Stops or resumes storing replicas for other nodes. Those that exist stay on the disk.
+    package func setRefusesReplicas(_ refuses: Bool) async {
+        await self.run { self.state.value.failover.keeper?.isRefusing = refuses }
     }
 
     /// Ends the stand-ins. What they have on the disk stays for the next start.
@@ -71,7 +83,8 @@ extension ClusterService.Links {
             room: room,
             executor: maker.executor,
             factory: maker.replicaStorage,
-            logger: configuration.logger
+            logger: configuration.logger,
+            onCorruption: { [weak broker] in broker?.onCorruptReplica($0) }
         )
         self.failover.keeper = keeper
         hub.copyReceiver = keeper
@@ -86,7 +99,7 @@ extension ClusterService.Links {
         self.backups = shell
         let succession = Succession(hub: hub, failover: self.failover, keeper: keeper, maker: maker)
         succession.goesOn = { [weak shell] in shell?.goesOn($0) ?? true }
-        succession.startBatch = { [weak shell] in shell?.startBatch(of: $0) }
+        succession.lacks = { [weak shell] in shell?.lacks(batch: $0, of: $1) ?? false }
         succession.copiedElsewhere = { [weak shell] in shell?.copied(elsewhereThan: $0) }
         if replicas.count > 1 { succession.backups = { [weak shell] in shell?.inStep ?? [] } }
         self.failover.replicaCount = { [weak shell] in shell?.backupCount(of: $0) ?? 0 }

@@ -117,7 +117,15 @@ struct NodeCondition: Sendable {
     }
 
     private func checkStorage(_ report: Report) {
-        if self.status.storage?.failing == true {
+        if let error: String = self.status.storage?.error {
+            report(
+                .storageFailing,
+                .critical,
+                "",
+                "Node \(self.name) cannot write to its storage or read it: \(error).",
+                "Check its disk or memory card, and replace it if the fault persists."
+            )
+        } else if self.status.storage?.failing == true {
             report(
                 .storageFailing,
                 .critical,
@@ -131,8 +139,8 @@ struct NodeCondition: Sendable {
                 .storageDamaged,
                 .warning,
                 "",
-                "Node \(self.name) found a corrupt database at startup and recovered \(damage.kept) records.",
-                "Check the disk, and restore a backup if data is missing. A restart clears this alert."
+                "Node \(self.name) found a corrupt database, \(damage.file), and recovered \(damage.kept) records.",
+                "Replace its disk or memory card, and restore a backup if data is missing. A restart clears this alert."
             )
         }
         if let free: Int = self.lowDiskBytes {

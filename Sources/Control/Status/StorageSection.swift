@@ -2,15 +2,17 @@ package import LocalBroker
 
 /// The state of the storage.
 package struct StorageSection: StatusSection {
-    /// Something could not be stored, and nothing has been stored since.
+    /// The storage is full, or its disk is failing.
     package var failing: Bool
     package var writes: UInt64
     package var changes: UInt64
     package var failures: UInt64
     package var writeSeconds: Double
     package var damage: Damage?
+    /// Why the disk is failing; nil if it works, even if it is full.
+    package var error: String?
 
-    /// A database that was found damaged when the node started.
+    /// A corrupt database: the node's own at startup, or a replica.
     package struct Damage: Codable, Equatable, Sendable {
         package var reason: String
         package var file: String
@@ -18,20 +20,19 @@ package struct StorageSection: StatusSection {
     }
 
     package enum CodingKeys: String, CodingKey {
-        case failing, writes, changes, failures, damage
+        case failing, writes, changes, failures, damage, error
         case writeSeconds = "write_seconds"
     }
 
     package var text: String {
         let microseconds = self.writes == 0 ? 0 : Int(self.writeSeconds * 1_000_000) / Int(clamping: self.writes)
         var rows = [
-            ("state", self.failing ? "writes are failing; see the log" : "ok"),
+            ("state", self.error.map { "failing: \($0)" } ?? (self.failing ? "writes are failing; see the log" : "ok")),
             ("writes", "\(self.writes) (\(self.changes) changes), \(microseconds) µs per write"),
             ("failures", "\(self.failures)"),
         ]
         if let damage {
-            let kept = "\(damage.kept) records recovered; the corrupt database was moved to \(damage.file)"
-            rows.append(("corruption", "found at startup: \(damage.reason); \(kept)"))
+            rows.append(("corruption", "\(damage.reason); \(damage.kept) records recovered from \(damage.file)"))
         }
         return StatusText.section("storage", rows)
     }
@@ -46,7 +47,8 @@ extension StorageSection {
             changes: status.statistics.changes,
             failures: status.statistics.failures,
             writeSeconds: seconds,
-            damage: status.damage.map { Damage(reason: $0.reason, file: $0.path, kept: $0.kept) }
+            damage: status.damage.map { Damage(reason: $0.reason, file: $0.path, kept: $0.kept) },
+            error: status.health.reason
         )
     }
 }

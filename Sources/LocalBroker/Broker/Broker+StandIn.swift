@@ -31,6 +31,8 @@ extension Broker {
         turn: Int = 0,
         lastContact: NIODeadline? = nil
     ) async throws -> Broker {
+        // NIO traps if it cannot create an event loop, and the new broker also needs a listener and links.
+        guard FileDescriptors.areAvailable(32) else { throw StorageError.failed(reason: "too many open files") }
         let clock = StoredClock(.now, steadyMilliseconds: nowMilliseconds)
         try await storage.write([.put(.setting(clock.setting))], isDurable: false)
         let former = freed.formerNodes(epoch)

@@ -88,6 +88,18 @@ public final class Broker: Sendable {
         configuration: BrokerConfiguration,
         loadsSessions: Bool = true
     ) async throws -> Broker {
+        do {
+            return try await Self.load(configuration, loadsSessions: loadsSessions)
+        } catch {
+            // Loading can find corruption that the check of a large database had no time for.
+            guard case .directory(let path) = configuration.storage, case BrokerError.cannotStore = error,
+                SQLiteStorage.needsRepair(directory: path)
+            else { throw error }
+            return try await Self.load(configuration, loadsSessions: loadsSessions)
+        }
+    }
+
+    private static func load(_ configuration: BrokerConfiguration, loadsSessions: Bool) async throws -> Broker {
         var configuration = configuration
         configuration.maximumQueuedBytes = min(configuration.maximumQueuedBytes, BrokerConfiguration.bytesMax)
         let access = try AccessControl(configuration)
@@ -103,20 +115,29 @@ public final class Broker: Sendable {
             eventLoops: loops,
             clock: storage?.clock ?? SteadyClock(startMilliseconds: start.wallMilliseconds, at: start.uptime)
         )
-        try await storage?.loadRetained(into: shared)
-        storage?.loadKeptOut(into: shared, now: start.uptime)
-        let directoryKeys: [DirectoryKey] = try await storage?.loadDirectory(into: access.directory.contents) ?? []
-        access.watchFiles(shared.reloader) { [mailboxes = shared.mailboxes] in
-            for mailbox in mailboxes { mailbox.post(.command { $0.reauthorizeClients() }) }
-        }
+        let directoryKeys: [DirectoryKey]
         var shards: [NIOLoopBound<Shard>] = []
-        for (index, loop) in loops.enumerated() {
-            shards.append(try await loop.submit { Self.makeShard(index, on: loop, shared) }.get())
-        }
-        if loadsSessions {
-            try await storage?.loadSessions(into: shards, shared)
-        } else {
-            storage?.writer.hold()
+        do {
+            try await storage?.loadRetained(into: shared)
+            storage?.loadKeptOut(into: shared, now: start.uptime)
+            directoryKeys = try await storage?.loadDirectory(into: access.directory.contents) ?? []
+            access.watchFiles(shared.reloader) { [mailboxes = shared.mailboxes] in
+                for mailbox in mailboxes { mailbox.post(.command { $0.reauthorizeClients() }) }
+            }
+            for (index, loop) in loops.enumerated() {
+                shards.append(try await loop.submit { Self.makeShard(index, on: loop, shared) }.get())
+            }
+            if loadsSessions {
+                try await storage?.loadSessions(into: shards, shared)
+            } else {
+                storage?.writer.hold()
+            }
+        } catch {
+            await access.stop()
+            await storage?.abandon()
+            // A failure only leaves idle threads.
+            try? await group.shutdownGracefully()
+            throw error
         }
         try await loops[0].submit {
             MemoryWatch(shared: shared, eventLoop: loops[0], residentBytes: ProcessMemory.residentBytes)?.sample()

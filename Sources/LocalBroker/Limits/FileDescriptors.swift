@@ -23,6 +23,14 @@ package enum FileDescriptors {
         _ = setrlimit(Self.resource, &limit)
     }
 
+    /// Whether this many files could be opened now.
+    static func areAvailable(_ count: Int) -> Bool {
+        let descriptors: [CInt] = (0..<count).map { _ in open("/", O_RDONLY | O_CLOEXEC) }
+        let isShort: Bool = descriptors.last == -1 && (errno == EMFILE || errno == ENFILE)
+        for descriptor in descriptors where descriptor >= 0 { close(descriptor) }
+        return !isShort
+    }
+
     #if canImport(Glibc)
     private static let resource = __rlimit_resource_t(RLIMIT_NOFILE.rawValue)
     #else

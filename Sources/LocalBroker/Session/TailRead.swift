@@ -47,8 +47,14 @@ extension Storage {
 
     /// Adds the records to deliveries.
     func messages(of deliveries: [Stored.Delivery]) async throws -> [StoredMessage] {
-        let numbers = Set(deliveries.map(\.message))
-        let messages = numbers.isEmpty ? [] : try await self.messages(numbers.sorted())
+        let numbers = Set(deliveries.map(\.message)).sorted()
+        guard !numbers.isEmpty else { return [] }
+        let messages: [Stored.Message] =
+            if let database = self as? SQLiteStorage {
+                try await database.queuedMessages(numbers)
+            } else {
+                try await self.messages(numbers)
+            }
         var records: [UInt64: [UInt8]] = [:]
         for message in messages { records[message.number] = message.record }
         return deliveries.map { StoredMessage(delivery: $0, record: records[$0.message] ?? []) }

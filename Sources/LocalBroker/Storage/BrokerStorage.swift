@@ -1,4 +1,5 @@
 import Logging
+import NIOConcurrencyHelpers
 import NIOCore
 import Support
 
@@ -70,11 +71,19 @@ struct BrokerStorage: Sendable {
     let lastPosition: BatchPosition?
     /// How much memory the messages that wait for one client may take.
     let queueMemoryBytes: Int
-    /// The damage of the database that was found.
-    private let damage: SQLiteStorage.Damage?
+    /// The database has been repaired, and no replica has been in sync since. Another node may have what it lacks.
+    let isIncomplete: Bool
+    /// The last corruption that was found in this database or in a replica beside it.
+    let damage: NIOLockedValueBox<SQLiteStorage.Damage?>
 
     var status: StorageStatus {
-        StorageStatus(isFailing: self.writer.isFailing, statistics: self.writer.statistics, damage: self.damage)
+        let health: StorageHealth = (self.storage as? SQLiteStorage)?.health ?? .working
+        return StorageStatus(
+            isFailing: self.writer.isFailing || health != .working,
+            statistics: self.writer.statistics,
+            damage: self.damage.withLockedValue { $0 },
+            health: health
+        )
     }
 
     /// Its figures for `$SYS`.
@@ -98,10 +107,19 @@ struct BrokerStorage: Sendable {
             switch configuration.storage {
             case .none: return nil
             case .directory(let path):
-                let storage = try await SQLiteStorage.open(directory: path)
-                if let damage = storage.damage { Self.report(damage, configuration.logger) }
-                if let name = storage.missingLog { Self.reportMissingLog(name, of: path, configuration.logger) }
-                return try await BrokerStorage(storage, configuration, damage: storage.damage, at: now)
+                let storage = try await SQLiteStorage.open(
+                    directory: path,
+                    checkTime: SQLiteStorage.checkTime,
+                    mayDiscardData: configuration.hasReplicaNode
+                )
+                storage.logFindings(in: path, to: configuration.logger)
+                do {
+                    return try await BrokerStorage(storage, configuration, damage: storage.damage, at: now)
+                } catch {
+                    // The first error is the one to report.
+                    try? await storage.close()
+                    throw error
+                }
             case .custom(let storage):
                 return try await BrokerStorage(storage, configuration, damage: nil, at: now)
             }
@@ -125,25 +143,6 @@ struct BrokerStorage: Sendable {
         }
     }
 
-    private static func report(_ damage: SQLiteStorage.Damage, _ logger: Logger) {
-        logger.error(
-            "the database was corrupt and has been moved aside; recovered \(damage.kept) records",
-            metadata: ["damage": "\(damage.reason)", "file": "\(damage.path)"]
-        )
-    }
-
-    private static func reportMissingLog(_ name: String, of path: String, _ logger: Logger) {
-        let file = "\(path)/\(SQLiteStorage.fileName)"
-        logger.warning(
-            """
-            the database was copied from a running node without its write-ahead log; the latest changes are missing; \
-            to recover them, stop this node and copy the data again with 'node backup', or copy all files while the \
-            source node is stopped
-            """,
-            metadata: ["file": "\(file)", "missing": "\(path)/\(name)"]
-        )
-    }
-
     private init(
         _ storage: any Storage,
         _ configuration: BrokerConfiguration,
@@ -151,7 +150,7 @@ struct BrokerStorage: Sendable {
         at now: ClockReading
     ) async throws {
         self.storage = storage
-        self.damage = damage
+        self.damage = NIOLockedValueBox(damage)
         self.queueMemoryBytes = configuration.queueMemoryBytes
         var space: SpaceGuard?
         if case .directory = configuration.storage, let database = storage as? SQLiteStorage {
@@ -177,6 +176,7 @@ struct BrokerStorage: Sendable {
         var keptOut: [StoredKeepOut] = []
         var use: SessionsUse?
         var hasDirectory: Bool = false
+        var isIncomplete: Bool = false
         var key: StorageKey?
         repeat {
             let page = try await storage.read(.settings, after: key, limit: Self.pageCount)
@@ -190,6 +190,7 @@ struct BrokerStorage: Sendable {
                 case StoredClock.settingName: clock = StoredClock(setting)?.clock(goingOnAt: now) ?? clock
                 case KnownMember.settingName: knownMembers = KnownMember.read(setting)
                 case Self.sessionsName: use = SessionsUse(setting.value)
+                case Stored.Setting.incompleteMarkName: isIncomplete = true
                 case BatchPosition.settingName: lastBatch = BatchPosition(setting)
                 default:
                     if let position = PeerPosition(setting) { positions.append(position) }
@@ -210,7 +211,8 @@ struct BrokerStorage: Sendable {
         self.hasHadCopies = lastBatch != nil
         let lastUse = use.flatMap { $0.latest == lastBootEpoch ? $0.last : nil } ?? lastBootEpoch
         self.lastBootEpoch = lastUse
-        self.lastPosition = lastBatch?.bootEpoch == lastUse ? lastBatch : nil
+        self.isIncomplete = isIncomplete
+        self.lastPosition = lastBatch?.bootEpoch == lastUse && !isIncomplete ? lastBatch : nil
         let settings = [
             Stored.Setting(name: Self.bootEpochName, value: "\(identity.bootEpoch)"),
             Stored.Setting(name: Self.nameName, value: identity.name),
@@ -293,7 +295,12 @@ struct BrokerStorage: Sendable {
                 var after: UInt64 = last.message
                 var tail: TailSummary
                 repeat {
-                    tail = try await database.tail(of: last.session, after: after, limit: Self.lookupCount)
+                    tail = try await database.tail(
+                        of: last.session,
+                        after: after,
+                        limit: Self.lookupCount,
+                        verifies: false
+                    )
                     onTail(last.session, tail)
                     after = tail.messages.last ?? after
                     // The next queue is likely to be long too.
@@ -405,6 +412,12 @@ struct BrokerStorage: Sendable {
         } catch {
             // Everything that was acknowledged has been written.
         }
+    }
+
+    /// Releases a data directory after a start has failed before `run`.
+    func abandon() async {
+        // The error that ended the start is the one to report.
+        if self.writer.space != nil { try? await self.storage.close() }
     }
 
     /// Ends `run` as soon as everything that was submitted is written.

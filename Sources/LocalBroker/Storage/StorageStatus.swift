@@ -1,10 +1,11 @@
 /// The state of the storage.
 package struct StorageStatus: Sendable, Equatable {
-    /// Something could not be stored, and nothing has been stored since.
+    /// The storage is full, or its health is not `working`.
     package var isFailing: Bool
     package var statistics: StorageStatistics
-    /// Nil unless the database was damaged at the start.
+    /// Nil unless the database was corrupt at the start, or a replica has been since.
     package var damage: SQLiteStorage.Damage?
+    package var health: StorageHealth
 }
 
 /// Counters of the storage writer.

@@ -40,22 +40,18 @@ final class ChangeFile: Sendable {
 
     static func path(in directory: String) -> String { directory + "/" + Self.name }
 
-    /// - Returns: nil if there is no file.
+    /// - Returns: nil if there is no file. Single blocks that cannot be read are replaced by zeros.
     static func contents(in directory: String) throws(SystemCallError) -> [UInt8]? {
-        let path: String = Self.path(in: directory)
-        let descriptor: CInt = open(path, O_RDONLY | O_CLOEXEC)
-        if descriptor < 0, errno == ENOENT { return nil }
-        guard descriptor >= 0 else { throw SystemCallError.last }
-        defer { close(descriptor) }
-        let partBytes: Int = 64 << 10
-        var part: [UInt8] = [UInt8](repeating: 0, count: partBytes)
+        guard let file: BlockReader = try BlockReader.open(Self.path(in: directory)) else { return nil }
         var bytes: [UInt8] = []
-        while bytes.count < ChangeLogPolicy.capacityMax {
-            let count: Int = read(descriptor, &part, partBytes)
-            if count < 0, errno == EINTR { continue }
-            guard count >= 0 else { throw SystemCallError.last }
-            guard count > 0 else { break }
-            bytes.append(contentsOf: part[..<count])
+        var isDiskWorking: Bool = false
+        for offset in stride(from: 0, to: min(file.size, ChangeLogPolicy.capacityMax), by: BlockReader.blockBytes) {
+            let block: [UInt8]? = file.block(at: offset)
+            if block == nil, !isDiskWorking {
+                guard DiskProbe.succeeds(in: directory) else { throw SystemCallError(code: EIO) }
+                isDiskWorking = true
+            }
+            bytes += block ?? BlockReader.zeros
         }
         return bytes
     }

@@ -39,11 +39,12 @@ extension ChangeLog {
         of session: UInt64,
         after message: UInt64,
         limit: Int,
+        verifies: Bool,
         _ database: Database
     ) throws -> TailSummary {
         self.policy.onScanned(keys: self.overlay.count(in: .deliveries))
         guard self.overlay.affectsDeliveries(of: session) else {
-            return try SQLiteRows.tail(of: session, after: message, limit: limit, database)
+            return try SQLiteRows.tail(of: session, after: message, limit: limit, verifies: verifies, database)
         }
         let start: StorageKey = .delivery(session: session, message: message)
         let page: [StoredValue] = try self.overlay.read(.deliveries, after: start, limit: limit, session: session) {

@@ -7,6 +7,8 @@ import DunlinFiles
 struct ChangeLog: Sendable {
     /// The database needed a log file, but there was none.
     let wasMissing: Bool
+    /// The file that was found lacked its end.
+    let wasIncomplete: Bool
     private(set) var overlay: ChangeOverlay
     var policy: ChangeLogPolicy = ChangeLogPolicy()
     /// Whether there is a log file, or the database refers to one.
@@ -16,17 +18,27 @@ struct ChangeLog: Sendable {
     var syncRecord: @Sendable (ChangeFile) throws -> Void = { try $0.sync() }
     private let directory: String
     private var fileSize: Int = 0
-    /// The seed of the next record's checksum.
-    private var seed: UInt64 = 0
+    private var generation: UInt64 = 0
+    private var commits: UInt64
+    /// Whether the last commit and all records since are on the disk.
+    private var isSynced: Bool = false
 
     /// Recovers the changes that an earlier process left in the log. Writes nothing.
+    ///
+    /// - Throws: `DatabaseError.damage` if the log shows that changes are lost.
     init(in directory: String, of database: Database) throws {
         let generation: UInt64 = try ChangeLogTable.generation(of: database)
         let contents: [UInt8]? = try ChangeFile.contents(in: directory)
+        let commits: UInt64 = try ChangeLogTable.commits(of: database)
+        let replay = ChangeLogReplay(contents ?? [], generation: generation, commits: commits)
+        // A log that is ignored must not be ahead later, in case its deletion does not reach the disk.
+        self.commits = max(commits, replay.foreignCommit)
+        if case .corrupt(let reason) = replay.condition { throw DatabaseError.damage(reason) }
         self.directory = directory
         self.wasMissing = generation != 0 && contents == nil
+        self.wasIncomplete = replay.condition == .incomplete && contents != nil
         self.isActive = generation != 0 || contents != nil
-        self.overlay = ChangeLogTable.overlay(from: contents ?? [], generation: generation, over: database)
+        self.overlay = ChangeLogTable.overlay(of: replay.writes, over: database)
         if self.isActive {
             self.fileSize = contents?.count ?? 0
             self.policy.seal()
@@ -45,19 +57,28 @@ struct ChangeLog: Sendable {
         guard let file = self.file, self.policy.mayAppend(isDurable: isDurable),
             let estimate = self.policy.estimate(changes)
         else { return false }
-        let record: ChangeRecord? =
-            changes.isEmpty ? nil : ChangeRecord(changes, seed: self.seed, expectedBytes: estimate)
-        let bytes: [UInt8] = record?.bytes ?? []
+        let bytes: [UInt8] = changes.isEmpty ? [] : self.encode(changes, expectedBytes: estimate)
         guard self.policy.fits(bytes: bytes.count, keys: self.overlay.count + changes.count) else {
             self.policy.onFull(isMostlyLive: self.overlay.isMostlyLive)
             return false
         }
         guard try self.write(bytes, to: file, isDurable: isDurable) else { return false }
-        self.policy.onAppended(bytes: bytes.count, isDurable: isDurable, now: .now)
+        // The next record replaces the end marker.
+        self.policy.onAppended(bytes: max(0, bytes.count - ChangeRecord.headerBytes), isDurable: isDurable, now: .now)
+        self.isSynced = isDurable || self.isSynced && changes.isEmpty
         if self.policy.shouldReadBounds { self.overlay.bounds = ChangeLogTable.bounds(of: database) }
         self.overlay.add(changes)
-        if let record { self.seed = record.checksum }
         return true
+    }
+
+    private func encode(_ changes: [StorageChange], expectedBytes: Int = 0) -> [UInt8] {
+        ChangeRecord.encode(
+            changes,
+            generation: self.generation,
+            at: self.policy.offset,
+            followsSync: self.isSynced,
+            expectedBytes: expectedBytes
+        )
     }
 
     /// - Returns: false if the disk is full or read-only.
@@ -74,7 +95,7 @@ struct ChangeLog: Sendable {
             return true
         } catch {
             // The record may be complete despite the error. If erasing it fails too, the next commit invalidates it.
-            try? file.zero(offset..<(offset + ChangeRecord.headerBytes))
+            try? file.write(self.encode([]), at: offset)
             try? file.sync()
             self.policy.seal()
             guard let failure = error as? SystemCallError, WriteObstacle(failure.code) != nil else { throw error }
@@ -93,22 +114,27 @@ struct ChangeLog: Sendable {
         let isActive: Bool = self.isActive
         let isEnding: Bool = isActive && capacity == 0
         let isSynced: Bool = isDurable || isEnding || (isActive && self.policy.mustSyncCommit(now: .now))
-        let generation: UInt64 = capacity == 0 ? 0 : UInt64.random(in: 1...UInt64(Int64.max))
+        let commits: UInt64 = self.commits + 1
+        let generation: UInt64 = capacity == 0 ? 0 : LogGeneration.make(commit: commits)
         let batches: [[StorageChange]] = self.overlay.batches + [changes]
         // A commit that fails may still take effect after a crash, which would invalidate records appended after it.
         self.policy.seal()
         try database.setSyncsCommits(isSynced)
         try database.inTransaction {
             for batch in batches { try SQLiteStatements.apply(batch, to: database) }
-            if isActive { try ChangeLogTable.setGeneration(generation, of: database) }
+            if isActive { try ChangeLogTable.setGeneration(generation, commits: commits, of: database) }
             // A transaction that writes nothing syncs nothing.
             if generation == 0, changes.isEmpty {
                 try database.execute(sql: "PRAGMA user_version = \(SQLiteSchema.version)")
             }
         }
         self.overlay = ChangeOverlay()
-        self.seed = generation
+        self.generation = generation
+        self.commits = commits
+        self.isSynced = isSynced
         self.policy.onCommitted(capacity: capacity, isSynced: isSynced)
+        // The end marker lets the next start notice if the database has lost this commit. Nothing else depends on it.
+        if capacity > 0 { try? self.file?.write(self.encode([]), at: 0) }
         guard isEnding else { return }
         self.file = nil
         self.fileSize = 0

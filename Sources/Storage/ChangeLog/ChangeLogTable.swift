@@ -1,7 +1,7 @@
 /// The database's side of the change log.
 ///
-/// The table `change_log` names the generation of the records that continue the database. It is a random number that
-/// changes with every commit, so a log never matches another database or another state of the same one. Generation 0
+/// The table `change_log` names the generation of the records that continue the database. It changes with every commit,
+/// so a log never matches another database or another state of the same one. Generation 0
 /// means that the tables are complete.
 enum ChangeLogTable {
     static let definition: String = """
@@ -16,13 +16,23 @@ enum ChangeLogTable {
     static func generation(of database: Database) throws -> UInt64 {
         let format: Int = try database.integer("PRAGMA user_version") ?? 0
         guard format >= Self.firstFormat else { return 0 }
-        var generation: UInt64 = 0
-        try database.forEachRow("SELECT generation FROM change_log") { generation = $0.integer(0) ?? 0 }
-        return generation
+        return try database.integer("SELECT generation FROM change_log").map { UInt64(stored: Int64($0)) } ?? 0
     }
 
-    static func setGeneration(_ generation: UInt64, of database: Database) throws {
-        try database.run("INSERT OR REPLACE INTO change_log (rowid, generation) VALUES (1, ?)", [generation.stored])
+    /// How many commits have changed the generation, plus one; 0 in a backup, and in the formats of earlier releases.
+    static func commits(of database: Database) throws -> UInt64 {
+        guard try database.hasChecksums else { return 0 }
+        return UInt64(clamping: try database.integer("SELECT commits FROM change_log") ?? 0)
+    }
+
+    static func setGeneration(_ generation: UInt64, commits: UInt64, of database: Database) throws {
+        guard try database.hasChecksums else {
+            return try database.run("UPDATE change_log SET generation = ?, is_partly_applied = 0", [generation.stored])
+        }
+        try database.run(
+            "UPDATE change_log SET generation = ?, is_partly_applied = 0, commits = ?",
+            [generation.stored, commits.stored]
+        )
     }
 
     /// Records that the tables contain changes of the current generation. Replaying only a prefix of its log would then
@@ -49,22 +59,21 @@ enum ChangeLogTable {
         return bounds
     }
 
-    /// Replays the contents of a log file without changing the database.
-    static func overlay(from log: [UInt8], generation: UInt64, over database: Database) -> ChangeOverlay {
+    /// Combines logged writes without changing the database.
+    static func overlay(of writes: [[StorageChange]], over database: Database) -> ChangeOverlay {
         var overlay: ChangeOverlay = ChangeOverlay()
-        guard generation != 0 else { return overlay }
-        overlay.bounds = Self.bounds(of: database)
-        ChangeRecord.replay(log, generation: generation) { overlay.add($0) }
+        if !writes.isEmpty { overlay.bounds = Self.bounds(of: database) }
+        for changes in writes { overlay.add(changes) }
         return overlay
     }
 
-    /// Applies the contents of a log file to a copy of its database, which then needs no log.
-    static func fold(_ log: [UInt8], generation: UInt64, into copy: Database) throws {
-        guard generation != 0 else { return }
-        let overlay: ChangeOverlay = Self.overlay(from: log, generation: generation, over: copy)
+    /// Applies logged writes to a copy of their database, which then ignores any log.
+    static func fold(_ writes: [[StorageChange]], into copy: Database) throws {
+        guard try copy.integer("PRAGMA user_version") ?? 0 >= Self.firstFormat else { return }
+        let overlay: ChangeOverlay = Self.overlay(of: writes, over: copy)
         try copy.inTransaction {
             for batch in overlay.batches { try SQLiteStatements.apply(batch, to: copy) }
-            try Self.setGeneration(0, of: copy)
+            try Self.setGeneration(0, commits: 0, of: copy)
         }
     }
 }

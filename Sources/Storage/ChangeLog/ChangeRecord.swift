@@ -1,67 +1,82 @@
-/// One write in the change log: the payload's length (4 bytes) and checksum (8 bytes), both little-endian, and the
-/// encoded changes.
+/// One write in the change log. `docs/internals/write-path.md` has the format.
 ///
-/// Each checksum is seeded with the previous one, and the first with the log's generation. A record is therefore valid
-/// only for the database state and the records that it was written after.
+/// A record is valid only in its generation and at its offset. One without changes marks the end of the log.
 struct ChangeRecord {
-    static let headerBytes: Int = 12
+    static let headerBytes: Int = 20
+    private static let followsSyncBit: UInt64 = 1 << 31
 
-    let bytes: [UInt8]
-    let checksum: UInt64
+    /// Everything before this record was on the disk when it was written, so a power failure cannot have torn that.
+    let followsSync: Bool
+    let changes: [StorageChange]
+    /// The offset of the next record.
+    let end: Int
 
-    init(_ changes: [StorageChange], seed: UInt64, expectedBytes: Int = 0) {
+    /// Returns nil unless there is an intact record of this generation at the offset.
+    init?(in log: [UInt8], at offset: Int, generation: UInt64) {
+        let start: Int = offset + Self.headerBytes
+        guard start <= log.count else { return nil }
+        let lengthField: UInt64 = WordHash.word(log[(offset + 8)..<(offset + 12)])
+        let length: Int = Int(lengthField & ~Self.followsSyncBit)
+        guard length <= log.count - start else { return nil }
+        let payload: ArraySlice<UInt8> = log[start..<(start + length)]
+        let checksum: UInt64 = Self.checksum(of: payload, generation, offset, lengthField)
+        guard checksum == WordHash.word(log[(offset + 12)..<start]),
+            let changes: [StorageChange] = length == 0 ? [] : ChangeDecoder.decode(payload)
+        else { return nil }
+        self.followsSync = lengthField & Self.followsSyncBit != 0
+        self.changes = changes
+        self.end = start + length
+    }
+
+    /// The generation that the header at an offset names. It is not verified.
+    static func generation(in log: [UInt8], at offset: Int) -> UInt64 {
+        WordHash.word(log[offset...].prefix(8))
+    }
+
+    /// The bytes to write at an offset: a record, unless there are no changes, and then the end marker.
+    static func encode(
+        _ changes: [StorageChange],
+        generation: UInt64,
+        at offset: Int,
+        followsSync: Bool,
+        expectedBytes: Int = 0
+    ) -> [UInt8] {
         var encoder: ChangeEncoder = ChangeEncoder()
-        encoder.bytes.reserveCapacity(Self.headerBytes + expectedBytes)
+        encoder.bytes.reserveCapacity(2 * Self.headerBytes + expectedBytes)
         encoder.bytes.append(contentsOf: repeatElement(0, count: Self.headerBytes))
         for change in changes { encoder.add(change) }
-        let length: Int = encoder.bytes.count - Self.headerBytes
-        let checksum: UInt64 = Self.checksum(of: encoder.bytes[Self.headerBytes...], seed: seed)
-        for index in 0..<4 { encoder.bytes[index] = UInt8(truncatingIfNeeded: length >> (8 * index)) }
-        for index in 0..<8 { encoder.bytes[4 + index] = UInt8(truncatingIfNeeded: checksum >> (8 * index)) }
-        self.bytes = encoder.bytes
-        self.checksum = checksum
+        Self.fillHeader(&encoder.bytes, from: 0, generation, offset, followsSync: followsSync)
+        guard !changes.isEmpty else { return encoder.bytes }
+        let end: Int = encoder.bytes.count
+        encoder.bytes.append(contentsOf: repeatElement(0, count: Self.headerBytes))
+        Self.fillHeader(&encoder.bytes, from: end, generation, offset + end, followsSync: false)
+        return encoder.bytes
     }
 
-    /// Calls `body` for each record, up to the first one that is torn or stale.
-    static func replay(_ log: [UInt8], generation: UInt64, _ body: ([StorageChange]) -> Void) {
-        var seed: UInt64 = generation
-        var rest: ArraySlice<UInt8> = log[...]
-        while rest.count > Self.headerBytes {
-            let length: Int = Int(clamping: Self.word(rest.prefix(4)))
-            let checksum: UInt64 = Self.word(rest.dropFirst(4).prefix(8))
-            rest = rest.dropFirst(Self.headerBytes)
-            guard length > 0, length <= rest.count, Self.checksum(of: rest.prefix(length), seed: seed) == checksum,
-                let changes = ChangeDecoder.decode(rest.prefix(length))
-            else { return }
-            body(changes)
-            seed = checksum
-            rest = rest.dropFirst(length)
-        }
+    /// Completes the record that extends from `start` to the end of the bytes.
+    private static func fillHeader(
+        _ bytes: inout [UInt8],
+        from start: Int,
+        _ generation: UInt64,
+        _ offset: Int,
+        followsSync: Bool
+    ) {
+        let payloadStart: Int = start + Self.headerBytes
+        let lengthField: UInt64 = UInt64(bytes.count - payloadStart) | (followsSync ? Self.followsSyncBit : 0)
+        let checksum: UInt64 = Self.checksum(of: bytes[payloadStart...], generation, offset, lengthField)
+        for index in 0..<8 { bytes[start + index] = UInt8(truncatingIfNeeded: generation >> (8 * index)) }
+        for index in 0..<4 { bytes[start + 8 + index] = UInt8(truncatingIfNeeded: lengthField >> (8 * index)) }
+        for index in 0..<8 { bytes[start + 12 + index] = UInt8(truncatingIfNeeded: checksum >> (8 * index)) }
     }
 
-    private static func checksum(of payload: ArraySlice<UInt8>, seed: UInt64) -> UInt64 {
-        var hash: UInt64 = Self.mix(seed, UInt64(payload.count))
-        // Loading eight bytes at a time needs raw memory. The loop covers only whole words within the buffer.
-        payload.withUnsafeBytes { (buffer: UnsafeRawBufferPointer) in
-            for index in 0..<(buffer.count / 8) {
-                let word: UInt64 = buffer.loadUnaligned(fromByteOffset: index * 8, as: UInt64.self)
-                hash = Self.mix(hash, UInt64(littleEndian: word))
-            }
-        }
-        let tail: ArraySlice<UInt8> = payload.suffix(payload.count % 8)
-        return tail.isEmpty ? hash : Self.mix(hash, Self.word(tail))
-    }
-
-    /// The round function of XXH64. It is invertible, so a different seed or one different word always changes the result.
-    private static func mix(_ hash: UInt64, _ word: UInt64) -> UInt64 {
-        let sum: UInt64 = hash &+ word &* 0xc2b2_ae3d_27d4_eb4f
-        let rotated: UInt64 = (sum << 31) | (sum >> 33)
-        return rotated &* 0x9e37_79b1_85eb_ca87
-    }
-
-    private static func word(_ bytes: ArraySlice<UInt8>) -> UInt64 {
-        var word: UInt64 = 0
-        for byte in bytes.reversed() { word = (word << 8) | UInt64(byte) }
-        return word
+    private static func checksum(
+        of payload: ArraySlice<UInt8>,
+        _ generation: UInt64,
+        _ offset: Int,
+        _ lengthField: UInt64
+    ) -> UInt64 {
+        let seed: UInt64 = WordHash.mix(generation, UInt64(offset) << 32 | lengthField)
+        // The hash reads only within the buffer.
+        return payload.withUnsafeBytes { WordHash.mix(seed, bytes: $0) }
     }
 }

@@ -71,6 +71,9 @@ package final class DirectoryLock: Sendable {
         }
     }
 
+    /// Whether any process has ever locked the directory.
+    static func wasUsed(_ directory: String) -> Bool { access(directory + "/lock", F_OK) == 0 }
+
     package enum Use {
         case free
         /// Another process has the lock.

@@ -7,12 +7,22 @@ struct IncrementalVacuum: Sendable {
     private static let incrementalMode: Int = 2
 
     private var fewestUnusedPages: Int = .max
+    private var compaction = MessageCompaction()
 
     /// Must be called outside a transaction. After a failure, the next call continues the work.
-    mutating func run(on database: Database, log: DatabaseLog) throws {
-        guard try database.integer("PRAGMA auto_vacuum") == Self.incrementalMode,
-            let unused = try database.integer("PRAGMA freelist_count")
-        else { return }
+    mutating func run(after changes: [StorageChange], on database: Database, log: DatabaseLog, freeBytes: Int) throws {
+        guard try database.integer("PRAGMA auto_vacuum") == Self.incrementalMode else { return }
+        try self.releasePages(of: database, log: log)
+        var compaction: MessageCompaction = self.compaction
+        try compaction.run(after: changes, on: database, freeBytes: freeBytes) {
+            if log.isDue { try log.checkpoint(database) }
+            try self.releasePages(of: database, log: log)
+        }
+        self.compaction = compaction
+    }
+
+    private mutating func releasePages(of database: Database, log: DatabaseLog) throws {
+        guard let unused = try database.integer("PRAGMA freelist_count") else { return }
         self.fewestUnusedPages = min(self.fewestUnusedPages, unused)
         // Relocated pages pass through the write-ahead log, and the file is truncated only at a checkpoint.
         let steps: Int = (unused - self.fewestUnusedPages) / log.checkpointPages

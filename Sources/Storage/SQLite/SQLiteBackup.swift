@@ -69,11 +69,11 @@ enum SQLiteBackup {
 
     /// Makes the copy independent of a log, and removes what would be wrong in an older state.
     private static func settle(_ copy: Database, changeLog: [UInt8], keepsRetained: Bool) throws {
-        let result = try copy.text("PRAGMA quick_check(1)")
-        guard result == "ok" else { throw DatabaseError.damage(result ?? "the integrity check returned no result") }
+        try DatabaseCheck.run(on: copy, within: nil)
         // No log beside it.
         _ = try copy.text("PRAGMA journal_mode = DELETE")
-        try ChangeLogTable.fold(changeLog, generation: ChangeLogTable.generation(of: copy), into: copy)
+        let replay = ChangeLogReplay(changeLog, generation: try ChangeLogTable.generation(of: copy))
+        try ChangeLogTable.fold(replay.writes, into: copy)
         // Wills would say that clients are gone which may still be connected. And with old receipts, a new message with
         // the same packet identifier would be taken for a repeated one and dropped.
         for table in ["will", "receipt"] + (keepsRetained ? [] : ["retained"]) {

@@ -3,30 +3,25 @@ enum SQLiteRows {
     /// Ends a query early.
     private struct PageFull: Error {}
 
-    /// Values after a key, or before it with `isBackward`.
+    /// Values after a key.
     ///
     /// - Parameter messageBytesMax: a page of messages ends with the one that reaches this total size.
     static func read(
         _ table: StorageTable,
         from key: StorageKey?,
-        isBackward: Bool = false,
         limit: Int,
         messageBytesMax: Int = .max,
         _ database: Database
     ) throws -> [StoredValue] {
-        let (name, columns) = self.names(of: table)
-        let marks = columns.map { _ in "?" }.joined(separator: ", ")
-        let list = columns.joined(separator: ", ")
-        let order = columns.map { isBackward ? "\($0) DESC" : $0 }.joined(separator: ", ")
-        let condition = key == nil ? "" : "WHERE (\(list)) \(isBackward ? "<" : ">") (\(marks))"
+        let keys: [String] = TableLayout.of(table).keys
+        let marks = keys.map { _ in "?" }.joined(separator: ", ")
+        let list = keys.joined(separator: ", ")
+        let condition = key == nil ? "" : "WHERE (\(list)) > (\(marks))"
         let arguments = (key.map { self.columns(of: $0) } ?? []) + [limit.stored]
         var values: [StoredValue] = []
         var bytes: Int = 0
         do {
-            try database.forEachRow("SELECT * FROM \(name) \(condition) ORDER BY \(order) LIMIT ?", arguments) { row in
-                guard let value = self.value(table, row) else {
-                    throw DatabaseError.damage("invalid row in table \(name)")
-                }
+            try self.forEach(table, "\(condition) ORDER BY \(list) LIMIT ?", arguments, database) { value in
                 values.append(value)
                 if case .message(let message) = value { bytes += message.record.count }
                 if bytes >= messageBytesMax { throw PageFull() }
@@ -41,11 +36,8 @@ enum SQLiteRows {
     static func messages(_ numbers: ArraySlice<UInt64>, _ database: Database) throws -> [Stored.Message] {
         let marks = numbers.map { _ in "?" }.joined(separator: ", ")
         var messages: [Stored.Message] = []
-        try database.forEachRow("SELECT * FROM message WHERE number IN (\(marks))", numbers.map(\.stored)) { row in
-            guard case .message(let message)? = self.value(.messages, row) else {
-                throw DatabaseError.damage("invalid row in table message")
-            }
-            messages.append(message)
+        try self.forEach(.messages, "WHERE number IN (\(marks))", numbers.map(\.stored), database) { value in
+            if case .message(let message) = value { messages.append(message) }
         }
         return messages
     }
@@ -53,30 +45,51 @@ enum SQLiteRows {
     /// The deliveries after a delivery's key, up to the end of its session.
     static func deliveriesOfSession(after key: StorageKey, limit: Int, _ database: Database) throws -> [StoredValue] {
         var values: [StoredValue] = []
-        try database.forEachRow(
-            "SELECT * FROM delivery WHERE session = ? AND message > ? ORDER BY message LIMIT ?",
-            self.columns(of: key) + [limit.stored]
-        ) { row in
-            guard let value = self.delivery(row) else { throw DatabaseError.damage("invalid row in table delivery") }
-            values.append(value)
-        }
+        let selection: String = "WHERE session = ? AND message > ? ORDER BY message LIMIT ?"
+        try self.forEach(.deliveries, selection, self.columns(of: key) + [limit.stored], database) { values.append($0) }
         return values
     }
 
+    /// - Throws: `DatabaseError.damage` at a corrupt row.
+    private static func forEach(
+        _ table: StorageTable,
+        _ selection: String,
+        _ arguments: [DatabaseValue],
+        _ database: Database,
+        _ body: (StoredValue) throws -> Void
+    ) throws {
+        let layout: TableLayout = TableLayout.of(table)
+        try database.forEachRow("\(layout.select(from: database)) \(selection)", arguments) { row in
+            guard row.integer(layout.columnCount) == 0 as Int, let value = self.value(table, row) else {
+                throw DatabaseError.damage("corrupt row in table \(layout.name)")
+            }
+            try body(value)
+        }
+    }
+
     /// Sums up a session's deliveries after a message. That is much quicker than reading them.
-    static func tail(of session: UInt64, after message: UInt64, limit: Int, _ database: Database) throws -> TailSummary
-    {
+    ///
+    /// - Parameter verifies: false if the rows will be read before anything is sent or deleted because of them.
+    static func tail(
+        of session: UInt64,
+        after message: UInt64,
+        limit: Int,
+        verifies: Bool,
+        _ database: Database
+    ) throws -> TailSummary {
         var tail = TailSummary()
+        let isCorrupt: String = verifies ? try TableLayout.of(.deliveries).isCorrupt(in: database) : "0"
         try database.forEachRow(
             """
-            SELECT message, packet_id, is_received, size FROM delivery WHERE session = ? AND message > ?
+            SELECT message, packet_id, is_received, size, \(isCorrupt) FROM delivery WHERE session = ? AND message > ?
             ORDER BY message LIMIT ?
             """,
             [session.stored, message.stored, limit.stored]
         ) { row in
             guard let message = self.number(row, 0), let packetID: UInt16 = row.integer(1),
-                let isReceived: Int = row.integer(2), let size: UInt32 = row.integer(3)
-            else { throw DatabaseError.damage("invalid row in table delivery") }
+                let isReceived: Int = row.integer(2), let size: UInt32 = row.integer(3),
+                !verifies || row.integer(4) == 0 as Int
+            else { throw DatabaseError.damage("corrupt row in table delivery") }
             tail.messages.append(message)
             tail.bytes += Int(size)
             tail.lastPacketID = packetID
@@ -86,23 +99,10 @@ enum SQLiteRows {
     }
 
     static func count(_ table: StorageTable, _ database: Database) throws -> Int {
-        try database.integer("SELECT count(*) FROM \(self.names(of: table).0)") ?? 0
+        try database.integer("SELECT count(*) FROM \(TableLayout.of(table).name)") ?? 0
     }
 
-    private static func names(of table: StorageTable) -> (String, [String]) {
-        switch table {
-        case .settings: ("setting", ["name"])
-        case .sessions: ("session", ["number"])
-        case .subscriptions: ("subscription", ["session", "filter"])
-        case .messages: ("message", ["number"])
-        case .deliveries: ("delivery", ["session", "message"])
-        case .receipts: ("receipt", ["session", "packet_id"])
-        case .wills: ("will", ["session"])
-        case .retained: ("retained", ["topic"])
-        }
-    }
-
-    private static func columns(of key: StorageKey) -> [DatabaseValue] {
+    static func columns(of key: StorageKey) -> [DatabaseValue] {
         switch key {
         case .setting(let name): [name.stored]
         case .session(let number), .message(let number), .will(let number): [number.stored]
@@ -114,7 +114,7 @@ enum SQLiteRows {
     }
 
     /// A row's value; nil if a column has something that the broker never writes.
-    private static func value(_ table: StorageTable, _ row: Row) -> StoredValue? {
+    static func value(_ table: StorageTable, _ row: Row) -> StoredValue? {
         switch table {
         case .settings:
             guard let name = row.text(0), let value = row.text(1) else { return nil }

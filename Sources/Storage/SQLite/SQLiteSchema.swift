@@ -8,12 +8,14 @@ enum SQLiteSchema {
 
     /// The first format whose rows have the present columns.
     private static let oldestReadable: Int = 2
+    static let firstWithChecksums: Int = 4
 
     /// Step n turns format n into n + 1. Format 0 is an empty file.
     private static let migrations: [@Sendable (Database) throws -> Void] = [
         { try $0.execute(sql: Self.tables) },
         { try $0.execute(sql: Self.owedAndSizes) },
         { try $0.execute(sql: ChangeLogTable.definition) },
+        { try $0.execute(sql: Self.checksums) },
     ]
 
     static func isOurs(_ database: Database) throws -> Bool {
@@ -52,6 +54,16 @@ enum SQLiteSchema {
             throw .newerFormat(path: path, found: header.version, known: Self.version)
         }
     }
+
+    /// Adds row checksums and the commit counter. It rewrites no rows, so it needs almost no space.
+    private static let checksums: String =
+        StorageTable.allCases.map { "ALTER TABLE \(TableLayout.of($0).name) ADD COLUMN checksum INTEGER;" }.joined()
+            + """
+            ALTER TABLE change_log ADD COLUMN commits INTEGER NOT NULL DEFAULT 1;
+            ALTER TABLE change_log ADD COLUMN lacks_checksums INTEGER NOT NULL DEFAULT 1;
+            INSERT OR IGNORE INTO change_log (rowid, generation, lacks_checksums)
+            VALUES (1, 0, EXISTS (SELECT 1 FROM setting UNION ALL SELECT 1 FROM session UNION ALL SELECT 1 FROM retained));
+            """
 
     /// Adds how far a subscription's retained messages have been sent, and how large a delivery is.
     private static let owedAndSizes = """

@@ -52,10 +52,10 @@ enum SQLiteStatements {
     private static func put(_ value: StoredValue, into database: Database) throws {
         switch value {
         case .setting(let value):
-            try database.run("INSERT OR REPLACE INTO setting VALUES (?, ?)", [value.name.stored, value.value.stored])
+            try database.insert(into: .settings, [value.name.stored, value.value.stored])
         case .session(let value):
-            try database.run(
-                "INSERT OR REPLACE INTO session VALUES (?, ?, ?, ?, ?)",
+            try database.insert(
+                into: .sessions,
                 [
                     value.number.stored, value.clientID.stored, value.userName?.stored ?? .null,
                     value.expirySeconds.stored,
@@ -63,8 +63,8 @@ enum SQLiteStatements {
                 ]
             )
         case .subscription(let value):
-            try database.run(
-                "INSERT OR REPLACE INTO subscription VALUES (?, ?, ?, ?, ?, ?)",
+            try database.insert(
+                into: .subscriptions,
                 [
                     value.session.stored, value.filter.stored, value.options.stored, value.identifier.stored,
                     value.share.stored,
@@ -72,13 +72,13 @@ enum SQLiteStatements {
                 ]
             )
         case .message(let value):
-            try database.run(
-                "INSERT OR REPLACE INTO message VALUES (?, ?)",
+            try database.insert(
+                into: .messages,
                 [value.number.stored, value.record.stored]
             )
         case .delivery(let value):
-            try database.run(
-                "INSERT OR REPLACE INTO delivery VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
+            try database.insert(
+                into: .deliveries,
                 [
                     value.session.stored, value.message.stored, value.qos.stored, value.packetID.stored,
                     value.isReceived.stored,
@@ -86,13 +86,13 @@ enum SQLiteStatements {
                 ]
             )
         case .receipt(let value):
-            try database.run(
-                "INSERT OR REPLACE INTO receipt VALUES (?, ?)",
+            try database.insert(
+                into: .receipts,
                 [value.session.stored, value.packetID.stored]
             )
         case .will(let value):
-            try database.run(
-                "INSERT OR REPLACE INTO will VALUES (?, ?, ?, ?, ?)",
+            try database.insert(
+                into: .wills,
                 [
                     value.session.stored, value.record.stored, value.expirySeconds?.stored ?? .null,
                     value.delaySeconds.stored,
@@ -100,12 +100,12 @@ enum SQLiteStatements {
                 ]
             )
         case .retained(let value):
-            if value.record.isEmpty, try self.replaceRow(withTombstone: value, in: database) { return }
-            try database.run(
-                """
-                INSERT INTO retained VALUES (?, ?, ?) ON CONFLICT (topic) DO UPDATE
-                SET record = excluded.record, stamp = excluded.stamp WHERE excluded.stamp >= stamp
-                """,
+            if value.record.isEmpty, try database.hasChecksums, try self.replaceRow(withTombstone: value, in: database)
+            {
+                return
+            }
+            try database.insert(
+                into: .retained,
                 [value.topic.stored, value.record.stored, value.stamp.storedInOrder]
             )
         }
@@ -124,7 +124,10 @@ enum SQLiteStatements {
         guard let rowID = found else { return false }
         try database.run("DELETE FROM retained WHERE rowid = ?", [rowID.stored])
         try database.run(
-            "INSERT INTO retained (topic, stamp, rowid, record) VALUES (?, ?, ?, x'')",
+            """
+            INSERT INTO retained (topic, stamp, rowid, record, checksum)
+            VALUES (?1, ?2, ?3, x'', row_checksum(?1, x'', ?2))
+            """,
             arguments + [rowID.stored]
         )
         return true

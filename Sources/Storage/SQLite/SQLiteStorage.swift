@@ -2,12 +2,6 @@ import DunlinFiles
 import Support
 import Synchronization
 
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
-import Foundation
-#endif
-
 /// Stores everything in an SQLite database, in a directory that one process uses at a time.
 ///
 /// There is one connection, on a thread of its own. Small writes are appended to a change log, `dunlin.changes`, and
@@ -21,21 +15,30 @@ public final class SQLiteStorage: Storage {
         public var path: String
         /// How many values could be read and copied into the new one.
         public var kept: Int
+
+        package init(reason: String, path: String, kept: Int) {
+            self.reason = reason
+            self.path = path
+            self.kept = kept
+        }
     }
 
     package static let fileName = "dunlin.db"
     /// The database, SQLite's files and the change log.
     private static let files: [String] = [fileName, fileName + "-wal", fileName + "-shm", ChangeFile.name]
-    /// How long a start may wait for the check of a large database. Damage that it does not find in time shows when it
-    /// is read, and then the next start checks all of it.
-    private static let checkTime = Duration.milliseconds(500)
-    /// An empty file that says so.
-    private static let suspectName = fileName + ".suspect"
+    /// How long a start may wait for the check of a large database. Corruption that it does not find in time shows when
+    /// it is read, and the next start repairs it.
+    package static let checkTime = Duration.milliseconds(500)
 
     /// Nil if the database was not damaged.
     public let damage: Damage?
     /// The name of a log file without which the database was copied from a running node.
     package let missingLog: String?
+    /// The change log lacked its end, as after a power failure.
+    package let hadIncompleteLog: Bool
+    /// The directory had been used, but had no database.
+    package let wasMissing: Bool
+    private let tracker = Mutex(HealthTracker())
     /// Locked only while the connection is held.
     private let changeLog: Mutex<ChangeLog>
     private let directory: String
@@ -53,22 +56,21 @@ public final class SQLiteStorage: Storage {
         var space: DiskSpace?
     }
 
-    private init(
-        _ directory: String,
-        _ access: DatabaseAccess,
-        _ changeLog: ChangeLog,
-        lock: DirectoryLock,
-        damage: Damage?
-    ) {
-        let missingChangeLog: String? = changeLog.wasMissing ? ChangeFile.name : nil
-        self.missingLog = access.lacksLog ? SQLiteStorage.fileName + "-wal" : missingChangeLog
-        self.changeLog = Mutex(changeLog)
+    private init(_ directory: String, _ opened: OpenedDatabase, lock: DirectoryLock, wasMissing: Bool) {
+        let missingChangeLog: String? = opened.changeLog.wasMissing ? ChangeFile.name : nil
+        self.missingLog = opened.access.lacksLog ? SQLiteStorage.fileName + "-wal" : missingChangeLog
+        self.hadIncompleteLog = opened.changeLog.wasIncomplete
+        self.wasMissing = wasMissing && opened.damage == nil
+        self.changeLog = Mutex(opened.changeLog)
         self.directory = directory
-        self.state = Mutex(State(access: access))
+        self.state = Mutex(State(access: opened.access))
         self.lock = lock
         self.reserve = DiskReserve(directory: directory)
-        self.damage = damage
+        self.damage = opened.damage
     }
+
+    /// Safe on any thread, even while the disk blocks.
+    package var health: StorageHealth { self.tracker.withLock { $0 }.health(at: .now) }
 
     private var access: DatabaseAccess { self.state.withLock { $0.access } }
     private var queue: DatabaseQueue { self.access.queue }
@@ -90,61 +92,28 @@ public final class SQLiteStorage: Storage {
         try await Self.open(directory: directory, checkTime: Self.checkTime, isShrinkable: true)
     }
 
+    /// - Parameter mayDiscardData: see `DatabaseRepair`.
     package static func open(
         directory: String,
         checkTime: Duration,
-        isShrinkable: Bool = false
+        isShrinkable: Bool = false,
+        mayDiscardData: Bool = false
     ) async throws -> SQLiteStorage {
+        let wasUsed: Bool = DirectoryLock.wasUsed(directory)
         let lock = try DirectoryLock(directory)
         try DirectoryLock.requireOwnership(of: Self.files, in: directory)
-        let path = directory + "/" + Self.fileName
+        let wasMissing: Bool = wasUsed && FileCopy.size(of: directory + "/" + Self.fileName) == 0
         DiskReserve(directory: directory).releaseIfFull()
-        do {
-            if DamagedDatabase.hasSuccessor(path) {
-                return try await Self.install(
-                    directory,
-                    lock,
-                    reason: "the process exited while the database was being replaced"
-                )
-            }
-            let access = try DatabaseAccess.open(path, isShrinkable: isShrinkable)
-            let isSuspect = (try? FileManager.default.removeItem(atPath: "\(directory)/\(Self.suspectName)")) != nil
-            if let reason = try await Self.check(access.queue, within: isSuspect ? nil : checkTime) {
-                try access.queue.close()
-                throw DatabaseError.damage(reason)
-            }
-            return try await Self.recover(directory, access, lock: lock)
-        } catch let error as DatabaseError where error.kind == .damaged {
-            return try await Self.replace(directory, lock, reason: error.message)
-        } catch let error as DatabaseError {
-            guard let obstacle = WriteObstacle.find(in: directory) else {
-                throw StorageError.notUsable(path: directory, reason: Self.reason(error))
-            }
-            return try await Self.openToRead(directory, lock, obstacle)
-        }
+        let opened: OpenedDatabase = try await OpenedDatabase.open(
+            DatabaseRepair(directory: directory, mayDiscardData: mayDiscardData),
+            checkTime: checkTime,
+            isShrinkable: isShrinkable
+        )
+        return SQLiteStorage(directory, opened, lock: lock, wasMissing: wasMissing)
     }
 
-    /// Replays the change log, and applies it if the database is writable.
-    private static func recover(
-        _ directory: String,
-        _ access: DatabaseAccess,
-        lock: DirectoryLock,
-        damage: Damage? = nil
-    ) async throws -> SQLiteStorage {
-        do {
-            let changeLog: ChangeLog = try await access.queue.run { database in
-                var changeLog: ChangeLog = try ChangeLog(in: directory, of: database)
-                if access.log != nil { changeLog.retire(database) }
-                return changeLog
-            }
-            return SQLiteStorage(directory, access, changeLog, lock: lock, damage: damage)
-        } catch {
-            // The first error is the one to report.
-            try? access.queue.close()
-            guard let error = error as? SystemCallError else { throw error }
-            throw StorageError.notUsable(path: directory, reason: "cannot read \(ChangeFile.name): \(error)")
-        }
-    }
+    /// Whether corruption has been found that the next `open` will repair.
+    package static func needsRepair(directory: String) -> Bool { DatabaseRepair(directory: directory).isRequested }
 
     /// Checks whether `open` would succeed, now or when the process that uses the directory ends. Changes nothing, and
     /// creates no files, which would belong to the wrong user.
@@ -158,126 +127,31 @@ public final class SQLiteStorage: Storage {
         return state
     }
 
-    private static func openToRead(
-        _ directory: String,
-        _ lock: DirectoryLock,
-        _ obstacle: WriteObstacle
-    ) async throws -> SQLiteStorage {
-        guard let access = DatabaseAccess.openToRead(directory + "/" + Self.fileName) else {
-            throw StorageError.notUsable(
-                path: directory,
-                reason:
-                    """
-                    \(obstacle.text), so the database cannot be created or upgraded; \(obstacle.remedy), or use \
-                    another directory
-                    """
-            )
-        }
-        do {
-            if let reason = try await Self.check(access.queue, within: Self.checkTime) {
-                throw DatabaseError.damage(reason)
-            }
-            return try await Self.recover(directory, access, lock: lock)
-        } catch is DatabaseError {
-            throw StorageError.notUsable(
-                path: directory,
-                reason:
-                    """
-                    its database is corrupt and \(obstacle.text); \(obstacle.remedy) so that the database can be \
-                    rebuilt
-                    """
-            )
-        }
-    }
-
-    /// Looks for damage; nil if none was found.
-    private static func check(_ queue: DatabaseQueue, within time: Duration?) async throws -> String? {
-        do {
-            let result = try await queue.run { database in
-                let check = { try database.text("PRAGMA quick_check(1)") }
-                guard let time else { return try check() }
-                return try database.within(time, check)
-            }
-            return result == "ok" ? nil : result ?? "the integrity check returned no result"
-        } catch let error as DatabaseError where error.kind == .interrupted {
-            return nil
-        }
-    }
-
-    /// Copies what can be read into a new database, which then replaces the damaged one. At each moment one of the two
-    /// is there in full, even if the process or the power fails.
-    private static func replace(
-        _ directory: String,
-        _ lock: DirectoryLock,
-        reason: String
-    ) async throws -> SQLiteStorage {
-        let path = directory + "/" + Self.fileName
-        do {
-            let draft = try DamagedDatabase.beginDraft(path)
-            let queue = try DatabaseAccess.open(draft, isDraft: true).queue
-            try await queue.run { database in
-                try DamagedDatabase.salvage(path, changeLog: ChangeFile.contents(in: directory) ?? [], into: database)
-            }
-            // Closing has moved the whole log into the database.
-            try queue.close()
-            try DamagedDatabase.makeSuccessor(of: path)
-        } catch {
-            // An incomplete draft only wastes room.
-            _ = try? DamagedDatabase.beginDraft(path)
-            let reason = (error as? DatabaseError).map(Self.reason) ?? plainDescription(of: error)
-            throw StorageError.notUsable(
-                path: path,
-                reason: "the database is corrupt and cannot be replaced: \(reason)"
-            )
-        }
-        return try await Self.install(directory, lock, reason: reason)
-    }
-
-    private static func install(
-        _ directory: String,
-        _ lock: DirectoryLock,
-        reason: String
-    ) async throws -> SQLiteStorage {
-        let path = directory + "/" + Self.fileName
-        let aside: String
-        do {
-            aside = try DamagedDatabase.install(path, changeLog: ChangeFile.path(in: directory))
-        } catch {
-            throw StorageError.notUsable(
-                path: path,
-                reason: "the database is corrupt and cannot be renamed: \(plainDescription(of: error))"
-            )
-        }
-        let access = try DatabaseAccess.open(path)
-        let kept = try await access.queue.run { try DamagedDatabase.count($0) }
-        return try await Self.recover(
-            directory,
-            access,
-            lock: lock,
-            damage: Damage(reason: reason, path: aside, kept: kept)
-        )
-    }
-
     // MARK: Storage
 
     public func write(_ changes: [StorageChange], isDurable: Bool) async throws {
         do {
             let access = try self.accessToWrite()
-            try await self.withChangeLog { changeLog, database in
+            try await self.confirmingCorruption(bytes: Self.recordBytes(in: changes)) { changeLog, database in
                 let isShrinking: Bool = self.vacuum.withLock { $0 != nil }
                 if !isShrinking, try changeLog.append(changes, isDurable: isDurable, database) { return }
                 try self.commit(changes, isDurable: isDurable, &changeLog, database, wal: access.log)
             }
-        } catch let error as SystemCallError {
-            throw StorageError.failed(reason: "cannot write \(ChangeFile.name): \(error)")
-        } catch let error as DatabaseError {
+            self.tracker.withLock { $0.onSuccess(.write) }
+        } catch {
             // The connection was opened when nothing could be written, and stays read-only. It must be replaced.
-            if error.kind == .readOnly { self.state.withLock { $0.access.log = nil } }
-            // SQLite knows only one of the errors that mean a lack of room.
-            if error.kind == .full { throw StorageError.full(reason: Self.reason(error)) }
-            if let obstacle = WriteObstacle.find(in: self.directory) { throw StorageError.full(reason: obstacle.text) }
-            throw self.failure(error)
+            if (error as? DatabaseError)?.kind == .readOnly { self.state.withLock { $0.access.log = nil } }
+            throw self.note(error, of: .write)
         }
+    }
+
+    private static func recordBytes(in changes: [StorageChange]) -> Int {
+        var bytes: Int = 128 * changes.count
+        for change in changes {
+            if case .put(.message(let message)) = change { bytes += message.record.count }
+            if case .put(.retained(let retained)) = change { bytes += retained.record.count }
+        }
+        return bytes
     }
 
     /// Writes the logged changes and further ones to the tables.
@@ -299,9 +173,18 @@ public final class SQLiteStorage: Storage {
             else { throw error }
             try changeLog.commitOnFullDisk(changes, isDurable: isDurable, reserve: self.reserve, wal: wal, database)
         }
-        // The changes are safe in the write-ahead log, so a failed checkpoint is no failure.
-        if let wal, wal.isDue { try? wal.checkpoint(database) }
-        self.shrink(database, log: wal)
+        if let wal, wal.isDue { self.checkpoint(wal, database) }
+        self.shrink(after: changes, database, log: wal)
+    }
+
+    /// The changes are safe in the write-ahead log, so a failure only affects the health.
+    private func checkpoint(_ wal: DatabaseLog, _ database: Database) {
+        do {
+            try wal.checkpoint(database)
+            self.tracker.withLock { $0.onSuccess(.checkpoint) }
+        } catch {
+            _ = self.note(error, of: .checkpoint)
+        }
     }
 
     /// Applies the change log early. A failure loses nothing, and the next write repeats and reports it.
@@ -311,11 +194,38 @@ public final class SQLiteStorage: Storage {
     }
 
     /// Runs `body` on the connection's thread.
+    ///
+    /// - Parameter bytes: about how much it writes.
     func withChangeLog<Value: Sendable>(
+        bytes: Int = 0,
         _ body: @escaping @Sendable (inout ChangeLog, Database) throws -> Value
     ) async throws -> Value {
         try await self.queue.run { database in
-            try self.changeLog.withLock { changeLog in try body(&changeLog, database) }
+            self.tracker.withLock { $0.onCallStarted(bytes: bytes, now: .now) }
+            defer { self.tracker.withLock { $0.onCallEnded() } }
+            return try self.changeLog.withLock { changeLog in try body(&changeLog, database) }
+        }
+    }
+
+    /// SQLite reports a failed read as corruption too. It counts as such only if it recurs on a disk that works otherwise.
+    private func confirmingCorruption<Value: Sendable>(
+        bytes: Int = 0,
+        _ body: @escaping @Sendable (inout ChangeLog, Database) throws -> Value
+    ) async throws -> Value {
+        try await self.withChangeLog(bytes: bytes) { changeLog, database in
+            do {
+                return try body(&changeLog, database)
+            } catch let error as DatabaseError where error.kind == .damaged || error.isUnreadable {
+                guard DiskProbe.succeeds(in: self.directory) else { throw error }
+            }
+            do {
+                return try body(&changeLog, database)
+            } catch let error as DatabaseError where error.kind == .damaged || error.isUnreadable {
+                if DatabaseRepair(directory: self.directory).request() {
+                    self.tracker.withLock { $0.corruption = error.message }
+                }
+                throw error
+            }
         }
     }
 
@@ -325,11 +235,12 @@ public final class SQLiteStorage: Storage {
         self.vacuum.withLock { $0 = IncrementalVacuum() }
     }
 
-    private func shrink(_ database: Database, log: DatabaseLog?) {
+    private func shrink(after changes: [StorageChange], _ database: Database, log: DatabaseLog?) {
         let current: IncrementalVacuum? = self.vacuum.withLock { $0 }
         guard var vacuum = current, let log else { return }
+        let free: Int = DiskSpace.volume(at: self.directory)?.free ?? .max
         // The write has been committed, and a failure only leaves the file larger.
-        try? vacuum.run(on: database, log: log)
+        try? vacuum.run(after: changes, on: database, log: log, freeBytes: free)
         self.vacuum.withLock { [vacuum] in $0 = vacuum }
     }
 
@@ -338,6 +249,9 @@ public final class SQLiteStorage: Storage {
     package func maintainReserve() async -> DiskSpace? {
         self.usesReserve.store(true, ordering: .relaxed)
         return try? await self.withChangeLog { changeLog, database -> DiskSpace? in
+            if self.tracker.withLock({ $0.hasFault(.checkpoint) }), let wal: DatabaseLog = self.access.log {
+                self.checkpoint(wal, database)
+            }
             guard let volume = DiskSpace.volume(at: self.directory) else { return nil }
             if volume.changeLogCapacity == 0 { self.applyEarly(&changeLog, database) }
             var space: DiskSpace? = self.state.withLock { $0.space }
@@ -359,7 +273,7 @@ public final class SQLiteStorage: Storage {
         let access = self.access
         guard access.log == nil else { return access }
         self.reserve.releaseIfFull()
-        if let obstacle = WriteObstacle.find(in: self.directory) { throw StorageError.full(reason: obstacle.text) }
+        if let obstacle = WriteObstacle.find(in: self.directory) { throw obstacle }
         try self.lock.settle()
         // Nothing was written with it, so nothing can be lost.
         try? access.queue.close()
@@ -383,9 +297,24 @@ public final class SQLiteStorage: Storage {
         try await self.reading { changeLog, database in try changeLog.messages(numbers, database) }
     }
 
-    package func tail(of session: UInt64, after message: UInt64, limit: Int) async throws -> TailSummary {
+    /// Like `messages`, for distinct messages that deliveries refer to. A missing one shows that the table is corrupt.
+    package func queuedMessages(_ numbers: [UInt64]) async throws -> [Stored.Message] {
         try await self.reading { changeLog, database in
-            try changeLog.tail(of: session, after: message, limit: limit, database)
+            let messages: [Stored.Message] = try changeLog.messages(numbers, database)
+            guard messages.count == numbers.count else { throw DatabaseError.damage("a queued message is missing") }
+            return messages
+        }
+    }
+
+    /// - Parameter verifies: false if the deliveries will be read before anything is sent or deleted because of them.
+    package func tail(
+        of session: UInt64,
+        after message: UInt64,
+        limit: Int,
+        verifies: Bool = true
+    ) async throws -> TailSummary {
+        try await self.reading { changeLog, database in
+            try changeLog.tail(of: session, after: message, limit: limit, verifies: verifies, database)
         }
     }
 
@@ -393,12 +322,14 @@ public final class SQLiteStorage: Storage {
         _ body: @escaping @Sendable (inout ChangeLog, Database) throws -> Value
     ) async throws -> Value {
         do {
-            return try await self.withChangeLog { changeLog, database in
+            let value: Value = try await self.confirmingCorruption { changeLog, database in
                 if changeLog.policy.isCheckpointDueForReads { self.applyEarly(&changeLog, database) }
                 return try body(&changeLog, database)
             }
-        } catch let error as DatabaseError {
-            throw self.failure(error)
+            self.tracker.withLock { $0.onSuccess(.read) }
+            return value
+        } catch {
+            throw self.note(error, of: .read)
         }
     }
 
@@ -416,16 +347,33 @@ public final class SQLiteStorage: Storage {
         do {
             try access.queue.close()
         } catch let error as DatabaseError {
-            throw self.failure(error)
+            throw StorageError.failed(reason: Self.reason(error))
         }
     }
 
-    private func failure(_ error: DatabaseError) -> StorageError {
-        guard error.kind == .damaged,
-            FileManager.default.createFile(atPath: "\(self.directory)/\(Self.suspectName)", contents: nil)
-        else { return .failed(reason: Self.reason(error)) }
-        return .failed(
-            reason: "\(Self.reason(error)); the next start will check the entire database and recover the readable data"
+    /// Updates the health after a failure, and returns the error to report.
+    private func note(_ error: any Error, of operation: HealthTracker.Operation) -> any Error {
+        var obstacle: WriteObstacle? = error as? WriteObstacle
+        var reason: String = plainDescription(of: error)
+        if let error = error as? DatabaseError {
+            reason = Self.reason(error)
+            // SQLite knows only one of the errors that mean a lack of space.
+            if operation != .read { obstacle = error.kind == .full ? .full : WriteObstacle.find(in: self.directory) }
+        } else if error is SystemCallError {
+            reason = "cannot write \(ChangeFile.name): \(reason)"
+        }
+        let isCorrupt: Bool = self.tracker.withLock { [obstacle, reason] tracker in
+            if obstacle == .full {
+                tracker.onSuccess(operation)
+            } else {
+                tracker.onFailure(operation, reason: obstacle?.text ?? reason, now: .now)
+            }
+            return tracker.corruption != nil
+        }
+        if let obstacle { return StorageError.full(reason: obstacle.text) }
+        if error is StorageError { return error }
+        return StorageError.failed(
+            reason: isCorrupt ? "\(reason); the next start will recover the readable data" : reason
         )
     }
 
@@ -437,7 +385,7 @@ public final class SQLiteStorage: Storage {
     private static let isClosed =
         "cannot open the database \(SQLiteStorage.fileName); the node's user needs read and write permission"
 
-    private static func reason(_ error: DatabaseError) -> String {
+    static func reason(_ error: DatabaseError) -> String {
         switch error.kind {
         case .full: WriteObstacle.full.text
         case .readOnly: "the database \(Self.fileName) or its directory is read-only"

@@ -7,7 +7,7 @@ import Darwin
 #endif
 
 /// Why nothing can be written to a readable directory at present. It may go away without a change to the node.
-enum WriteObstacle: Equatable {
+enum WriteObstacle: Error, Equatable {
     /// The file system is full, or the user's quota is used up.
     case full
     /// The system or an administrator has made the file system read-only.

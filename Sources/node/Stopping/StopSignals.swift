@@ -93,6 +93,16 @@ final class StopSignals: Sendable {
         _exit(status)
     }
 
+    /// Ends the process as a crash would, so that other nodes take over. A thread may be blocked by the disk.
+    ///
+    /// - Parameter restarting: whether to run the program again, unless a stop has been requested.
+    func abort(restarting: Bool) -> Never {
+        self.log.finish()
+        if restarting, !self.state.withLock(\.isStopWanted) { ProcessExit.restart() }
+        ProcessExit.closeSockets()
+        _exit(1)
+    }
+
     // MARK: The node
 
     /// Other nodes know this one: from now on it is stopped in order.

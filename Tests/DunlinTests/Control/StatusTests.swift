@@ -64,7 +64,7 @@ struct StatusTests {
         section.failing = true
         section.damage = .init(reason: "torn", file: "/d/old", kept: 3)
         #expect(section.text.contains("writes are failing"))
-        #expect(section.text.contains("torn; 3 records recovered; the corrupt database was moved to /d/old"))
+        #expect(section.text.contains("torn; 3 records recovered from /d/old"))
         var answer = Self.answer()
         #expect(!answer.text.contains("\nstorage\n"))
         answer.storage = section

@@ -6,7 +6,7 @@ import Testing
 /// An input is read both as a log file and as the changes of one record, which a fuzzer could not get past the checksum.
 @Suite("Fuzz target for the change log")
 struct ChangeLogFuzzTarget: FuzzTarget {
-    private static let generation: UInt64 = 7
+    private static let generation: UInt64 = 1 << 63 | 7
 
     @Test("the seeds and regression inputs pass")
     func corpus() throws { try Self.checkCorpus() }
@@ -16,16 +16,21 @@ struct ChangeLogFuzzTarget: FuzzTarget {
         let puts: [StorageChange] = values.map { .put($0) }
         var deletions: [StorageChange] = values.map { .delete($0.key) }
         deletions += [.deleteSession(1), .deleteRetained(topic: Array("topic/1".utf8), stamp: 2)]
-        let first = ChangeRecord(puts, seed: Self.generation)
-        let second = ChangeRecord(deletions, seed: first.checksum)
-        let payloads = [first, second].map { Array($0.bytes.dropFirst(ChangeRecord.headerBytes)) }
-        return payloads + [first.bytes + second.bytes]
+        let first = Self.record(puts)
+        let second = Self.record(deletions, at: first.count)
+        return [first, second].map { Array($0.dropFirst(ChangeRecord.headerBytes)) } + [first + second]
+    }
+
+    /// Without the end marker.
+    private static func record(_ changes: [StorageChange], at offset: Int = 0) -> [UInt8] {
+        ChangeRecord.encode(changes, generation: Self.generation, at: offset, followsSync: true)
+            .dropLast(ChangeRecord.headerBytes)
     }
 
     static func run(_ input: [UInt8]) throws -> Bool {
         let changes = ChangeDecoder.decode(input[...]) ?? Self.replay(input)
         guard !changes.isEmpty else { return false }
-        let record = ChangeRecord(changes, seed: Self.generation).bytes
+        let record = Self.record(changes)
         try Self.require(Self.replay(record) == changes, "a round trip alters the changes")
         try Self.require(Self.replay(record.dropLast()).isEmpty, "a torn record is replayed")
         var recovered = ChangeOverlay()
@@ -40,8 +45,7 @@ struct ChangeLogFuzzTarget: FuzzTarget {
     }
 
     private static func replay(_ log: [UInt8]) -> [StorageChange] {
-        var changes: [StorageChange] = []
-        ChangeRecord.replay(log, generation: Self.generation) { changes += $0 }
-        return changes
+        let format3 = ChangeLogReplay(log, generation: 7).writes
+        return (format3 + ChangeLogReplay(log, generation: Self.generation, commits: 1).writes).flatMap { $0 }
     }
 }

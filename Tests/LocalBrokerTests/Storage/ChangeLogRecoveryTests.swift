@@ -197,7 +197,7 @@ struct ChangeLogRecoveryTests {
                     reads += 1
                     if reads == 1 { return early }
                     if reads == 2, isLogRemoved {
-                        try ChangeLogTable.setGeneration(0, of: Database(path: path))
+                        try ChangeLogTable.setGeneration(0, commits: 0, of: Database(path: path))
                         ChangeFile.remove(in: source)
                     }
                     return try ChangeFile.contents(in: source) ?? []
@@ -287,12 +287,14 @@ struct ChangeLogRecoveryTests {
             try await node.storage.close()
             let path = node.data + "/" + SQLiteStorage.fileName
             let queue = try DatabaseQueue(path: path)
-            try await queue.run { try $0.execute(sql: "DROP TABLE change_log; PRAGMA user_version = 2") }
+            try await queue.run {
+                try $0.execute(sql: dropChecksums + "DROP TABLE change_log; PRAGMA user_version = 2")
+            }
             try queue.close()
             let reader = try #require(DatabaseAccess.openToRead(path))
             try reader.queue.close()
             let storage = try await SQLiteStorage.open(directory: node.data)
-            #expect(SQLiteHeader(ofFile: path)?.version == 3)
+            #expect(SQLiteHeader(ofFile: path)?.version == SQLiteSchema.version)
             #expect(try await self.topics(storage) == ["a"])
             try await storage.close()
         }

@@ -10,19 +10,32 @@ struct ChangeRecordTests {
         [.put(.retained("b", "third", stamp: 2)), .delete(.message(7))],
     ]
 
-    private func records(_ writes: [[StorageChange]], generation: UInt64) -> [[UInt8]] {
-        var seed = generation
-        return writes.map { changes in
-            let record = ChangeRecord(changes, seed: seed)
-            seed = record.checksum
-            return record.bytes
+    private static let generation = Self.generation(after: 5)
+
+    private static func generation(after commit: UInt64) -> UInt64 { 1 << 63 | commit << 23 | 77 }
+
+    /// The records, and then the end marker.
+    private func records(
+        _ writes: [[StorageChange]],
+        generation: UInt64 = Self.generation,
+        areSynced: Bool = true
+    ) -> [[UInt8]] {
+        var offset = 0
+        return (writes + [[]]).map { changes in
+            var bytes = ChangeRecord.encode(
+                changes,
+                generation: generation,
+                at: offset,
+                followsSync: areSynced && !changes.isEmpty
+            )
+            if !changes.isEmpty { bytes.removeLast(ChangeRecord.headerBytes) }
+            offset += bytes.count
+            return bytes
         }
     }
 
-    private func replay(_ log: [UInt8], generation: UInt64 = 1) -> [[StorageChange]] {
-        var writes: [[StorageChange]] = []
-        ChangeRecord.replay(log, generation: generation) { writes.append($0) }
-        return writes
+    private func replay(_ log: [UInt8]) -> ChangeLogReplay {
+        ChangeLogReplay(log, generation: Self.generation, commits: 5)
     }
 
     @Test("every kind of change is decoded as it was encoded")
@@ -32,52 +45,80 @@ struct ChangeRecordTests {
             values.map { .put($0) }, values.map { .delete($0.key) },
             [.deleteSession(.max), .deleteRetained(topic: [0], stamp: .max)],
         ]
-        #expect(self.replay(self.records(writes, generation: 1).flatMap { $0 }) == writes)
+        #expect(self.replay(self.records(writes).flatMap { $0 }).writes == writes)
     }
 
     @Test("the format is stable")
     func format() {
-        let record = ChangeRecord([.put(.retained("a", "first", stamp: 300))], seed: 1)
-        let expected: [UInt8] = [
+        let changes: [StorageChange] = [.put(.retained("a", "first", stamp: 300))]
+        let format3: [UInt8] = [
             11, 0, 0, 0, 240, 10, 167, 31, 85, 231, 107, 19, 8, 172, 2, 1, 97, 5, 102, 105, 114, 115, 116,
         ]
-        #expect(record.bytes == expected)
+        #expect(ChangeLogReplay(format3, generation: 1).writes == [changes])
+        let format4: [UInt8] = [
+            1, 0, 0, 0, 0, 0, 0, 128, 11, 0, 0, 128, 122, 178, 109, 8, 44, 38, 223, 88, 8, 172, 2, 1, 97, 5, 102, 105,
+            114, 115, 116, 1, 0, 0, 0, 0, 0, 0, 128, 0, 0, 0, 0, 104, 181, 64, 166, 91, 59, 97, 70,
+        ]
+        #expect(ChangeRecord.encode(changes, generation: 1 << 63 | 1, at: 0, followsSync: true) == format4)
     }
 
-    @Test("a write torn at any offset leaves exactly the complete records before it")
+    @Test("a write torn at any offset leaves exactly the complete records before it, and is not corruption")
     func torn() {
-        let records = self.records(Self.writes, generation: 1)
+        let records = self.records(Self.writes, areSynced: false)
         let log: [UInt8] = records.flatMap { $0 }
-        let stale: [UInt8] = self.records(Self.writes, generation: 2).flatMap { $0 }
+        let stale: [UInt8] = self.records(Self.writes, generation: Self.generation(after: 4)).flatMap { $0 }
         let zeros = [UInt8](repeating: 0, count: log.count)
         for offset in 0...log.count {
             var files: [[UInt8]] = [Array(log[..<offset])]
             for old in [zeros, stale] {
                 files.append(Array(log[..<offset]) + Array(old[offset...]))
-                files.append(Array(old[..<offset]) + Array(log[offset...]))
+                // The generation in a header is needed only to find it after a gap.
+                if offset > 12 { files.append(Array(old[..<offset]) + Array(log[offset...])) }
             }
             for file in files {
                 let complete = (1...records.count).count { file.starts(with: records.prefix($0).joined()) }
-                #expect(self.replay(file) == Array(Self.writes.prefix(complete)), "offset \(offset)")
+                let replay = self.replay(file)
+                #expect(replay.writes == Array(Self.writes.prefix(complete)), "offset \(offset)")
+                #expect([.complete, .incomplete].contains(replay.condition), "offset \(offset)")
             }
         }
     }
 
-    @Test("any flipped bit invalidates a record")
+    @Test("a flipped bit loses at most its record, and never without a finding")
     func flipped() {
-        let record = ChangeRecord(Self.writes[1], seed: 1).bytes
-        for bit in 0..<(8 * record.count) {
-            var log = record + [UInt8](repeating: 0, count: 64)
+        let records = self.records(Self.writes)
+        let intact: [UInt8] = records.flatMap { $0 }
+        let lastRecord = records.dropLast(2).joined().count
+        for bit in 0..<(8 * intact.count) {
+            var log = intact + [UInt8](repeating: 0, count: 64)
             log[bit / 8] ^= UInt8(1) << UInt8(bit % 8)
-            #expect(self.replay(log).isEmpty)
+            let replay = self.replay(log)
+            let found = replay.writes + replay.laterWrites
+            #expect(found.count >= 2 && found.allSatisfy(Self.writes.contains), "bit \(bit)")
+            guard found.count == 2 else { continue }
+            let corrupt = ChangeLogReplay.Condition.corrupt(reason: "a record of the change log is corrupt")
+            #expect(replay.condition == (bit / 8 < lastRecord ? corrupt : .incomplete), "bit \(bit)")
         }
     }
 
-    @Test("a record is invalid after a different predecessor")
-    func chained() {
-        let other: [StorageChange] = [.put(.retained("a", "other", stamp: 1))]
-        let log = ChangeRecord(other, seed: 1).bytes + self.records(Self.writes, generation: 1)[1]
-        #expect(self.replay(log) == [other])
+    @Test("a record is invalid at another offset")
+    func moved() {
+        #expect(self.replay(self.records(Self.writes).dropFirst().flatMap { $0 }).writes.isEmpty)
+    }
+
+    @Test(
+        "a log that is ahead of its database shows corruption only if its commit was synced",
+        arguments: [false, true]
+    )
+    func ahead(isSynced: Bool) {
+        let log = self.records(Self.writes, generation: Self.generation(after: 6), areSynced: isSynced).flatMap {
+            $0
+        }
+        let replay = self.replay(log)
+        #expect(replay.writes.isEmpty)
+        #expect(replay.laterWrites == (isSynced ? Self.writes : []))
+        #expect((replay.condition == .complete) != isSynced)
+        #expect(ChangeLogReplay(log, generation: 0, commits: 0).condition == .complete)
     }
 
     @Test("truncated changes and unknown tags are rejected")

@@ -118,7 +118,7 @@ struct SQLiteStorageTests {
             let queue = try DatabaseQueue(path: self.path(directory))
             try await queue.run {
                 try $0.execute(
-                    sql: """
+                    sql: dropChecksums + """
                         ALTER TABLE subscription DROP COLUMN retained_from; ALTER TABLE delivery DROP COLUMN size;
                         DROP TABLE change_log; PRAGMA user_version = 1
                         """

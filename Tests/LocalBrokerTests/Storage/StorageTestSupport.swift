@@ -125,3 +125,7 @@ extension StoredValue {
         .retained(Stored.Retained(topic: Array(topic.utf8), record: Array(record.utf8), stamp: stamp))
     }
 }
+
+/// Statements that give the tables the columns of format 3.
+let dropChecksums = StorageTable.allCases.map { "ALTER TABLE \(TableLayout.of($0).name) DROP COLUMN checksum;" }
+    .joined()

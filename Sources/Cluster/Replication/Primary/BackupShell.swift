@@ -132,9 +132,15 @@ final class BackupShell {
     /// Whether a member goes on with the sessions of its last boot epoch.
     func goesOn(_ name: String) -> Bool { self.tags[name]?[ReplicaConfiguration.lastBootEpochTag] != nil }
 
-    /// The last batch that a member found in its storage at startup; nil if it does not say.
-    func startBatch(of name: String) -> UInt64? {
-        self.beginsAnew(name) ? 0 : self.tags[name]?[ReplicaConfiguration.lastBatchTag].flatMap { UInt64($0) }
+    /// Whether a member has started with less than a replica of its earlier process has.
+    func lacks(batch: UInt64, of process: NodeID) -> Bool {
+        guard !self.beginsAnew(process.name) else { return true }
+        let tags: [String: String] = self.tags[process.name] ?? [:]
+        let epoch: UInt64? = tags[ReplicaConfiguration.lastBootEpochTag].flatMap { UInt64($0) }
+        let stored: UInt64? = tags[ReplicaConfiguration.lastBatchTag].flatMap { UInt64($0) }
+        // An older directory has returned, such as a volume that was not mounted at the last start. The process in
+        // between counted its batches from 0, so their numbers say nothing.
+        return epoch ?? .max < process.epoch || stored ?? .max < batch
     }
 
     /// Whether a member that has copies has begun with nothing.
@@ -236,6 +242,7 @@ final class BackupShell {
                 self.lastChange = ["peer": "\(name)"]
                 self.inStep.append(NodeID(name: name, epoch: self.hub.peers[name]?.epoch ?? 0))
                 self.failover.succession?.tellOfBackups()
+                self.failover.broker?.onReplicaInSync()
             case .givenUp(let name, let ending):
                 self.lastChange = ["peer": "\(name)", "reason": "\(ending.words)"]
                 let isDraining: Bool = self.tags[name]?[ClusterService.drainingTag] != nil

@@ -121,13 +121,17 @@ struct OwnerCopies: Sendable {
     // MARK: What another process has left
 
     /// Opens all copies in a directory.
-    static func find(in root: String, _ logger: Logger) async -> [OwnerCopies] {
+    static func find(
+        in root: String,
+        _ logger: Logger,
+        onCorruption: (SQLiteStorage.Damage) -> Void = { _ in }
+    ) async -> [OwnerCopies] {
         var copies: [StoredCopy] = []
         for folder in Self.names(in: root) {
             for name in Self.names(in: "\(root)/\(folder)") {
                 let directory = "\(root)/\(folder)/\(name)"
                 do {
-                    if let copy = try await StoredCopy(in: directory) {
+                    if let copy = try await StoredCopy(in: directory, onCorruption: onCorruption) {
                         copies.append(copy)
                     } else {
                         try FileManager.default.removeItem(atPath: directory)

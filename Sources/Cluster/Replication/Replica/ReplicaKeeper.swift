@@ -40,7 +40,12 @@ final class ReplicaKeeper: CopyLaneReceiver {
                 applied: newest?.position,
                 isWhole: newest?.isWhole ?? false
             )
-            self.store = ReplicaStore(copies, executor: keeper.executor, logger: keeper.logger)
+            self.store = ReplicaStore(
+                copies,
+                executor: keeper.executor,
+                logger: keeper.logger,
+                onCorruption: keeper.onCorruption
+            )
         }
     }
 
@@ -53,7 +58,12 @@ final class ReplicaKeeper: CopyLaneReceiver {
     private let logger: Logger
     private let executor: (any TaskExecutor)?
     private let factory: StoredCopy.StorageFactory?
+    private let onCorruption: @Sendable (SQLiteStorage.Damage) -> Void
     var room: ReplicaRoom
+    /// This node's own storage is failing, so primaries must not rely on it.
+    var isRefusing: Bool = false {
+        didSet { if self.isRefusing, !oldValue { self.dismissOwners(.diskShort) } }
+    }
     private var owners: [String: Kept] = [:]
     /// The directories of copies that were taken out and are in use, by owner.
     private var opened: [String: String] = [:]
@@ -70,8 +80,10 @@ final class ReplicaKeeper: CopyLaneReceiver {
         room: ReplicaRoom,
         executor: (any TaskExecutor)? = nil,
         factory: StoredCopy.StorageFactory? = nil,
-        logger: Logger
+        logger: Logger,
+        onCorruption: @escaping @Sendable (SQLiteStorage.Damage) -> Void = { _ in }
     ) {
+        self.onCorruption = onCorruption
         self.loop = loop
         self.executor = executor
         self.factory = factory
@@ -118,7 +130,12 @@ final class ReplicaKeeper: CopyLaneReceiver {
             self.directory != nil
             && self.loop.now - (kept.backlog.since ?? self.loop.now) >= ReplicaSender.Limits().silenceMax
         link.send(
-            .copied(kept.receiver.onConnected(epoch: epoch, shortage: isStalled ? .diskShort : self.room.shortage))
+            .copied(
+                kept.receiver.onConnected(
+                    epoch: epoch,
+                    shortage: isStalled || self.isRefusing ? .diskShort : self.room.shortage
+                )
+            )
         )
     }
 
@@ -170,11 +187,11 @@ final class ReplicaKeeper: CopyLaneReceiver {
         }
     }
 
-    /// This node is about to end, and takes no more copies.
-    func dismissOwners() {
+    /// Tells the primaries that this node takes no more batches.
+    func dismissOwners(_ refusal: CopyRefusal = .unwilling) {
         for kept in self.owners.values {
             guard let link = kept.link else { continue }
-            link.send(.copied(kept.receiver.onFailed(.unwilling)))
+            link.send(.copied(kept.receiver.onFailed(refusal)))
         }
     }
 

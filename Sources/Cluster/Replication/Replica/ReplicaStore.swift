@@ -28,9 +28,16 @@ final class ReplicaStore: Sendable {
     /// The last whole copy, and who has sessions in it.
     private let lastWhole: Mutex<(head: CopyHead, clients: ClientIndex, storage: any Storage)?>
     private let logger: Logger
+    private let onCorruption: @Sendable (SQLiteStorage.Damage) -> Void
 
     /// - Parameter executor: runs its task; nil for a `StorageExecutor`, or the system's for replicas in memory.
-    init(_ copies: OwnerCopies, executor: (any TaskExecutor)? = nil, logger: Logger) {
+    init(
+        _ copies: OwnerCopies,
+        executor: (any TaskExecutor)? = nil,
+        logger: Logger,
+        onCorruption: @escaping @Sendable (SQLiteStorage.Damage) -> Void = { _ in }
+    ) {
+        self.onCorruption = onCorruption
         self.owner = copies.owner
         self.lastStatus = Mutex(copies.best?.status())
         self.lastWhole = Mutex(copies.whole.map { ($0.head, $0.clients, $0.storage) })
@@ -164,8 +171,7 @@ final class ReplicaStore: Sendable {
             self.noteWhole(of: copies)
             done(nil)
         } catch {
-            await self.onFailure(error, of: &copies)
-            done(.diskShort)
+            done(await self.onFailure(error, of: &copies))
         }
     }
 
@@ -185,8 +191,7 @@ final class ReplicaStore: Sendable {
             // It stays until there is a better one.
             return .different
         } catch {
-            await self.onFailure(error, of: &copies)
-            return .diskShort
+            return await self.onFailure(error, of: &copies)
         }
     }
 
@@ -197,7 +202,13 @@ final class ReplicaStore: Sendable {
         )
     }
 
-    private func onFailure(_ error: any Error, of copies: inout OwnerCopies) async {
+    private func onFailure(_ error: any Error, of copies: inout OwnerCopies) async -> CopyRefusal {
+        if let damage: SQLiteStorage.Damage = copies.newest?.corruption {
+            self.onCorruption(damage)
+            await copies.deleteNewest()
+            // The disk works otherwise, so the primary can rebuild the replica here at once.
+            return .different
+        }
         self.report(error)
         if case StorageError.full = error {
             // The node needs the room for its own storage.
@@ -205,5 +216,6 @@ final class ReplicaStore: Sendable {
         } else {
             await copies.deleteNewest()
         }
+        return .diskShort
     }
 }

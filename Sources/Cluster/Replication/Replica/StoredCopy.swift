@@ -67,10 +67,10 @@ struct StoredCopy: Sendable {
     private static let pageCount = 1_000
 
     private(set) var head: CopyHead
-    let storage: any Storage
+    private(set) var storage: any Storage
     /// Nil in memory.
     let directory: String?
-    /// Another process has left it, and its database was damaged.
+    /// Its database has been repaired, so it may lack anything. It claims no batch, and is merged with any other copy.
     private(set) var isDamaged = false
     /// The sessions' numbers and the hashes of their clients.
     private var sessions: [UInt64: UInt64] = [:]
@@ -114,18 +114,25 @@ struct StoredCopy: Sendable {
     }
 
     /// Opens one that another process has left; nil if it was not begun.
-    init?(in directory: String) async throws {
-        try await self.init(storage: SQLiteStorage.open(directory: directory), directory: directory)
+    init?(in directory: String, onCorruption: (SQLiteStorage.Damage) -> Void = { _ in }) async throws {
+        let storage: SQLiteStorage = try await SQLiteStorage.open(directory: directory)
+        if let damage: SQLiteStorage.Damage = storage.damage { onCorruption(damage) }
+        try await self.init(storage: storage, directory: directory)
     }
 
     init?(storage: any Storage, directory: String?) async throws {
         var head: CopyHead?
         var wasPromoted: Bool = false
+        var isIncomplete: Bool = false
         var key: StorageKey?
         repeat {
             let page = try await storage.read(.settings, after: key, limit: Self.pageCount)
             for case .setting(let setting) in page where !setting.isReplicated {
-                if setting.name == CopyHead.settingName { head = CopyHead(setting) } else { wasPromoted = true }
+                switch setting.name {
+                case CopyHead.settingName: head = CopyHead(setting)
+                case Stored.Setting.incompleteMarkName: isIncomplete = true
+                default: wasPromoted = true
+                }
             }
             key = page.last?.key
         } while key != nil
@@ -138,13 +145,35 @@ struct StoredCopy: Sendable {
         self.head.wasPromoted = wasPromoted
         self.storage = storage
         self.directory = directory
-        self.isDamaged = (storage as? SQLiteStorage)?.damage != nil
+        if isIncomplete { self.markDamaged() }
         repeat {
             let page = try await storage.read(.sessions, after: key, limit: Self.pageCount)
             for value in page { self.note(.put(value)) }
             key = page.last?.key
         } while key != nil
     }
+
+    /// Opens the storage again after `close`, which repairs it if necessary.
+    mutating func reopen() async throws {
+        guard let directory = self.directory else { return }
+        let storage: SQLiteStorage = try await SQLiteStorage.open(directory: directory)
+        self.storage = storage
+        if storage.damage != nil { self.markDamaged() }
+    }
+
+    private mutating func markDamaged() {
+        self.isDamaged = true
+        self.head.isOld = true
+        self.head.position.batch = 0
+    }
+
+    /// Set if corruption has been found since the storage was opened.
+    var corruption: SQLiteStorage.Damage? {
+        guard case .corrupt(let reason)? = (self.storage as? SQLiteStorage)?.health else { return nil }
+        return SQLiteStorage.Damage(reason: reason, path: self.directory ?? "", kept: 0)
+    }
+
+    var needsRepair: Bool { self.corruption != nil }
 
     mutating func markOld() {
         self.head.isOld = true

@@ -26,7 +26,9 @@ final class Database {
     private var statements: [String: Statement] = [:]
     /// By the addresses of their texts, which saves hashing these for each row.
     private var literalStatements: [UnsafePointer<UInt8>: Statement] = [:]
+    private var insertions: [StorageTable: Statement] = [:]
     private var syncsCommits: Bool?
+    private var knownChecksums: Bool?
 
     /// Nothing is read yet, so a file that is no database fails at the first statement.
     init(path: String, _ access: Access = .readWrite) throws {
@@ -38,6 +40,7 @@ final class Database {
         try self.check(sqlite3_open_v2(path, &self.handle, flags | SQLITE_OPEN_NOMUTEX, nil))
         sqlite3_extended_result_codes(self.handle, 1)
         sqlite3_busy_timeout(self.handle, Self.busyMilliseconds)
+        try self.check(RowChecksum.register(with: self.handle))
     }
 
     deinit {
@@ -53,7 +56,28 @@ final class Database {
         }
     }
 
+    /// False for the formats of earlier releases, which are still read, and written by a backup. The result is cached, so
+    /// a migration must come first.
+    var hasChecksums: Bool {
+        get throws {
+            if let known: Bool = self.knownChecksums { return known }
+            let found: Bool = try self.integer("PRAGMA user_version") ?? 0 >= SQLiteSchema.firstWithChecksums
+            self.knownChecksums = found
+            return found
+        }
+    }
+
+    /// The size of the pages that are in use.
+    var usedBytes: Int {
+        get throws {
+            let pages: Int = try self.integer("PRAGMA page_count") ?? 0
+            let unused: Int = try self.integer("PRAGMA freelist_count") ?? 0
+            return (pages - unused) * (try self.integer("PRAGMA page_size") ?? 0)
+        }
+    }
+
     func close() throws {
+        self.insertions = [:]
         self.statements = [:]
         self.literalStatements = [:]
         try self.check(sqlite3_close_v2(self.handle))
@@ -72,6 +96,13 @@ final class Database {
         if let statement = self.literalStatements[sql.utf8Start] { return try statement.run(arguments) { _ in } }
         self.literalStatements[sql.utf8Start] = try Statement("\(sql)", of: self)
         try self.run(sql, arguments)
+    }
+
+    /// Stores a row with its checksum.
+    func insert(into table: StorageTable, _ columns: [DatabaseValue]) throws {
+        if let statement: Statement = self.insertions[table] { return try statement.run(columns) { _ in } }
+        self.insertions[table] = try Statement(TableLayout.of(table).insert(into: self), of: self)
+        try self.insert(into: table, columns)
     }
 
     /// Runs a query that is prepared only once.

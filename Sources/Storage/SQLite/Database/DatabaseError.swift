@@ -39,5 +39,15 @@ struct DatabaseError: Error, CustomStringConvertible {
         }
     }
 
+    /// Whether the disk may have failed to return a block.
+    var isUnreadable: Bool {
+        // SQLITE_IOERR_READ, SQLITE_IOERR_DATA and SQLITE_IOERR_CORRUPTFS, macros that Swift does not import.
+        // Opening a database reports only the primary code.
+        self.code & 0xff == SQLITE_IOERR && [0, 1, 32, 33].contains(self.code >> 8)
+    }
+
+    /// Whether a statement does not fit the database. The statements are fixed, so its schema must be corrupt.
+    var isSchemaMismatch: Bool { self.code == SQLITE_ERROR }
+
     var description: String { "\(self.message) (SQLite \(self.code))" }
 }

@@ -8,12 +8,10 @@ import Musl
 import Darwin
 #endif
 
-/// Replaces a damaged database.
+/// The names of a corrupt database and its replacement. At every moment one of the two is there in full.
 enum DamagedDatabase {
     /// The database's files, by their suffixes.
     private static let suffixes = ["", "-wal", "-shm"]
-    /// How many values are copied at a time.
-    private static let pageCount = 256
 
     /// Where the new database is made, and where it is when it is complete.
     private static func draft(_ path: String) -> String { path + ".draft" }
@@ -60,6 +58,17 @@ enum DamagedDatabase {
         return aside
     }
 
+    /// Deletes the files of earlier repairs, which an unattended node would accumulate.
+    static func removeCopies(of path: String, in directory: String, except aside: String) {
+        for file in ((try? FileCopy.names(directory)) ?? []).map({ "\(directory)/\($0)" })
+        where file.hasPrefix(path + ".damaged-")
+            && !(Self.suffixes + ["-changes"]).contains(where: { file == aside + $0 })
+        {
+            // What remains is deleted by the next repair.
+            _ = unlink(file)
+        }
+    }
+
     private static func move(_ path: String, to target: String) throws {
         do throws(SystemCallError) {
             try DurableFile.move(path, to: target)
@@ -87,55 +96,5 @@ enum DamagedDatabase {
         func two(_ number: CInt) -> String { number < 10 ? "0\(number)" : "\(number)" }
         return "\(1900 + parts.tm_year)\(two(parts.tm_mon + 1))\(two(parts.tm_mday))-"
             + "\(two(parts.tm_hour))\(two(parts.tm_min))\(two(parts.tm_sec))"
-    }
-
-    /// Copies everything that can be read into a new database.
-    static func salvage(_ path: String, changeLog: [UInt8], into target: Database) throws {
-        // If it cannot be opened, nothing can be read.
-        guard let source = try? Database(path: path) else { return }
-        for table in StorageTable.allCases {
-            let isWhole = try Self.copy(table, from: source, isBackward: false, to: target)
-            // Read from the other end too, to get the values after the damage.
-            if !isWhole { _ = try Self.copy(table, from: source, isBackward: true, to: target) }
-        }
-        // Without the generation, the change log cannot be told from a stale one.
-        if let generation = try? ChangeLogTable.generation(of: source) {
-            try ChangeLogTable.fold(changeLog, generation: generation, into: target)
-        }
-        // Nothing refers to these messages.
-        try target.execute(sql: "DELETE FROM message WHERE number NOT IN (SELECT message FROM delivery)")
-    }
-
-    static func count(_ database: Database) throws -> Int {
-        try StorageTable.allCases.reduce(0) { try $0 + SQLiteRows.count($1, database) }
-    }
-
-    /// Copies values until one cannot be read.
-    ///
-    /// - Returns: whether all could be read.
-    private static func copy(
-        _ table: StorageTable,
-        from source: Database,
-        isBackward: Bool,
-        to target: Database
-    ) throws -> Bool {
-        var key: StorageKey?
-        var limit = Self.pageCount
-        while true {
-            let values: [StoredValue]
-            do {
-                values = try SQLiteRows.read(table, from: key, isBackward: isBackward, limit: limit, source)
-            } catch is DatabaseError {
-                guard limit > 1 else { return false }
-                // Read one by one up to the damage.
-                limit = 1
-                continue
-            }
-            guard let last = values.last else { return true }
-            try target.inTransaction {
-                for value in values { try SQLiteStatements.apply(.put(value), to: target) }
-            }
-            key = last.key
-        }
     }
 }

@@ -1,0 +1,88 @@
+import Cluster
+import Gossip
+import LocalBroker
+import Logging
+import NIOCore
+import NIOPosix
+
+/// A node whose data directory fails.
+extension ClusterNode {
+    private static let diskRetryInterval: Duration = .seconds(2)
+    /// How long a node waits for its orderly stop, which a disk that does not respond can block forever.
+    private static let abandonTime: Duration = .seconds(10)
+
+    /// Keeps a node with a read-only disk out of the cluster while another member serves the clients. If it joined,
+    /// sessions would migrate to a node that cannot store them.
+    static func awaitWritableDisk(_ configuration: ClusterNodeConfiguration, _ broker: Broker) async throws {
+        guard configuration.hasLinks, let directory: String = configuration.dataPath,
+            case .failing(let reason, _)? = broker.storageStatus?.health
+        else { return }
+        var hasLogged: Bool = false
+        while try await !NIOThreadPool.singleton.runIfActive({ DiskProbe.succeeds(in: directory) }),
+            await Self.isAnyReachable(broker.keptMembers, on: broker.linkLoop)
+        {
+            if !exchange(&hasLogged, with: true) {
+                configuration.logger.error(
+                    "storage is failing; staying out of the cluster until it is writable; replace the disk or memory card",
+                    metadata: ["reason": "\(reason)"]
+                )
+            }
+            // The system sends no notification when a disk recovers, so it is polled.
+            try await Task.sleep(for: Self.diskRetryInterval)
+        }
+    }
+
+    /// A node that is itself waiting for its disk has not opened its gossip port, so two such nodes cannot block each other.
+    private static func isAnyReachable(_ members: [KnownMember], on loop: any EventLoop) async -> Bool {
+        for member in members {
+            let connection: EventLoopFuture<any Channel> = ClientBootstrap(group: loop).connectTimeout(.seconds(2))
+                .connect(host: member.host, port: member.port)
+            guard let channel: any Channel = try? await connection.get() else { continue }
+            channel.close(promise: nil)
+            return true
+        }
+        return false
+    }
+
+    /// Carries out `DiskFaultPolicy` until the node has to stop or the task is cancelled.
+    func watchDisk() async {
+        guard self.configuration.dataPath != nil else { return }
+        var policy = DiskFaultPolicy()
+        // A blocked storage thread cannot report anything, so its health is polled.
+        while (try? await Task.sleep(for: DiskFaultPolicy.interval)) != nil {
+            let health: StorageHealth = self.broker.storageStatus?.health ?? .working
+            let hasReplica: Bool = health == .working ? false : await self.cluster?.hasInSyncReplica() ?? false
+            switch policy.onCheck(health, hasInSyncReplica: hasReplica) {
+            case .none: break
+            case .refuseReplicas(let reason):
+                self.logger.error(
+                    "storage is failing; this node will stop if another one has its replica; check the disk",
+                    metadata: ["reason": "\(reason)"]
+                )
+                await self.cluster?.setRefusesReplicas(true)
+            case .acceptReplicas:
+                self.logger.notice("storage is working again")
+                await self.cluster?.setRefusesReplicas(false)
+            case .stepAside(let reason): return self.fate.fail(.storageFailing(reason))
+            case .repair(let reason): return self.fate.fail(.storageCorrupt(reason))
+            }
+        }
+    }
+
+    /// Stops the node as far as its disk allows.
+    func abandon() async {
+        let stopped = AsyncStream.makeStream(of: Never.self)
+        // Not child tasks, which would have to be awaited.
+        Task {
+            await self.stop()
+            stopped.continuation.finish()
+        }
+        let timer = Task {
+            try await Task.sleep(for: Self.abandonTime)
+            await self.ring?.shutdown()
+            stopped.continuation.finish()
+        }
+        for await _ in stopped.stream {}
+        timer.cancel()
+    }
+}

@@ -1,0 +1,64 @@
+import Logging
+import NIOConcurrencyHelpers
+
+extension SQLiteStorage {
+    /// Logs what was wrong with the data directory when it was opened.
+    func logFindings(in directory: String, to logger: Logger) {
+        let file: String = "\(directory)/\(SQLiteStorage.fileName)"
+        if let damage: Damage = self.damage {
+            logger.error(
+                "the database was corrupt and has been moved aside; recovered \(damage.kept) records",
+                metadata: ["damage": "\(damage.reason)", "file": "\(damage.path)"]
+            )
+        }
+        if let name: String = self.missingLog {
+            logger.warning(
+                """
+                the database was copied from a running node without its write-ahead log; the latest changes are missing; \
+                to recover them, stop this node and copy the data again with 'node backup', or copy all files while the \
+                source node is stopped
+                """,
+                metadata: ["file": "\(file)", "missing": "\(directory)/\(name)"]
+            )
+        }
+        if self.hadIncompleteLog {
+            logger.warning(
+                """
+                the change log ends in an incomplete write; this is normal after a power failure, and otherwise means \
+                that the disk has lost the latest changes
+                """,
+                metadata: ["directory": "\(directory)"]
+            )
+        }
+        if self.wasMissing {
+            logger.warning(
+                "the data directory has been used before, but its database is missing; starting with an empty one",
+                metadata: ["file": "\(file)"]
+            )
+        }
+    }
+}
+
+/// Safe on any thread.
+extension Broker {
+    /// Whether the stored sessions may lack something that an existing replica has, because the database was repaired.
+    package var isStorageIncomplete: Bool { self.storage?.host.isIncomplete ?? false }
+
+    /// A replica of this process is in sync. Any earlier replica has been promoted by now, so the next start can rely on the
+    /// stored position again.
+    package func onReplicaInSync() {
+        guard self.isStorageIncomplete else { return }
+        self.mailbox.post(.command { $0.store(.delete(.setting(Stored.Setting.incompleteMarkName))) })
+    }
+
+    private var mailbox: ShardMailbox { self.shared.mailboxes[Shard.linkShard] }
+
+    /// A replica in this node's data directory is corrupt.
+    package func onCorruptReplica(_ damage: SQLiteStorage.Damage) {
+        self.shared.configuration.logger.error(
+            "a stored replica is corrupt; its primary will replace it; check the disk",
+            metadata: ["damage": "\(damage.reason)", "file": "\(damage.path)"]
+        )
+        self.storage?.host.damage.withLockedValue { $0 = damage }
+    }
+}

@@ -1,0 +1,63 @@
+import DunlinFiles
+
+#if canImport(Glibc)
+import Glibc
+#elseif canImport(Musl)
+import Musl
+#elseif canImport(Darwin)
+import Darwin
+#endif
+
+/// Reads a file of which single blocks may be unreadable, as on a worn memory card.
+///
+/// Closing a file releases the process's SQLite locks on it, so this must not be used on an open database.
+final class BlockReader {
+    static let blockBytes: Int = 4096
+    static let zeros = [UInt8](repeating: 0, count: BlockReader.blockBytes)
+
+    let size: Int
+    private let descriptor: CInt
+
+    private init(descriptor: CInt) {
+        self.descriptor = descriptor
+        self.size = max(0, Int(lseek(descriptor, 0, SEEK_END)))
+    }
+
+    deinit {
+        close(self.descriptor)
+    }
+
+    /// Returns nil if there is no such file.
+    static func open(_ path: String) throws(SystemCallError) -> BlockReader? {
+        let descriptor: CInt = openat(AT_FDCWD, path, O_RDONLY | O_CLOEXEC)
+        guard descriptor >= 0 || errno == ENOENT else { throw SystemCallError.last }
+        return descriptor < 0 ? nil : BlockReader(descriptor: descriptor)
+    }
+
+    /// Returns nil if two attempts fail. The last block may be shorter.
+    func block(at offset: Int) -> [UInt8]? {
+        var block: [UInt8] = Self.zeros
+        for _ in 0..<2 {
+            let count: Int = pread(self.descriptor, &block, Self.blockBytes, off_t(offset))
+            guard count >= 0 else { continue }
+            block.removeLast(Self.blockBytes - count)
+            return block
+        }
+        return nil
+    }
+
+    func hasUnreadableBlock(before end: Int = .max) -> Bool {
+        stride(from: 0, to: min(end, self.size), by: Self.blockBytes).contains { self.block(at: $0) == nil }
+    }
+
+    /// Writes a new, durable copy that has zeros in place of the unreadable blocks.
+    func copy(to path: String) throws(SystemCallError) {
+        let target: CInt = openat(AT_FDCWD, path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o640)
+        guard target >= 0 else { throw SystemCallError.last }
+        defer { close(target) }
+        for offset in stride(from: 0, to: self.size, by: Self.blockBytes) {
+            try DurableFile.writeAll(self.block(at: offset) ?? Self.zeros, to: target, at: offset)
+        }
+        try DurableFile.sync(target)
+    }
+}

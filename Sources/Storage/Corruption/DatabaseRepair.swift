@@ -1,0 +1,159 @@
+import DunlinFiles
+import Support
+
+#if canImport(Glibc)
+import Glibc
+#elseif canImport(Musl)
+import Musl
+#elseif canImport(Darwin)
+import Darwin
+#endif
+
+/// Replaces a corrupt database by one with its readable rows. No connection to it may be open.
+struct DatabaseRepair: Sendable {
+    let directory: String
+    /// Whether another node has the data, so that only the settings are copied if there is no space for more.
+    var mayDiscardData: Bool = false
+
+    private var path: String { self.directory + "/" + SQLiteStorage.fileName }
+    private var requestPath: String { self.path + ".suspect" }
+
+    // MARK: Requests
+
+    /// Whether corruption was found that the check at startup may miss.
+    var isRequested: Bool { access(self.requestPath, F_OK) == 0 }
+
+    /// Makes the next start repair the database. Returns false if the request cannot be stored.
+    func request() -> Bool {
+        let file: CInt = open(self.requestPath, O_WRONLY | O_CREAT | O_CLOEXEC, 0o640)
+        guard file >= 0 else { return false }
+        close(file)
+        DurableFile.syncDirectoryIfPossible(self.directory)
+        return true
+    }
+
+    /// Whether an error is due to single blocks of the database's files, on a disk that works otherwise.
+    var hasUnreadableBlocks: Bool {
+        DiskProbe.succeeds(in: self.directory)
+            && ["-wal", ""].contains { (try? BlockReader.open(self.path + $0))?.hasUnreadableBlock() == true }
+    }
+
+    // MARK: Repairing
+
+    /// Builds the new database beside the corrupt one. `install` must follow.
+    ///
+    /// - Throws: `StorageError`. The corrupt database is then still in place.
+    func rebuild() async throws {
+        do {
+            guard DiskProbe.succeeds(in: self.directory), self.request() else {
+                throw StorageError.failed(reason: WriteObstacle.find(in: self.directory)?.text ?? "the disk is failing")
+            }
+            try self.replaceUnreadableFiles()
+            do {
+                try await self.writeDraft(of: StorageTable.allCases)
+            } catch let error as DatabaseError where error.kind == .full && self.mayDiscardData {
+                try await self.writeDraft(of: [.settings])
+            }
+            // Rows that were skipped while the whole disk failed may be intact.
+            guard DiskProbe.succeeds(in: self.directory) else {
+                throw StorageError.failed(reason: "the disk is failing")
+            }
+            try DamagedDatabase.makeSuccessor(of: self.path)
+        } catch {
+            // An incomplete draft only wastes space.
+            _ = try? DamagedDatabase.beginDraft(self.path)
+            let reason: String = (error as? DatabaseError).map(SQLiteStorage.reason) ?? plainDescription(of: error)
+            throw StorageError.notUsable(
+                path: self.path,
+                reason: "the database is corrupt and cannot be replaced: \(reason)"
+            )
+        }
+    }
+
+    /// SQLite cannot open a database if its first page or any block of its write-ahead log is unreadable.
+    private func replaceUnreadableFiles() throws {
+        for (path, end) in [(self.path + "-wal", Int.max), (self.path, BlockReader.blockBytes)] {
+            guard let file: BlockReader = try BlockReader.open(path), file.hasUnreadableBlock(before: end) else {
+                continue
+            }
+            let draft: String = try DamagedDatabase.beginDraft(self.path)
+            try file.copy(to: draft)
+            try DurableFile.move(draft, to: path)
+        }
+    }
+
+    private func writeDraft(of tables: [StorageTable]) async throws {
+        let queue: DatabaseQueue = try DatabaseAccess.open(DamagedDatabase.beginDraft(self.path), isDraft: true).queue
+        do {
+            try await queue.run { try self.salvage(tables, into: $0) }
+        } catch {
+            // The first error is the one to report.
+            try? queue.close()
+            throw error
+        }
+        // Closing moves the whole log into the database.
+        try queue.close()
+    }
+
+    private func salvage(_ tables: [StorageTable], into target: Database) throws {
+        // Only the last transaction is synced, which also covers the earlier ones.
+        try target.setSyncsCommits(false)
+        var (generation, commits): (UInt64, UInt64) = (0, 1)
+        // If it cannot be opened, nothing can be read.
+        if let source: Database = try? Database(path: self.path) {
+            // With this, SQLite reads a file that is shorter than its header says, and ignores errors in the schema.
+            try? source.execute(sql: "PRAGMA writable_schema = ON")
+            for table in tables {
+                var salvage = TableSalvage(table, from: source, to: target)
+                try salvage.run()
+            }
+            // Without these, the log's own generation is used.
+            generation = (try? ChangeLogTable.generation(of: source)) ?? 0
+            commits = (try? ChangeLogTable.commits(of: source)) ?? 1
+        }
+        let log: [UInt8] = try ChangeFile.contents(in: self.directory) ?? []
+        let replay = ChangeLogReplay(log, generation: generation, commits: commits)
+        try ChangeLogTable.fold(replay.writes + replay.laterWrites, into: target)
+        try target.setSyncsCommits(true)
+        try target.inTransaction {
+            try target.execute(
+                sql: """
+                    DELETE FROM delivery WHERE message NOT IN (SELECT number FROM message);
+                    DELETE FROM message WHERE number NOT IN (SELECT message FROM delivery);
+                    """
+            )
+            let mark = Stored.Setting(name: Stored.Setting.incompleteMarkName, value: "1")
+            try SQLiteStatements.apply(.put(.setting(mark)), to: target)
+        }
+    }
+
+    /// Moves the corrupt database aside, and the new one into its place.
+    ///
+    /// - Returns: the corrupt one's new path.
+    func install() throws -> String {
+        do {
+            // The new database exists, so the repair is completed even if the process ends now.
+            _ = unlink(self.requestPath)
+            let aside: String = try DamagedDatabase.install(self.path, changeLog: ChangeFile.path(in: self.directory))
+            DamagedDatabase.removeCopies(of: self.path, in: self.directory, except: aside)
+            return aside
+        } catch {
+            throw StorageError.notUsable(
+                path: self.path,
+                reason: "the database is corrupt and cannot be renamed: \(plainDescription(of: error))"
+            )
+        }
+    }
+
+    /// The number of rows in a repaired database, without the mark.
+    static func count(_ database: Database) throws -> Int {
+        let name: String = Stored.Setting.incompleteMarkName
+        let marks: Int = try database.integer("SELECT count(*) FROM setting WHERE name = '\(name)'") ?? 0
+        return try StorageTable.allCases.reduce(-marks) { try $0 + SQLiteRows.count($1, database) }
+    }
+}
+
+extension Stored.Setting {
+    /// A repair adds this setting. The database may lack rows, so the replication position in it no longer holds.
+    package static let incompleteMarkName: String = "incomplete"
+}
