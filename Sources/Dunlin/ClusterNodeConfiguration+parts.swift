@@ -50,9 +50,6 @@ extension ClusterNodeConfiguration {
         broker.name = self.name
         broker.defaultName = defaultName
         broker.bridgePolicies = self.bridgePolicies
-        // The folder of replicas shows that this node has had a partner, before the database is opened.
-        broker.hasReplicaNode =
-            self.replicaCount > 0 && self.replicaConfiguration.directory.flatMap { FileFacts($0) } != nil
         if self.replicaCount > 0, case .none = broker.storage {
             broker.storage = .custom(MemoryStorage.forCopies())
             broker.showsStorage = false

@@ -1,19 +1,22 @@
 """One file is damaged after a crash. A pair loses nothing, nothing corrupt is served, and no loss is silent."""
 
 import itertools
+import os
 import random
 import re
 import shutil
 import sqlite3
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 
-from dunlin import Node, scaled, until
+from dunlin import Node, require, scaled, until
 from durable import Flow
 from power import Disk
 from queues import Queues
+from test_full_disk import SmallDisk
 from test_node_status import status
 from test_replicas import in_step, wait_for_backup, wait_for_replica_writes
 
@@ -159,6 +162,54 @@ def test_a_copy_that_has_lost_its_sessions_does_not_replace_the_intact_one(crash
     until(lambda: is_settled(first) and is_settled(second), "both nodes have in-sync replicas")
     queues.expect_all(first)
     assert status(first)["storage"]["damage"]["reason"] == "corrupt row in table session"
+
+
+def test_a_large_replica_does_not_replace_its_primary_before_it_is_verified(cluster, tmp_path):
+    primary = cluster.node("primary", flags=["--data", str(tmp_path / "primary")])
+    partner = cluster.node("partner", [primary], ["--data", str(tmp_path / "partner")])
+    wait_for_backup(primary, partner)
+    queues = Queues.create(primary, 2)
+    queues.fill(primary, 60, 200_000, window=5)
+    wait_for_replica_writes(primary, partner)
+    primary.pause()
+    partner.kill()
+    primary.kill()
+    path = max(tmp_path.glob("partner/copies/primary/*")) / "dunlin.db"
+    with closing(sqlite3.connect(path)) as database, database:
+        database.execute("UPDATE message SET record = x'00' WHERE number = (SELECT max(number) FROM message)")
+    primary.join, partner.join = [partner], []
+    partner.start_anywhere()
+    primary.start_anywhere()
+    until(lambda: is_settled(primary) and is_settled(partner), "both nodes have in-sync replicas")
+    assert "discarding the local copies" not in primary.log()
+    queues.expect_all(partner)
+
+
+@pytest.mark.parametrize("fault", ["flip", "zero"])
+def test_a_node_starts_if_a_second_database_does_not_fit(cluster, tmp_path, fault):
+    require(os.geteuid() == 0, "mounts need root")
+    disk = SmallDisk(tmp_path / "disk", "size=8m")
+    try:
+        node = cluster.node(flags=["--data", disk.data], ports={"gossip": "off", "link": "off"})
+        queues = Queues.create(node, 1)
+        queues.fill(node, 4_000, 900)
+        node.terminate()
+        path, victim = disk.path / "data/dunlin.db", min(queues.acknowledged)
+        content = bytearray(path.read_bytes())
+        offset = content.index(victim[1])
+        if fault == "flip":
+            content[offset] ^= 1
+        else:
+            content[offset // BLOCK * BLOCK : (offset // BLOCK + 1) * BLOCK] = bytes(BLOCK)
+        path.write_bytes(content)
+        found = queues.collect(node.start_anywhere())
+        if fault == "flip":
+            assert found == queues.acknowledged - {victim} and "repaired in place" in node.log()
+        else:
+            assert not found and Path(status(node)["storage"]["damage"]["file"]).read_bytes() == content
+    finally:
+        cluster.stop()
+        disk.unmount()
 
 
 @pytest.mark.parametrize("statement", ["UPDATE message SET record = x'00'", "DELETE FROM message"])

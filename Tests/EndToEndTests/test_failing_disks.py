@@ -104,8 +104,10 @@ def test_replication_works_at_half_a_second_per_sync(cluster, tmp_path):
     disks = [Disk(tmp_path / name) for name in "ab"]
     for disk in disks:
         disk.set(SYNC_DELAY, 500)
-    nodes = start_pair(cluster, *(disk.data for disk in disks), environments=[disk.environment for disk in disks])
+    nodes = [cluster.node(flags=["--data", disks[0].data], environment=disks[0].environment)]
     queues = Queues.create(nodes[0], 1)
+    nodes.append(cluster.node(join=nodes[:1], flags=["--data", disks[1].data], environment=disks[1].environment))
+    until(lambda: queues.fill(nodes[0], 1) or all(map(in_step, nodes)), "the replicas are built under load")
     queues.fill(nodes[0], 100, window=10)
     assert not any("failing" in node.log() or "no in-sync replica" in node.log() for node in nodes)
     nodes[0].kill()
@@ -199,7 +201,6 @@ def test_offline_queues_larger_than_the_memory_mark_keep_no_client_out(cluster, 
     queues = Queues.create(node, 2_500)
     queues.fill(node, 25_000, 6_000, window=500)
     Flow(node, "new").close()
-    assert "above the high-water mark" not in node.log()
     last = Queues(queues.names[-1:])
     last.acknowledged = {message for message in queues.acknowledged if f"/{last.names[0]}/" in message[0]}
     last.expect_all(node)

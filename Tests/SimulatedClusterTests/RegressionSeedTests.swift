@@ -34,6 +34,8 @@ struct RegressionSeedTests {
         (419, .sites),
         // A node restarts with a replica that it knew to be superseded.
         (163, .sites),
+        // A backlog has a message at QoS 0 that a merged session has already received at QoS 1.
+        (234, .pauses),
     ]
 
     static let unfixed: [(UInt64, ClusterSimulation.Weather)] = [

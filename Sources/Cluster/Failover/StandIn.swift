@@ -63,7 +63,7 @@ final class StandIn: Sendable {
             owner: copy.head.process,
             node: NodeID(name: broker.identity.name, epoch: broker.identity.bootEpoch),
             port: UInt16(clamping: cluster.linkPort),
-            batch: copy.head.position.batch,
+            batch: copy.head.isUnverified ? 0 : copy.head.position.batch,
             isOld: copy.head.isOld,
             isOwnerDead: isOwnerDead
         )

@@ -13,7 +13,7 @@ extension Succession {
         // The owner may be back before the copy is open.
         self.failover.core.opening[owner] = LinkHello.Successor(
             epoch: owner.epoch,
-            batch: self.keeper.batch(of: owner.name),
+            batch: self.keeper.verifiedBatch(of: owner.name),
             isOld: self.keeper.isOld(owner.name)
         )
         let held = isOwnerDead ? 0 : UInt32(self.settings.willPostponement.nanoseconds / 1_000_000_000)

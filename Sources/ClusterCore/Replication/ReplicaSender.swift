@@ -174,7 +174,8 @@ package struct ReplicaSender: Sendable {
         self.unconfirmed.append(entry)
         self.unconfirmedBytes += entry.bytes
         self.waitingSince = self.waitingSince ?? now
-        self.lastSent = now
+        // While the replica is filled, batches wait behind the page and do not replace a request for a sign of life.
+        if self.phase == .inStep || copy.page != nil { self.lastSent = now }
         return self.isConnected ? self.frames(of: copy) : []
     }
 

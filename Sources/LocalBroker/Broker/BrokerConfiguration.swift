@@ -97,8 +97,6 @@ public struct BrokerConfiguration: Sendable {
     /// Whether status and `$SYS` have the storage's figures. Not where it is in memory and only feeds copies at other
     /// nodes: then nothing outlives the process.
     package var showsStorage = true
-    /// Another node can restore the data directory, so a corrupt database may be set aside if a repair does not fit.
-    package var hasReplicaNode: Bool = false
     /// The policies of bridge sessions at the start, by bridge name.
     package var bridgePolicies: [String: BridgeSessionPolicy] = [:]
     /// Set for a broker that stands in for a dead node.

@@ -44,6 +44,7 @@ extension Delivery {
             if let feed = session.feed { self.feed(message, to: feed) }
             return
         }
+        if message.id.isPresent, receiver.share == 0, session.hasBeenSent(message.id) { return }
         if isShared, !retain, receiver.subscriptionIdentifier == 0, message.expiry == 0,
             !connection.changesTopics
         {

@@ -138,3 +138,13 @@ extension SessionState {
         self.history?.insert(id)
     }
 }
+
+extension Session {
+    /// Whether the client has this message from its queue. A peer's backlog can have the same message at QoS 0, if it was
+    /// collected for other subscribers before the session came here.
+    @inline(never)
+    func hasBeenSent(_ id: MessageID) -> Bool {
+        self.state.ledger != nil
+            && (self.deliveriesInFlight.contains(id) || self.state.hasDelivered(id, hasIdentity: true))
+    }
+}

@@ -6,8 +6,9 @@ extension SQLiteStorage {
     func logFindings(in directory: String, to logger: Logger) {
         let file: String = "\(directory)/\(SQLiteStorage.fileName)"
         if let damage: Damage = self.damage {
+            let outcome: String = damage.path == file ? "has been repaired in place" : "has been moved aside"
             logger.error(
-                "the database was corrupt and has been moved aside; recovered \(damage.kept) records",
+                "the database was corrupt and \(outcome); recovered \(damage.kept) records",
                 metadata: ["damage": "\(damage.reason)", "file": "\(damage.path)"]
             )
         }
@@ -48,10 +49,15 @@ extension Broker {
     /// stored position again.
     package func onReplicaInSync() {
         guard self.isStorageIncomplete else { return }
-        self.mailbox.post(.command { $0.store(.delete(.setting(Stored.Setting.incompleteMarkName))) })
+        self.shared.mailboxes[Shard.linkShard].post(
+            .command { $0.store(.delete(.setting(Stored.Setting.incompleteMarkName))) }
+        )
     }
 
-    private var mailbox: ShardMailbox { self.shared.mailboxes[Shard.linkShard] }
+    /// A replica differs from this node's storage. If the fault is here, it must be found before that replica is replaced.
+    package func onReplicaDiffers() {
+        self.storage?.host.checkInBackground()
+    }
 
     /// A replica in this node's data directory is corrupt.
     package func onCorruptReplica(_ damage: SQLiteStorage.Damage) {

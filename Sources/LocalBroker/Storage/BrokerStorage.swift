@@ -107,12 +107,10 @@ struct BrokerStorage: Sendable {
             switch configuration.storage {
             case .none: return nil
             case .directory(let path):
-                let storage = try await SQLiteStorage.open(
-                    directory: path,
-                    checkTime: SQLiteStorage.checkTime,
-                    mayDiscardData: configuration.hasReplicaNode
-                )
+                let storage = try await SQLiteStorage.open(directory: path)
                 storage.logFindings(in: path, to: configuration.logger)
+                // Loading the sessions comes first.
+                if !storage.isVerified { storage.checkInBackground(afterSeconds: 10) }
                 do {
                     return try await BrokerStorage(storage, configuration, damage: storage.damage, at: now)
                 } catch {
@@ -412,6 +410,10 @@ struct BrokerStorage: Sendable {
         } catch {
             // Everything that was acknowledged has been written.
         }
+    }
+
+    func checkInBackground() {
+        (self.storage as? SQLiteStorage)?.checkInBackground()
     }
 
     /// Releases a data directory after a start has failed before `run`.

@@ -1,29 +1,45 @@
-/// Looks for corruption in a whole database: in SQLite's trees, and then in the contents of the rows.
+/// Looks for corruption in a whole database.
 enum DatabaseCheck {
-    /// - Parameter time: after this, the check ends without a finding; nil for no limit.
+    /// Verifying the rows of a larger database would delay the start noticeably.
+    private static let startupBytesMax: Int = 8 << 20
+
+    /// Checks a small database completely, and otherwise only SQLite's trees.
+    ///
+    /// - Returns: whether all rows have been verified.
     /// - Throws: `DatabaseError`, of kind `damaged` if there is a finding.
-    static func run(on database: Database, within time: Duration?) throws {
-        do {
-            try Self.attempt(database, within: time)
-        } catch is DatabaseError {
-            // SQLite also reports a read that fails just once as corruption.
-            try Self.attempt(database, within: time)
-        }
+    static func runAtStartup(on database: Database, within time: Duration) throws -> Bool {
+        let isSmall: Bool = try database.usedBytes <= Self.startupBytesMax
+        let deadline: ContinuousClock.Instant = .now + time
+        return try Self.run(on: database, verifiesRows: isSmall) { .now >= deadline } && isSmall
     }
 
-    private static func attempt(_ database: Database, within time: Duration?) throws {
-        guard let time else { return try Self.check(database) }
+    /// - Returns: false if `shouldStop` has ended the check.
+    /// - Throws: `DatabaseError`, of kind `damaged` if there is a finding.
+    @discardableResult
+    static func run(
+        on database: Database,
+        verifiesRows: Bool = true,
+        until shouldStop: @escaping () -> Bool = { false }
+    ) throws -> Bool {
         do {
-            try database.within(time) { try Self.check(database) }
+            try database.until(shouldStop) {
+                do {
+                    try Self.check(database, verifiesRows: verifiesRows)
+                } catch let error as DatabaseError where error.kind != .interrupted {
+                    // SQLite also reports a read that fails just once as corruption.
+                    try Self.check(database, verifiesRows: verifiesRows)
+                }
+            }
+            return true
         } catch let error as DatabaseError where error.kind == .interrupted {
-            // Rows are also verified whenever they are read.
+            return false
         }
     }
 
-    private static func check(_ database: Database) throws {
-        let result: String? = try database.text("PRAGMA integrity_check(1)")
+    private static func check(_ database: Database, verifiesRows: Bool) throws {
+        let result: String? = try database.text(verifiesRows ? "PRAGMA integrity_check(1)" : "PRAGMA quick_check(1)")
         guard result == "ok" else { throw DatabaseError.damage(result ?? "the integrity check returned no result") }
-        guard try database.hasChecksums else { return }
+        guard verifiesRows, try database.hasChecksums else { return }
         for table in StorageTable.allCases.map(TableLayout.of) {
             let query: String = "SELECT 1 FROM \(table.name) WHERE \(try table.isCorrupt(in: database)) LIMIT 1"
             guard try database.integer(query) == nil else {

@@ -12,8 +12,6 @@ import Darwin
 /// Replaces a corrupt database by one with its readable rows. No connection to it may be open.
 struct DatabaseRepair: Sendable {
     let directory: String
-    /// Whether another node has the data, so that only the settings are copied if there is no space for more.
-    var mayDiscardData: Bool = false
 
     private var path: String { self.directory + "/" + SQLiteStorage.fileName }
     private var requestPath: String { self.path + ".suspect" }
@@ -40,7 +38,8 @@ struct DatabaseRepair: Sendable {
 
     // MARK: Repairing
 
-    /// Builds the new database beside the corrupt one. `install` must follow.
+    /// Builds the new database beside the corrupt one, for `install`. If it does not fit, the database is repaired in place,
+    /// or as a last resort only its settings are copied.
     ///
     /// - Throws: `StorageError`. The corrupt database is then still in place.
     func rebuild() async throws {
@@ -51,7 +50,9 @@ struct DatabaseRepair: Sendable {
             try self.replaceUnreadableFiles()
             do {
                 try await self.writeDraft(of: StorageTable.allCases)
-            } catch let error as DatabaseError where error.kind == .full && self.mayDiscardData {
+            } catch let error as DatabaseError where self.isLackOfSpace(error) {
+                _ = try DamagedDatabase.beginDraft(self.path)
+                if try await self.repairInPlace() { return }
                 try await self.writeDraft(of: [.settings])
             }
             // Rows that were skipped while the whole disk failed may be intact.
@@ -68,6 +69,34 @@ struct DatabaseRepair: Sendable {
                 reason: "the database is corrupt and cannot be replaced: \(reason)"
             )
         }
+    }
+
+    private func isLackOfSpace(_ error: DatabaseError) -> Bool {
+        error.kind == .full || WriteObstacle.find(in: self.directory) == .full
+    }
+
+    /// Deletes the corrupt rows. Returns false if SQLite's trees are corrupt too.
+    private func repairInPlace() async throws -> Bool {
+        do {
+            let queue: DatabaseQueue = try DatabaseAccess.open(self.path, isDraft: true).queue
+            defer { try? queue.close() }
+            try await queue.run { database in
+                try DatabaseCheck.run(on: database, verifiesRows: false)
+                try Self.markIncomplete(database)
+                for table in StorageTable.allCases.map(TableLayout.of) {
+                    try database.execute(sql: "DELETE FROM \(table.name) WHERE \(try table.isCorrupt(in: database))")
+                }
+                let (generation, commits): (UInt64, UInt64) = (
+                    try ChangeLogTable.generation(of: database), try ChangeLogTable.commits(of: database)
+                )
+                try self.complete(database, generation: generation, commits: commits)
+            }
+        } catch let error as DatabaseError where error.kind == .damaged || error.isSchemaMismatch || error.isUnreadable
+        {
+            return false
+        }
+        _ = unlink(self.requestPath)
+        return true
     }
 
     /// SQLite cannot open a database if its first page or any block of its write-ahead log is unreadable.
@@ -96,7 +125,7 @@ struct DatabaseRepair: Sendable {
     }
 
     private func salvage(_ tables: [StorageTable], into target: Database) throws {
-        // Only the last transaction is synced, which also covers the earlier ones.
+        // Only the last transactions are synced, which also covers the earlier ones.
         try target.setSyncsCommits(false)
         var (generation, commits): (UInt64, UInt64) = (0, 1)
         // If it cannot be opened, nothing can be read.
@@ -111,20 +140,27 @@ struct DatabaseRepair: Sendable {
             generation = (try? ChangeLogTable.generation(of: source)) ?? 0
             commits = (try? ChangeLogTable.commits(of: source)) ?? 1
         }
+        try target.setSyncsCommits(true)
+        try self.complete(target, generation: generation, commits: commits)
+        try Self.markIncomplete(target)
+    }
+
+    /// Applies what is intact in the change log, and removes the halves of lost messages.
+    private func complete(_ database: Database, generation: UInt64, commits: UInt64) throws {
         let log: [UInt8] = try ChangeFile.contents(in: self.directory) ?? []
         let replay = ChangeLogReplay(log, generation: generation, commits: commits)
-        try ChangeLogTable.fold(replay.writes + replay.laterWrites, into: target)
-        try target.setSyncsCommits(true)
-        try target.inTransaction {
-            try target.execute(
-                sql: """
-                    DELETE FROM delivery WHERE message NOT IN (SELECT number FROM message);
-                    DELETE FROM message WHERE number NOT IN (SELECT message FROM delivery);
-                    """
-            )
-            let mark = Stored.Setting(name: Stored.Setting.incompleteMarkName, value: "1")
-            try SQLiteStatements.apply(.put(.setting(mark)), to: target)
-        }
+        try ChangeLogTable.fold(replay.writes + replay.laterWrites, into: database)
+        try database.execute(
+            sql: """
+                DELETE FROM delivery WHERE message NOT IN (SELECT number FROM message);
+                DELETE FROM message WHERE number NOT IN (SELECT message FROM delivery);
+                """
+        )
+    }
+
+    private static func markIncomplete(_ database: Database) throws {
+        let mark = Stored.Setting(name: Stored.Setting.incompleteMarkName, value: "1")
+        try SQLiteStatements.apply(.put(.setting(mark)), to: database)
     }
 
     /// Moves the corrupt database aside, and the new one into its place.

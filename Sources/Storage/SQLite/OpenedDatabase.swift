@@ -4,6 +4,8 @@ import DunlinFiles
 struct OpenedDatabase: Sendable {
     let access: DatabaseAccess
     let changeLog: ChangeLog
+    /// Whether all rows are known to be intact.
+    let isVerified: Bool
     var damage: SQLiteStorage.Damage?
 
     /// The directory must be locked.
@@ -26,7 +28,7 @@ struct OpenedDatabase: Sendable {
                 try await repair.rebuild()
             }
         }
-        let aside: String = try repair.install()
+        let aside: String = DamagedDatabase.hasSuccessor(path) ? try repair.install() : path
         do {
             var opened: OpenedDatabase = try await Self.recover(directory, DatabaseAccess.open(path), checkTime: nil)
             let kept: Int = try await opened.access.queue.run { try DatabaseRepair.count($0) }
@@ -46,8 +48,10 @@ struct OpenedDatabase: Sendable {
         checkTime: Duration?
     ) async throws -> OpenedDatabase {
         do {
+            let isVerified: Bool = try await access.queue.run { database in
+                try checkTime.map { try DatabaseCheck.runAtStartup(on: database, within: $0) } ?? true
+            }
             let changeLog: ChangeLog = try await access.queue.run { database in
-                if let checkTime { try DatabaseCheck.run(on: database, within: checkTime) }
                 var changeLog = try ChangeLog(in: directory, of: database)
                 guard access.log != nil else { return changeLog }
                 changeLog.retire(database)
@@ -56,7 +60,7 @@ struct OpenedDatabase: Sendable {
                 try? RowChecksum.addMissing(to: database, freeBytes: volume.free)
                 return changeLog
             }
-            return OpenedDatabase(access: access, changeLog: changeLog)
+            return OpenedDatabase(access: access, changeLog: changeLog, isVerified: isVerified)
         } catch {
             // The first error is the one to report.
             try? access.queue.close()

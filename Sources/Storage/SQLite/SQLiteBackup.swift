@@ -69,7 +69,7 @@ enum SQLiteBackup {
 
     /// Makes the copy independent of a log, and removes what would be wrong in an older state.
     private static func settle(_ copy: Database, changeLog: [UInt8], keepsRetained: Bool) throws {
-        try DatabaseCheck.run(on: copy, within: nil)
+        try DatabaseCheck.run(on: copy)
         // No log beside it.
         _ = try copy.text("PRAGMA journal_mode = DELETE")
         let replay = ChangeLogReplay(changeLog, generation: try ChangeLogTable.generation(of: copy))

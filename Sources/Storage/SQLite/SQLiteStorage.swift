@@ -28,7 +28,7 @@ public final class SQLiteStorage: Storage {
     private static let files: [String] = [fileName, fileName + "-wal", fileName + "-shm", ChangeFile.name]
     /// How long a start may wait for the check of a large database. Corruption that it does not find in time shows when
     /// it is read, and the next start repairs it.
-    package static let checkTime = Duration.milliseconds(500)
+    private static let checkTime = Duration.milliseconds(500)
 
     /// Nil if the database was not damaged.
     public let damage: Damage?
@@ -38,6 +38,9 @@ public final class SQLiteStorage: Storage {
     package let hadIncompleteLog: Bool
     /// The directory had been used, but had no database.
     package let wasMissing: Bool
+    /// Whether the check at startup has covered every row.
+    package let isVerified: Bool
+    private let backgroundCheck: BackgroundCheck
     private let tracker = Mutex(HealthTracker())
     /// Locked only while the connection is held.
     private let changeLog: Mutex<ChangeLog>
@@ -61,6 +64,8 @@ public final class SQLiteStorage: Storage {
         self.missingLog = opened.access.lacksLog ? SQLiteStorage.fileName + "-wal" : missingChangeLog
         self.hadIncompleteLog = opened.changeLog.wasIncomplete
         self.wasMissing = wasMissing && opened.damage == nil
+        self.isVerified = opened.isVerified
+        self.backgroundCheck = BackgroundCheck(directory: directory)
         self.changeLog = Mutex(opened.changeLog)
         self.directory = directory
         self.state = Mutex(State(access: opened.access))
@@ -92,12 +97,10 @@ public final class SQLiteStorage: Storage {
         try await Self.open(directory: directory, checkTime: Self.checkTime, isShrinkable: true)
     }
 
-    /// - Parameter mayDiscardData: see `DatabaseRepair`.
     package static func open(
         directory: String,
         checkTime: Duration,
-        isShrinkable: Bool = false,
-        mayDiscardData: Bool = false
+        isShrinkable: Bool = false
     ) async throws -> SQLiteStorage {
         let wasUsed: Bool = DirectoryLock.wasUsed(directory)
         let lock = try DirectoryLock(directory)
@@ -105,7 +108,7 @@ public final class SQLiteStorage: Storage {
         let wasMissing: Bool = wasUsed && FileCopy.size(of: directory + "/" + Self.fileName) == 0
         DiskReserve(directory: directory).releaseIfFull()
         let opened: OpenedDatabase = try await OpenedDatabase.open(
-            DatabaseRepair(directory: directory, mayDiscardData: mayDiscardData),
+            DatabaseRepair(directory: directory),
             checkTime: checkTime,
             isShrinkable: isShrinkable
         )
@@ -221,12 +224,20 @@ public final class SQLiteStorage: Storage {
             do {
                 return try body(&changeLog, database)
             } catch let error as DatabaseError where error.kind == .damaged || error.isUnreadable {
-                if DatabaseRepair(directory: self.directory).request() {
-                    self.tracker.withLock { $0.corruption = error.message }
-                }
+                self.requestRepair(after: error)
                 throw error
             }
         }
+    }
+
+    private func requestRepair(after error: DatabaseError) {
+        guard DatabaseRepair(directory: self.directory).request() else { return }
+        self.tracker.withLock { $0.corruption = error.message }
+    }
+
+    /// Checks the whole database without delaying reads and writes. A finding shows in `health`.
+    package func checkInBackground(afterSeconds delay: Int = 0) {
+        self.backgroundCheck.start(afterSeconds: delay) { [weak self] in self?.requestRepair(after: $0) }
     }
 
     /// After the next write, returns the space of deleted rows to the volume. The database must have been created by
@@ -335,6 +346,7 @@ public final class SQLiteStorage: Storage {
 
     public func close() async throws {
         defer { self.lock.release() }
+        self.backgroundCheck.stop()
         let access = self.access
         try await self.withChangeLog { changeLog, database in
             if access.log != nil { changeLog.retire(database) }

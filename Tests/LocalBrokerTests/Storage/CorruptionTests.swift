@@ -118,6 +118,20 @@ struct CorruptionTests {
         }
     }
 
+    @Test("a database that is too large to be verified at startup is checked in the background")
+    func background() async throws {
+        try await TemporaryDirectory.with { directory in
+            let large = StoredValue.retained("large", String(repeating: "x", count: 9 << 20), stamp: 1)
+            try await self.fill(directory, self.queue(of: 1) + [large], thenRun: "UPDATE message SET record = x'00'")
+            let storage = try await self.open(directory)
+            #expect(!storage.isVerified && storage.damage == nil)
+            storage.checkInBackground()
+            #expect(try await eventually { storage.health == .corrupt(reason: "corrupt row in table message") })
+            try await storage.close()
+            #expect(SQLiteStorage.needsRepair(directory: directory))
+        }
+    }
+
     @Test("only the files of the last repair are kept")
     func boundedCopies() async throws {
         try await TemporaryDirectory.with { directory in

@@ -248,6 +248,7 @@ final class BackupShell {
                 let isDraining: Bool = self.tags[name]?[ClusterService.drainingTag] != nil
                 self.isLossPlanned = isDraining || ending == .refused(.unwilling)
                 // A copy that differs is a fault, of a disk or of this program.
+                if ending == .refused(.different) { self.failover.broker?.onReplicaDiffers() }
                 let level = ending == .refused(.different) ? Logger.Level.warning : .debug
                 self.hub.logger.log(level: level, "stopped replicating to a node", metadata: self.lastChange)
             }

@@ -243,6 +243,11 @@ final class ReplicaKeeper: CopyLaneReceiver {
         self.owners[owner].flatMap { $0.backlog.lastConfirmed ?? $0.store.wholeHead?.position.batch } ?? 0
     }
 
+    /// The batch that a promotion announces. A returning primary discards its own sessions if that covers them.
+    func verifiedBatch(of owner: String) -> UInt64 {
+        self.owners[owner]?.store.wholeHead?.isUnverified == true ? 0 : self.batch(of: owner)
+    }
+
     /// Whether the complete replica may lack acknowledged changes: it was found at startup, it was being rebuilt, or its
     /// primary has continued without it.
     func isOld(_ owner: String) -> Bool {

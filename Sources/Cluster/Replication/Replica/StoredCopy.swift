@@ -24,6 +24,8 @@ struct CopyHead: Hashable, Sendable {
     var isOld = false
     /// The replica has been promoted before, so it may have messages that its primary never had. Not stored.
     var wasPromoted: Bool = false
+    /// The replica was found at startup, and was too large to be checked for corruption. Not stored.
+    var isUnverified: Bool = false
 
     init(owner: String, epoch: UInt64, position: CopyPosition, isWhole: Bool, shift: Int64 = 0) {
         self.owner = owner
@@ -145,6 +147,7 @@ struct StoredCopy: Sendable {
         self.head.wasPromoted = wasPromoted
         self.storage = storage
         self.directory = directory
+        self.head.isUnverified = (storage as? SQLiteStorage)?.isVerified == false
         if isIncomplete { self.markDamaged() }
         repeat {
             let page = try await storage.read(.sessions, after: key, limit: Self.pageCount)
@@ -185,6 +188,7 @@ struct StoredCopy: Sendable {
         head.shift = shift
         head.position = batch.position
         head.isOld = false
+        head.isUnverified = false
         if batch.isLast { head.isWhole = true }
         // Acknowledgements do not wait for a replica's sync, which `ReplicaKeeper` schedules.
         try await self.storage.write(batch.changes + [.put(.setting(head.setting))], isDurable: false)

@@ -17,9 +17,13 @@ final class Database {
         case immediate = "BEGIN IMMEDIATE"
     }
 
+    private struct StopCondition {
+        let isMet: () -> Bool
+    }
+
     /// How long a statement waits for other connections.
     private static let busyMilliseconds: CInt = 5000
-    /// How many instructions of its virtual machine SQLite carries out between two looks at a deadline.
+    /// How many instructions of its virtual machine SQLite carries out between two looks at a `StopCondition`.
     private static let progressSteps: CInt = 1000
 
     private var handle: OpaquePointer?
@@ -145,17 +149,17 @@ final class Database {
         }
     }
 
-    /// Statements of `body` that still run after this time fail with `SQLITE_INTERRUPT`.
-    func within<Value>(_ time: Duration, _ body: () throws -> Value) throws -> Value {
+    /// Statements of `body` fail with `SQLITE_INTERRUPT` once `shouldStop` returns true.
+    func until<Value>(_ shouldStop: @escaping () -> Bool, _ body: () throws -> Value) throws -> Value {
         let connection = try self.connection
-        var deadline = ContinuousClock.now + time
+        var condition = StopCondition(isMet: shouldStop)
         // SQLite has the pointer only until this closure returns.
-        return try withUnsafeMutablePointer(to: &deadline) { deadline in
+        return try withUnsafeMutablePointer(to: &condition) { condition in
             sqlite3_progress_handler(
                 connection,
                 Self.progressSteps,
-                { deadline in deadline?.load(as: ContinuousClock.Instant.self) ?? .now <= .now ? 1 : 0 },
-                deadline
+                { $0?.load(as: StopCondition.self).isMet() == true ? 1 : 0 },
+                condition
             )
             defer { sqlite3_progress_handler(connection, 0, nil, nil) }
             return try body()
