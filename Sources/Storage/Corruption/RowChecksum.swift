@@ -8,6 +8,24 @@ enum RowChecksum {
     /// Tables that are not rewritten by the flow of messages.
     private static let longLived: [StorageTable] = [.settings, .sessions, .subscriptions, .receipts, .wills, .retained]
 
+    /// The same result as the SQL function, but cheaper for a row that is being inserted.
+    static func of(_ columns: [DatabaseValue]) -> Int32 {
+        var hash = UInt64(columns.count)
+        // The hash reads only within the buffers.
+        for column in columns {
+            switch column {
+            case .null: hash = WordHash.mix(hash &+ UInt64(SQLITE_NULL), 0)
+            case .integer(let number): hash = WordHash.mix(hash &+ UInt64(SQLITE_INTEGER), UInt64(bitPattern: number))
+            case .text(var text):
+                hash = text.withUTF8 { WordHash.mix(hash &+ UInt64(SQLITE_TEXT), bytes: UnsafeRawBufferPointer($0)) }
+            case .blob(let bytes): hash = bytes.withUnsafeBytes { WordHash.mix(hash &+ UInt64(SQLITE_BLOB), bytes: $0) }
+            }
+        }
+        return Self.fold(hash)
+    }
+
+    private static func fold(_ hash: UInt64) -> Int32 { Int32(truncatingIfNeeded: hash ^ hash >> 32) }
+
     static func register(with connection: OpaquePointer?) -> CInt {
         let function: @convention(c) (OpaquePointer?, CInt, UnsafeMutablePointer<OpaquePointer?>?) -> Void = {
             context,
@@ -16,7 +34,7 @@ enum RowChecksum {
             var hash: UInt64 = UInt64(count)
             // SQLite keeps the arguments and their bytes valid during the call.
             for index in 0..<Int(count) { hash = RowChecksum.mix(hash, values?[index]) }
-            sqlite3_result_int(context, Int32(truncatingIfNeeded: hash ^ hash >> 32))
+            sqlite3_result_int(context, RowChecksum.fold(hash))
         }
         let flags: CInt = SQLITE_UTF8 | SQLITE_DETERMINISTIC
         return sqlite3_create_function(connection, "row_checksum", -1, flags, nil, function, nil, nil)

@@ -63,11 +63,10 @@ struct TableLayout: Sendable {
         "SELECT \(self.columns), \(try self.isCorrupt(in: database)) FROM \(self.name)"
     }
 
-    /// A statement whose parameters are the columns. A retained message replaces only one that is not newer.
+    /// A statement whose parameters are the columns and the checksum. A retained message replaces only one that is not newer.
     func insert(into database: Database) throws -> String {
         let hasChecksums: Bool = try database.hasChecksums
-        let parameters: String = (1...self.columnCount).map { "?\($0)" }.joined(separator: ", ")
-        let values: String = hasChecksums ? "\(parameters), row_checksum(\(parameters))" : parameters
+        let values: String = (1...self.columnCount + (hasChecksums ? 1 : 0)).map { _ in "?" }.joined(separator: ", ")
         guard self.name == Self.retained.name else { return "INSERT OR REPLACE INTO \(self.name) VALUES (\(values))" }
         return """
             INSERT INTO retained VALUES (\(values)) ON CONFLICT (topic) DO UPDATE

@@ -165,6 +165,7 @@ struct CorruptionTests {
     @Test("the checksum is stable")
     func format() throws {
         let checksum = try Database(path: ":memory:").integer("SELECT row_checksum(7, 'a topic name', x'0102', NULL)")
+        #expect(checksum == Int(RowChecksum.of([.integer(7), .text("a topic name"), .blob([1, 2]), .null])))
         #expect(checksum == -1_113_520_285)
     }
 }

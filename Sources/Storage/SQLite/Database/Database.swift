@@ -30,7 +30,8 @@ final class Database {
     private var statements: [String: Statement] = [:]
     /// By the addresses of their texts, which saves hashing these for each row.
     private var literalStatements: [UnsafePointer<UInt8>: Statement] = [:]
-    private var insertions: [StorageTable: Statement] = [:]
+    /// A list, because hashing a key for each row would cost more than the search.
+    private var insertions: [(table: StorageTable, statement: Statement, hasChecksum: Bool)] = []
     private var syncsCommits: Bool?
     private var knownChecksums: Bool?
 
@@ -81,7 +82,7 @@ final class Database {
     }
 
     func close() throws {
-        self.insertions = [:]
+        self.insertions = []
         self.statements = [:]
         self.literalStatements = [:]
         try self.check(sqlite3_close_v2(self.handle))
@@ -104,8 +105,12 @@ final class Database {
 
     /// Stores a row with its checksum.
     func insert(into table: StorageTable, _ columns: [DatabaseValue]) throws {
-        if let statement: Statement = self.insertions[table] { return try statement.run(columns) { _ in } }
-        self.insertions[table] = try Statement(TableLayout.of(table).insert(into: self), of: self)
+        for insertion in self.insertions where insertion.table == table {
+            let checksum: DatabaseValue? = insertion.hasChecksum ? RowChecksum.of(columns).stored : nil
+            return try insertion.statement.run(columns, last: checksum) { _ in }
+        }
+        let statement = try Statement(TableLayout.of(table).insert(into: self), of: self)
+        self.insertions.append((table, statement, try self.hasChecksums))
         try self.insert(into: table, columns)
     }
 

@@ -20,8 +20,9 @@ final class Statement {
         sqlite3_finalize(self.handle)
     }
 
+    /// - Parameter last: a further argument, which saves growing the array.
     /// - Parameter body: called for each row, which is valid until it returns.
-    func run(_ arguments: [DatabaseValue], _ body: (Row) throws -> Void) throws {
+    func run(_ arguments: [DatabaseValue], last: DatabaseValue? = nil, _ body: (Row) throws -> Void) throws {
         let handle = self.handle
         defer {
             sqlite3_reset(handle)
@@ -31,6 +32,9 @@ final class Statement {
         for index in arguments.indices {
             let code = self.bind(arguments[index], at: CInt(index + 1))
             guard code == SQLITE_OK else { throw DatabaseError(code, of: nil) }
+        }
+        if let code: CInt = last.map({ self.bind($0, at: CInt(arguments.count + 1)) }), code != SQLITE_OK {
+            throw DatabaseError(code, of: nil)
         }
         while true {
             switch sqlite3_step(handle) {
