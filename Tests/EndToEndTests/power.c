@@ -243,9 +243,17 @@ static int synchronise(struct file *file, int descriptor) {
     return 0;
 }
 
+static bool has_bad_block(struct file *file, long long offset, size_t count) {
+    long long start = control[BAD_BLOCK] * 4096LL;
+    bool overlaps = offset < start + 4096 && offset + (long long)count > start;
+    return overlaps && (int)(file->inode & INT_MAX) == control[BAD_INODE];
+}
+
 // Before a write; false if it is to fail.
 static bool note_write(struct file *file, off_t offset, size_t count) {
     if (fails(FAIL_WRITE)) return false;
+    // As on flash memory, writing a block moves it. This also covers a new file that reuses the inode.
+    if (has_bad_block(file, offset, count)) control[BAD_INODE] = 0;
     if (!file->is_log) count_down(DIE_AT_DATABASE_WRITE);
     else if (!file->is_change_log) count_down(DIE_AT_WAL_WRITE);
     __sync_add_and_fetch(&control[WRITES], 1);
@@ -349,19 +357,11 @@ ssize_t read(int descriptor, void *bytes, size_t count) {
     return next(descriptor, bytes, count);
 }
 
-static bool is_unreadable(struct file *file, long long offset, size_t count) {
-    long long start = control[BAD_BLOCK] * 4096LL;
-    if ((int)(file->inode & INT_MAX) != control[BAD_INODE]) return false;
-    if (offset >= start + 4096 || offset + (long long)count <= start) return false;
-    errno = EIO;
-    return true;
-}
-
 #define PREAD(name, offset_type)                                                \
     ssize_t name(int descriptor, void *bytes, size_t count, offset_type offset) { \
         struct file *file = tracked(descriptor);                                \
         if (file && fails(FAIL_READ)) return -1;                                \
-        if (file && is_unreadable(file, offset, count)) return -1;              \
+        if (file && has_bad_block(file, offset, count)) return errno = EIO, -1; \
         return NEXT(name)(descriptor, bytes, count, offset);                    \
     }
 

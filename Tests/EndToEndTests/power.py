@@ -49,7 +49,7 @@ class Disk:
         self.control[which] = value
 
     def make_unreadable(self, path: pathlib.Path, offset: int) -> None:
-        """Reads of the 4 KiB block at this offset of the file fail from now on."""
+        """Reads of the 4 KiB block at this offset of the file fail until it is written."""
         self.control[BAD_BLOCK] = offset // 4096
         self.control[BAD_INODE] = path.stat().st_ino & 0x7FFFFFFF
 

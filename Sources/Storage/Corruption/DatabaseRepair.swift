@@ -107,6 +107,9 @@ struct DatabaseRepair: Sendable {
             }
             let draft: String = try DamagedDatabase.beginDraft(self.path)
             try file.copy(to: draft)
+            // The old file stays if possible, so that the file system does not reuse its bad blocks for the new database.
+            _ = unlink(path + ".unreadable")
+            _ = link(path, path + ".unreadable")
             try DurableFile.move(draft, to: path)
         }
     }

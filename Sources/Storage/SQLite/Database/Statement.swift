@@ -10,10 +10,12 @@ package enum DatabaseValue {
 
 /// A prepared statement.
 final class Statement {
-    private var handle: OpaquePointer?
+    private let handle: OpaquePointer?
 
     init(_ sql: String, of database: Database) throws {
-        try database.check(sqlite3_prepare_v2(try database.connection, sql, -1, &self.handle, nil))
+        var handle: OpaquePointer?
+        try database.check(sqlite3_prepare_v2(try database.connection, sql, -1, &handle, nil))
+        self.handle = handle
     }
 
     deinit {
