@@ -41,6 +41,7 @@ def test_answers_are_as_the_document_says(three):
     asked = {"id": "known", "publish": "known/1", "topic": "known/1"}
     with Client(three[1], client_id="known") as client:
         client.subscribe("known/#", qos=1)
+        client.subscribe("$share/known/jobs", qos=1)
         client.publish("known/1", "x", qos=1, retain=True)
         until(lambda: found(three[0], "retained")["items"], "the message is everywhere")
         for path, operations in PATHS.items():

@@ -104,7 +104,9 @@ def test_each_metric_is_documented_and_each_documented_one_is_there(nodes, gatew
         client.publish(unique("topic"), "x", qos=1)
         until(lambda: 'dunlin_peer_round_trip_seconds{peer="n2"}' in metrics(nodes[0]), "a round trip")
     documented = names(section("operations/monitoring.md", "Metrics"), "metric")
-    assert {series.partition("{")[0] for series in metrics(nodes[0]) | metrics(gateway)} == documented
+    with Client(gateway) as worker:
+        worker.subscribe("$share/workers/jobs", qos=1)
+        assert {series.partition("{")[0] for series in metrics(nodes[0]) | metrics(gateway)} == documented
     used = re.findall(r"\b(?:dunlin|process)_[a-z_]+", RULES.read_text() + DASHBOARD.read_text())
     assert set(used) <= documented
 

@@ -1,11 +1,11 @@
-// The list of all subscriptions, and the subscribers of one topic or filter.
+// The list of all subscriptions, the share groups, and the subscribers of one topic or filter.
 
 import { ask, Problem } from "./api.js";
 import { choice, field, fill, h, link } from "./dom.js";
-import { count, plural } from "./format.js";
+import { count, duration, plural } from "./format.js";
 import { clearLink, clientLink, filterLink, liveList, nodeField, onePage, pager, pageSize, searchField, stateBadge, toolbar } from "./listing.js";
 import { dataTable } from "./table.js";
-import { emptyState, pageHeader } from "./ui.js";
+import { card, emptyState, pageHeader } from "./ui.js";
 import { words } from "./words.js";
 
 const texts = {
@@ -27,6 +27,17 @@ const texts = {
   noMatch: "No matching subscriptions.",
   wildcards: "Enter a topic without the wildcards + and #.",
   capped: "Each node lists at most 1,000 subscribers, so there may be more.",
+  groups: {
+    title: "Share groups",
+    group: "Group",
+    filter: "Topic filter",
+    members_connected: "Connected members",
+    members_offline: "Offline members",
+    queued_messages: "Queued",
+    inflight_messages: "In flight",
+    oldest: "Oldest message",
+    truncated: "Each node reports only its 1,000 groups with the most queued messages, so groups may be missing and totals too low.",
+  },
 };
 
 const receiversPerNodeMax = 1000;
@@ -48,7 +59,31 @@ export function show(main, parameters, view) {
     nodeField(parameters.node, view)
   );
   const list = mode !== "search" && parameters[mode] ? receivers({ [mode]: parameters[mode] }, parameters.node, view) : all(parameters, view);
-  fill(main, pageHeader(texts.title, { description: texts.description }), form, list);
+  const isUnfiltered = !parameters[mode] && !parameters.node && !parameters.after;
+  fill(main, pageHeader(texts.title, { description: texts.description }), form, isUnfiltered && shareGroups(view), list);
+}
+
+/** Hidden while there are no groups. The list below it names the nodes that did not respond. */
+function shareGroups(view) {
+  const labels = texts.groups;
+  const counter = (name) => ({ heading: labels[name], cell: (item) => count(item[name]), value: (item) => item[name], class: "number" });
+  const membersLink = ({ group, filter }) => h("a", { class: "mono", href: link("subscriptions", { filter: `$share/${group}/${filter}` }) }, filter);
+  const oldest = (item) => (item.queued_messages > 0 ? item.oldest_message_age_seconds : undefined);
+  const table = dataTable(labels.title, [
+    { heading: labels.group, cell: (item) => item.group, value: (item) => item.group },
+    { heading: labels.filter, cell: membersLink, value: (item) => item.filter, class: "list-text" },
+    ...["members_connected", "members_offline", "queued_messages", "inflight_messages"].map(counter),
+    { heading: labels.oldest, cell: (item) => (oldest(item) === undefined ? "–" : duration(oldest(item))), value: oldest, class: "number" },
+  ]);
+  const note = h("p", { class: "weak small", hidden: true }, labels.truncated);
+  const element = h("div", { class: "share-groups", hidden: true }, card(labels.title, { flush: true }, table.element, note));
+  view.repeat(5, async () => {
+    const { groups, truncated } = await ask("groups", {}, view.signal);
+    element.hidden = groups.length === 0;
+    note.hidden = !truncated;
+    table.update(groups);
+  });
+  return element;
 }
 
 function all({ search, node, after }, view) {
