@@ -7,6 +7,7 @@ import pytest
 from dunlin import BINARY, FULL, ROOT, Load, Node, require
 from network import Network, enter_own_namespace, namespaces_possible
 from node_process import take_failures
+from releases import forget_sessions
 from tiers import default_tier
 
 
@@ -78,6 +79,7 @@ class Cluster:
         for node in self.nodes:
             node.stop()
         self.nodes.clear()
+        forget_sessions()
 
 
 @pytest.fixture

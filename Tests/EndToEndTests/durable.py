@@ -4,6 +4,7 @@ import random
 from dataclasses import dataclass
 
 from dunlin import PATIENCE
+from releases import Releases
 from wire import (
     CONNACK, PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, SUBACK, connect, packet, publish, subscribe, u16, u32,
 )
@@ -31,14 +32,18 @@ class Refused(AssertionError):
 class Flow:
     """One connection, packet by packet. Whatever its end is, `packet` raises an OSError."""
 
-    def __init__(self, node, client_id, version=4, clean=False, receive_maximum=None):
+    # None in a subclass that plays the broker.
+    releases = None
+
+    def __init__(self, node, client_id, version=4, clean=False, receive_maximum=None, expiry=3600, keep_alive=0):
         self.version = version
+        self.releases = Releases(client_id)
         self._data = b""
         self._socket = node.connection()
-        props = b"\x11" + u32(3600) if version == 5 else b""
+        props = b"\x11" + u32(expiry) if version == 5 else b""
         if receive_maximum:
             props += b"\x21" + u16(receive_maximum)
-        self.send(connect(client_id, version=version, flags=2 if clean else 0, props=props))
+        self.send(connect(client_id, version=version, flags=2 if clean else 0, keep_alive=keep_alive, props=props))
         kind, body = self.packet()
         assert kind == CONNACK, f"{client_id}: {kind:#x} {body.hex()}"
         if body[1]:
@@ -79,6 +84,8 @@ class Flow:
                 if not self._data[size - 1] & 0x80 and len(self._data) >= size + length:
                     found = self._data[0], self._data[size : size + length]
                     self._data = self._data[size + length :]
+                    if self.releases:
+                        self.releases.check(*found)
                     return found
             part = self._socket.recv(65_536)
             if not part:

@@ -27,11 +27,13 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
 from dunlin import PATIENCE, Node, scaled
+from releases import Releases
 from wire import (
     CONNACK,
     DISCONNECT,
     PUBACK,
     PUBCOMP,
+    PUBLISH,
     PUBREC,
     PUBREL,
     SUBACK,
@@ -350,6 +352,7 @@ class Subscriber(Client):
         self.is_subscribed = False
         self.count = 0
         self._unreleased: set[bytes] = set()
+        self._releases = Releases(name)
         # By client: whose connections' wills have come.
         self._wills: dict[str, set[int]] = {client.name: set() for client in crowd.clients}
         self._wills[name] = set()
@@ -376,6 +379,7 @@ class Subscriber(Client):
             self.send(subscribe("r/#", "w/#", options=2, version=4))
 
     def on_packet(self, kind: int, body: bytes) -> None:
+        self._releases.check(kind, body)
         if kind == PUBREL:
             self._unreleased.discard(body)
             self.send(packet(PUBCOMP, body))
@@ -383,6 +387,7 @@ class Subscriber(Client):
         if kind == SUBACK:
             self.is_subscribed = True
             return
+        assert kind & 0xF0 == PUBLISH, f"{self} got {kind:#x} {body.hex()}"
         end = 2 + int.from_bytes(body[:2], "big")
         topic, identifier, number = body[2:end], body[end : end + 2], int(body[end + 2 :])
         if kind & 6 == 4:

@@ -211,6 +211,7 @@ class Session(Raw):
         will_delay: int = 0,
         receive_maximum: int = 100,
         user: str | None = None,
+        keep_alive: int = 0,
     ) -> None:
         super().__init__(node.mqtt)
         flags = 0x02 if clean else 0
@@ -223,7 +224,9 @@ class Session(Raw):
             flags |= 0xC0
             rest += text(user) + text(PASSWORD)
         content = encode(((SESSION_EXPIRY, expiry), (RECEIVE_MAXIMUM, receive_maximum)))
-        present, _ = self.connect(client_id, version=version, flags=flags, props=content, rest=rest)
+        present, _ = self.connect(
+            client_id, version=version, flags=flags, keep_alive=keep_alive, props=content, rest=rest
+        )
         self.is_present = bool(present)
         self.version = version
 
@@ -251,7 +254,7 @@ class Session(Raw):
     def receive(self) -> Delivery:
         """The next message. It is not acknowledged."""
         first, body = self.packet()
-        # While a member is unreachable, a resumed session gets a PUBREL before each new QoS 2 message.
+        # `packet` accepts a PUBREL only for a message that this session has received.
         while first == PUBREL:
             self.send(packet(PUBCOMP, body[:2]))
             first, body = self.packet()

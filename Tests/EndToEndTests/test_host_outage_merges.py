@@ -80,7 +80,7 @@ def test_messages_completed_while_a_node_was_frozen_are_not_repeated_when_it_res
 
 @pytest.mark.full
 @pytest.mark.parametrize("restart", [None, "kill"])
-def test_a_stale_replica_releases_a_packet_identifier_before_reusing_it(cluster, network, tmp_path, restart):
+def test_a_stale_replica_uses_no_packet_identifier_that_the_client_may_hold(cluster, network, tmp_path, restart):
     hosts = Hosts(cluster, network, tmp_path)
     primary, replica = nodes = hosts.start(2)
     with Consumer(primary, "meter", is_new=True) as consumer:
@@ -102,8 +102,8 @@ def test_a_stale_replica_releases_a_packet_identifier_before_reusing_it(cluster,
         wait_for_sessions([replica], offline=1)
         hosts.restart(replica, restart)
     with Consumer(replica, "meter") as consumer:
-        # The replica starts at a random identifier, so the client behaves as if it held them all.
-        consumer.unreleased.update(range(1, 65_536))
+        # The client also behaves as if it held every other identifier that the primary could have had in flight.
+        consumer.unreleased.update((held.identifier + offset - 1) % 65_535 + 1 for offset in range(1000))
         send(replica, "second", range(5))
         consumer.expect([replica], second=range(5))
         consumer.unreleased &= {held.identifier}

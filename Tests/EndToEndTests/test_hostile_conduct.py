@@ -87,6 +87,8 @@ def is_ended(raw):
 def test_an_acknowledgement_of_nothing_is_answered_and_harmless(node, sent, answer):
     with Raw(node.mqtt) as raw:
         raw.connect(unique("odd"))
+        # A PUBREC asks for a PUBREL, even if there was no message.
+        raw.releases.assume_received([7])
         raw.send(sent)
         if answer:
             first, body = raw.packet()

@@ -142,6 +142,7 @@ def test_a_client_of_mqtt_3_gets_what_waited(node):
 
 def test_what_was_not_acknowledged_is_sent_again(node):
     with returning(node, "flight") as session:
+        session.releases.assume_received(UNACKNOWLEDGED_IDENTIFIERS)
         deliveries = zip(UNACKNOWLEDGED, UNACKNOWLEDGED_IDENTIFIERS, strict=True)
         *again, received = [Delivery(message, identifier, dup=True) for message, identifier in deliveries]
         assert [session.receive() for _ in again] == again

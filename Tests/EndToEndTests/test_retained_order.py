@@ -33,7 +33,8 @@ def receive(raw, count):
         first, body = raw.packet()
         if first == PUBREL:
             raw.send(packet(PUBCOMP, body[:2]))
-        elif first & 0xF0 == PUBLISH:
+        elif first != PUBACK:
+            assert first & 0xF0 == PUBLISH, f"{first:#x} {body.hex()}"
             end, qos = 2 + int.from_bytes(body[:2], "big"), first >> 1 & 3
             if qos:
                 raw.send(packet(PUBACK if qos == 1 else PUBREC, body[end : end + 2]))

@@ -7,6 +7,7 @@ import time
 
 from dunlin import PATIENCE, until
 from measurements import record
+from releases import Releases
 
 CONNECT, CONNACK, PUBLISH, PUBACK, PUBREC, PUBREL, PUBCOMP = 0x10, 0x20, 0x30, 0x40, 0x50, 0x62, 0x70
 SUBSCRIBE, SUBACK, UNSUBSCRIBE, UNSUBACK = 0x82, 0x90, 0xA2, 0xB0
@@ -81,6 +82,9 @@ def expect_reason_string(content):
 class Raw:
     """A connection that sends any bytes and reads whole packets."""
 
+    # Set by `connect`.
+    releases = None
+
     def __init__(self, address, wrap=None):
         self.socket = socket.create_connection(address, timeout=PATIENCE)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -103,6 +107,7 @@ class Raw:
 
     def connect(self, client_id, **options):
         """Connects; returns Session Present and the CONNACK's properties with their length."""
+        self.releases = Releases(client_id)
         self.send(connect(client_id, **options))
         first, body = self.packet()
         assert (first, body[1]) == (CONNACK, 0), f"CONNACK {first:#x} {body.hex()}"
@@ -120,7 +125,10 @@ class Raw:
             length |= (byte & 0x7F) << shift
             shift += 7
             if byte < 0x80:
-                return first[0], self._read(length)
+                body = self._read(length)
+                if self.releases:
+                    self.releases.check(first[0], body)
+                return first[0], body
 
     def expect_disconnect(self, code):
         """DISCONNECT with this reason code, with or without a reason string, and then the end."""

@@ -1,0 +1,47 @@
+"""Fails a test when one of its raw clients gets a PUBREL for a packet identifier that it has never received.
+
+Some client libraries, such as rumqttc, treat such a packet as a protocol error. A repeated PUBREL is legitimate,
+because the broker may not have seen or stored the PUBCOMP. Sessions outlive connections, so identifiers are recorded by
+client ID.
+"""
+
+from collections.abc import Iterable
+
+_PUBREL = 0x62
+_QOS_2_PUBLISH, _TYPE_AND_QOS = 0x34, 0xF6
+
+_received: dict[str | bytes, set[int]] = {}
+_is_strict: bool = True
+
+
+class Releases:
+    """Checks the packets of one connection."""
+
+    def __init__(self, client_id: str | bytes) -> None:
+        self._client_id = client_id
+        self._identifiers: set[int] = _received.setdefault(client_id, set()) if client_id else set()
+
+    def assume_received(self, identifiers: Iterable[int]) -> None:
+        """For deliveries that this process has not seen, such as those in a recorded data directory."""
+        self._identifiers.update(identifiers)
+
+    def check(self, kind: int, body: bytes) -> None:
+        if kind & _TYPE_AND_QOS == _QOS_2_PUBLISH:
+            start = 2 + int.from_bytes(body[:2], "big")
+            self._identifiers.add(int.from_bytes(body[start : start + 2], "big"))
+        elif kind == _PUBREL and _is_strict:
+            identifier = int.from_bytes(body[:2], "big")
+            assert identifier in self._identifiers, f"{self._client_id!r} got an unsolicited PUBREL for {identifier}"
+
+
+def allow_unsolicited() -> None:
+    """Lasts until `forget_sessions`. Release 0.3.0 may send a PUBREL before each new QoS 2 message."""
+    global _is_strict
+    _is_strict = False
+
+
+def forget_sessions() -> None:
+    """Tests reuse client IDs in different clusters."""
+    global _is_strict
+    _is_strict = True
+    _received.clear()
