@@ -71,6 +71,11 @@ BOUNDS = [
     ),
     Bound("slow_consumers.latency_p99_ratio", 3, "test_slow_consumers.py"),
     Bound("will.delay_lateness_seconds", 4, "test_black_box.py::test_a_will_waits_for_its_delay"),
+    Bound(
+        "work_queue.extra_memory_mib",
+        64,
+        "test_work_queues.py::test_new_workers_drain_a_backlog_after_a_node_is_killed",
+    ),
 ]
 
 

@@ -81,8 +81,9 @@ def test_an_offline_member_blocks_its_group_only_until_another_connects(cluster,
         old.subscribe("$share/g/data/#", 1)
     until(lambda: status(home)["broker"]["clients_disconnected"] == 1, "the member is offline")
     with publisher(other) as is_accepted, Flow(home, "new") as new:
-        fill(is_accepted)
-        new.subscribe("$share/g/data/#", 1)
+        accepted, early = fill(is_accepted), []
+        new.subscribe("$share/g/data/#", 1, lambda message: early.append(int(message.payload)))
+        assert sorted(early + take(new, len(accepted) - len(early))) == list(accepted)
         until(lambda: is_accepted(-1), "the group accepts messages again")
 
 

@@ -181,7 +181,7 @@ def test_a_delayed_will_is_no_longer_postponed_once_its_node_is_known_to_be_dead
         # The acknowledgement waits for the replica.
         device.publish(Message("commands", b"stop"))
         first.pause()
-        # The CONNACK waits for the promotion. The node may still be alive, so wills are postponed by five minutes.
+        # The CONNACK waits for the promotion. The node may still be alive, so wills are postponed.
         Session(second, "other").vanish()
         first.kill()
         first.start()

@@ -19,10 +19,19 @@ class Member(Client):
         super().__init__(node, unique(f"member-{node.name}"), clean=False, expiry=300)
         self.node = node
         self.received = []
+        # Payloads whose PUBACK the broker may not have received.
+        self.unconfirmed = set()
         self._client.on_message = lambda _client, _userdata, message: self.received.append(
             (message.payload.decode(), message.dup)
         )
         self.subscribe(GROUP + topic, qos)
+
+    def drop(self):
+        # The SUBACK confirms the PUBACKs before it. That of the latest message may not have been sent yet.
+        confirmed = max(0, len(self.received) - 1)
+        self.subscribe("barrier")
+        super().drop()
+        self.unconfirmed.update(payload for payload, _ in self.received[confirmed:])
 
     def come_back(self):
         """The same client, with what it remembers of QoS 2, on a new connection."""
@@ -106,14 +115,15 @@ def test_each_message_goes_to_one_member_while_members_and_a_node_come_and_go(cl
     if qos == 2:
         assert set(counts(members).values()) == {1}
     else:
-        # Again only as a repetition, or where the node that died may have had it.
+        # Again only as a repetition, if a member went offline with it, or where the node that died may have had it.
+        unconfirmed = {payload for member in members for payload in member.unconfirmed}
         receivers = collections.defaultdict(list)
         for member in members:
             for payload, is_repetition in member.received:
                 if not is_repetition:
                     receivers[payload].append(member.node)
         for payload, of in receivers.items():
-            assert len(of) == 1 or (payload not in settled and nodes[2] in of), payload
+            assert len(of) == 1 or payload in unconfirmed or (payload not in settled and nodes[2] in of), payload
     assert all(member.received for member in members)
     for member in members:
         member.close()
