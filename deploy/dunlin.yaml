@@ -232,6 +232,9 @@
 # Failure domain, such as a rack or building. Replicas are placed in other zones if possible.
 #zone: hall2
 
+# Seconds before the wills of an unreachable node's clients are published. auto: 1.5 times the keep alive, 60 to 600.
+#failover-will-delay: auto
+
 # Bridges -------------------------------------------------------------------------------------------------------------
 
 # A bridge named uplink: the remote broker's URLs, tried in order, and the client ID to use there.

@@ -475,7 +475,8 @@ public final class Console: Service {
             loopDelaySeconds: Double(delay.nanoseconds) / 1_000_000_000,
             certificateExpiry: node.broker.certificateExpirySeconds,
             responses: self.state.withLock(\.responses),
-            alerts: await node.localAlerts(status)
+            alerts: await node.localAlerts(status),
+            groups: GroupMetrics(items: await GroupsQuestion().answer(by: node.broker).groups)
         )
     }
 }

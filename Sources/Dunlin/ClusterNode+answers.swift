@@ -44,6 +44,7 @@ extension ClusterNode {
         answers.add(ClientQuestion.self) { ClientQuestion.Answer(await broker.details(of: $0.id)) }
         answers.add(SubscriptionsQuestion.self) { try await $0.answer(by: broker) }
         answers.add(HistoryQuestion.self) { try await $0.answer(by: broker) }
+        answers.add(GroupsQuestion.self) { await $0.answer(by: broker) }
         answers.add(ReceiversQuestion.self) { await $0.answer(by: broker) }
         answers.add(AccessQuestion.self) { question in
             let access =

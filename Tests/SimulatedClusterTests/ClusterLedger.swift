@@ -23,6 +23,7 @@ struct ClusterLedger {
         /// When it was first sent again to another process.
         var resentElsewhereAt: UInt64?
         var isWill = false
+        var isRetained = false
     }
 
     struct Subscription {

@@ -32,6 +32,7 @@ extension ClusterSimulation {
         if first.generation != second.generation { return .newSession }
         if self.ledger.mayBePublishedTwice(first.message, for: client) { return .resent }
         if self.isUnsettled(first, of: client) { return .unsettled }
+        if self.isWinningValue(first, second, of: client) { return .winningValue }
         guard self.weather != .links else { return nil }
         if !self.hasReplicas, self.mayMatchOrphanedRoutes(message, of: client) { return .historyLost }
         guard self.faults.hasFault(since: message.sentAt) else {
@@ -44,9 +45,22 @@ extension ClusterSimulation {
         if self.mayBePresumed(message) { return .acceptedLate }
         // These scripts fail a node whose replica is in sync.
         if self.ledger.isScripted, self.ledger.areDeathsCertain, !self.ledger.wasShortOfCopies { return nil }
-        if self.ledger.isShared(message.topic, by: client) { return .reassigned }
+        if first.qos != .exactlyOnce, self.ledger.isShared(message.topic, by: client) { return .reassigned }
         guard self.hasReplicas else { return self.ledger.clients[client].isSplit ? .historyLost : nil }
         return self.historyGap(of: client, first, second)
+    }
+
+    /// Whether a retained message was repeated after another value, or by a node that cannot know of the first receipt.
+    private func isWinningValue(_ first: ClusterLedger.Receipt, _ second: ClusterLedger.Receipt, of client: Int) -> Bool
+    {
+        let message = self.ledger.messages[first.message]
+        let record = self.ledger.clients[client]
+        guard message.isRetained, second.time > first.time else { return false }
+        if self.clients[client].previousValue != message.payload { return true }
+        let (old, new) = (record.visits[first.visit], record.visits[second.visit])
+        guard old.epoch != new.epoch else { return false }
+        return self.faults.wasSeparated(new.node, message.node, from: message.sentAt, to: second.time)
+            || self.faults.exits.contains { [new.node, message.node].contains($0.node) && $0.time < second.time }
     }
 
     /// Whether the client's previous, abandoned CONNECT may have claimed its session from a promoted replica. That node
@@ -126,19 +140,28 @@ extension ClusterSimulation {
         let faults: String = self.describeFaults(since: self.ledger.messages[number].sentAt)
         self.report(
             .duplicate,
-            cause: isUndisturbed || self.ledger.isScripted ? nil : self.causeOfGroupDuplicate(number, members),
+            cause: isUndisturbed || self.ledger.isScripted
+                ? nil : self.causeOfGroupDuplicate(number, members, receipts),
             "shared \(self.ledger.words(number)); \(details); \(faults)"
         )
     }
 
-    private func causeOfGroupDuplicate(_ number: Int, _ members: [ClusterLedger.Subscription]) -> Finding.Cause? {
+    private func causeOfGroupDuplicate(
+        _ number: Int,
+        _ members: [ClusterLedger.Subscription],
+        _ receipts: [GroupReceipt]
+    ) -> Finding.Cause? {
         let message = self.ledger.messages[number]
         if members.contains(where: { self.ledger.mayBePublishedTwice(number, for: $0.client) }) { return .resent }
         let wasDeclaredDead = self.membership.farewells.contains {
             $0.time > message.sentAt && $0.target == message.node
         }
         if message.isResent, wasDeclaredDead { return .resent }
-        if message.qos != .exactlyOnce || members.contains(where: { $0.qos != .exactlyOnce }) { return .reassigned }
+        let earlier = receipts.sorted { $0.receipt.time < $1.receipt.time }.dropLast()
+        if earlier.allSatisfy({ $0.receipt.qos != .exactlyOnce }) {
+            let hasLeft = earlier.contains { self.isUnsettled($0.receipt, of: $0.client) }
+            return hasLeft || self.weather != .links && self.faults.hasFault(since: message.sentAt) ? .reassigned : nil
+        }
         if self.ledger.hasSecondDeath { return .historyLost }
         if members.contains(where: { self.ledger.clients[$0.client].isSplit }) { return .otherSide }
         // Nothing records what a member without a persistent session had received when its node failed.

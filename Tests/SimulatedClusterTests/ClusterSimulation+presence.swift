@@ -61,17 +61,12 @@ extension ClusterSimulation {
         guard self.faults.hasFault(since: will.sentAt) else { return nil }
         guard self.ledger.origin(of: number).isConnected else { return .acceptedLate }
         guard self.hasAccurateClocks else { return .clockSkew }
-        if let old = self.birth(of: client, connection: will.connection) {
-            let acknowledgedAt: UInt64 = self.ledger.messages[old].acknowledgedAt ?? .max
-            let wasStalled = self.faults.pauses.contains { (pause: FaultHistory.Pause) -> Bool in
-                pause.epoch == will.epoch && pause.start < acknowledgedAt && pause.end > new.sentAt
-            }
-            if wasStalled { return .lateWrite }
+        guard let old = self.birth(of: client, connection: will.connection) else { return nil }
+        let acknowledgedAt: UInt64 = self.ledger.messages[old].acknowledgedAt ?? .max
+        let wasStalled = self.faults.pauses.contains { (pause: FaultHistory.Pause) -> Bool in
+            pause.epoch == will.epoch && pause.start < acknowledgedAt && pause.end > new.sentAt
         }
-        // A promoted replica stamps a will with the time of its promotion.
-        guard self.ledger.opened.contains(will.epoch) else { return nil }
-        let gaps = self.faults.separated(from: new.sentAt)
-        return gaps.contains { $0.observer == new.node && $0.target != will.node } ? .uninformed : nil
+        return wasStalled ? .lateWrite : nil
     }
 
     /// Checks clients whose connections were dropped in a healthy cluster, and whose wills have no delay.

@@ -15,6 +15,7 @@ extension ClusterSimulation {
         self.judgeShares()
         self.judgeWills()
         self.judgeRetained()
+        self.checkLastValues()
         self.checkRetainedBirths()
         self.finalCheck?()
     }
@@ -32,6 +33,42 @@ extension ClusterSimulation {
                         + "\(phases), "
                         + "connections at \(connected.map(\.name))"
                 )
+            }
+        }
+    }
+
+    /// Records the QoS 2 identifiers that a later PUBREL may refer to, even if their messages never reach the client.
+    ///
+    /// - Parameter isEnding: storage will not say which messages of a connected client were sent.
+    func notePossiblySent(at process: VirtualNode.Process, isEnding: Bool = false) {
+        for client in self.clients where client.isKept {
+            guard let session = process.session(of: client.clientID) else { continue }
+            let log = session.state.log
+            for entry in log.entries.prefix(isEnding ? .max : log.inFlight) where entry.qos == .exactlyOnce {
+                client.possiblySent.insert(entry.packetID)
+            }
+        }
+    }
+
+    /// Each subscriber has ended on the retained value, unless it was offline at QoS 0 or a fault excuses a loss.
+    private func checkLastValues() {
+        for subscription in self.ledger.subscriptions where subscription.group == nil && !subscription.isUnsubscribed {
+            let (client, record) = (self.clients[subscription.client], self.ledger.clients[subscription.client])
+            guard subscription.generation == record.generation, let node = client.node?.process else { continue }
+            for (topic, last) in client.lastValues.sorted(by: { $0.key < $1.key })
+            where topic.hasPrefix("r/") && subscription.matches(topic) {
+                let value = self.retained(topic, in: node.broker.retained)
+                let writes = self.ledger.messages.indices.filter {
+                    self.ledger.messages[$0].topic == topic && self.ledger.messages[$0].payload == value
+                }
+                // A value that has expired has no write.
+                guard last != value, let first = writes.first, self.hasAccurateClocks || !value.isEmpty else {
+                    continue
+                }
+                let wasConnected = record.visits.last?.connectedAt ?? .max < self.ledger.messages[first].sentAt
+                let hasHadIt = self.ledger.received(by: client.index).contains(first) && subscription.qos != .atMostOnce
+                guard wasConnected || hasHadIt else { continue }
+                return self.breaks("\(client.name) ends on '\(last)' instead of \(self.ledger.words(first))")
             }
         }
     }
@@ -113,7 +150,9 @@ extension ClusterSimulation {
         guard let disk = node.disk else { return }
         Task(executorPreference: process.executor) {
             for value in try await disk.read(.settings, after: nil, limit: 1_000) {
-                guard case .setting(let name) = value.key, name.hasPrefix(ProvisionalSession.settingPrefix) else {
+                guard case .setting(let name) = value.key,
+                    [ProvisionalSession.settingPrefix, StoredReleases.settingPrefix].contains(where: name.hasPrefix)
+                else {
                     continue
                 }
                 self.breaks("\(node.name) still has stored \(name)")

@@ -78,6 +78,8 @@ extension ClusterSimulation {
             self.wholeSince = nil
         }
         self.watchSessions()
+        self.watchJobs()
+        for process in self.living.compactMap(\.process) { self.notePossiblySent(at: process) }
         self.checkPageWindows()
         self.sampleSeparations()
         self.time.plan(inMilliseconds: 100) { [unowned self] in self.watch() }

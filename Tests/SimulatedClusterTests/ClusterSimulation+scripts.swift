@@ -155,6 +155,14 @@ extension ClusterSimulation {
         case acknowledgedAfterMigration
         /// A node restarts before any peer has heard of a client's latest connection.
         case unannouncedConnection
+        /// Workers with deep queues are replaced by new ones, while their sessions end or their node dies.
+        case replacedWorkers
+        /// A node dies while it passes an offline member's QoS 2 jobs to other nodes.
+        case deathDuringJobTransfer
+        /// A partition outlasts the delay of the wills of clients that stay connected, or are gone.
+        case presumedWills
+        /// Both sides of a partition write to one retained topic.
+        case retainedConflict
 
         /// Whether it simulates minutes, which needs the optimized build.
         var isLong: Bool {
@@ -181,7 +189,7 @@ extension ClusterSimulation {
         var needsAccurateClocks: Bool {
             switch self {
             case .willsAfterStall, .willsBehindPartition, .willOnDelayedLink, .reconnectStorm: true
-            case .frozenUnrelatedNode: true
+            case .frozenUnrelatedNode, .presumedWills, .retainedConflict: true
             case .willsAfterRestart, .willsAfterUnreplicatedRestart: true
             default: false
             }
@@ -211,6 +219,8 @@ extension ClusterSimulation {
             case .oldReplica, .abandonedReplica, .silentBystander, .acknowledgedAfterMigration, .unannouncedConnection:
                 .all
             case .restartAfterAdoption, .arrivingMember: .all
+            case .replacedWorkers, .deathDuringJobTransfer: .crashes
+            case .presumedWills, .retainedConflict: .partitions
             case .deathDuringDeferral, .deathAfterLazyWrite: .crashes
             case .healthyPair, .subscriptionOnLossyLink, .slowSubscriber, .reconnectStorm: .links
             }
@@ -251,6 +261,10 @@ extension ClusterSimulation {
         case .unannouncedConnection: self.restartWithUnannouncedConnection(roles)
         case .restartAfterAdoption: self.restartAfterAdoption(roles)
         case .arrivingMember: self.dieWithArrivingMember(roles)
+        case .replacedWorkers: self.replaceWorkers(roles)
+        case .deathDuringJobTransfer: self.dieDuringJobTransfer(roles)
+        case .presumedWills: self.outlastWills(roles)
+        case .retainedConflict: self.writeOnBothSides(roles)
         case .lostBatch: self.loseBatch(roles)
         case .deathBeforeCopy: self.dieWhilePublishing(roles, cutFrom: backup)
         case .deathBeforeAnswer: self.dieWhilePublishing(roles, cutFrom: third)

@@ -18,6 +18,30 @@ extension ClusterSimulation {
         }
     }
 
+    /// No job waits for an offline member while another one is connected and all nodes are linked.
+    func watchJobs() {
+        var waiting: [String: UInt64] = [:]
+        defer { self.waitingJobs = waiting }
+        guard self.wholeSince != nil, self.faults.pauses.allSatisfy({ $0.end < self.time.now }) else { return }
+        for process in self.living.compactMap(\.process) {
+            for session in process.sessions where session.connection == nil && session.phase == .present {
+                guard let job = session.state.log.entries.first(where: \.isMovableJob),
+                    let filter = session.state.shares.filter(job.share), self.hasIdleMember(of: filter)
+                else { continue }
+                let key = "job \(job.key) of \(session.clientID.text) in process \(process.epoch)"
+                waiting[key] = self.waitingJobs[key] ?? self.time.now
+                guard self.time.now - waiting[key, default: 0] > 4 * FaultHistory.second else { continue }
+                return self.breaks("\(key) waits although a member is connected")
+            }
+        }
+    }
+
+    private func hasIdleMember(of filter: [UInt8]) -> Bool {
+        self.living.compactMap(\.process).flatMap(\.sessions).contains {
+            $0.connection != nil && $0.state.subscriptions[FilterKey(filter)] != nil && !$0.state.log.hasUnsent
+        }
+    }
+
     /// One member of each group has got each message. More than one may have it only if a member went away.
     func judgeShares() {
         let groups = Dictionary(grouping: self.ledger.subscriptions.filter { $0.group != nil }) { $0.group ?? "" }
@@ -51,12 +75,19 @@ extension ClusterSimulation {
         }
         // At QoS 2, a message that one member has begun to receive is for nobody else, even if its session ends. (MQTT
         // 5, section 4.8.2)
-        guard self.ledger.messages[number].qos == .atLeastOnce || (isQuiet && isCalm) else { return nil }
+        let mayHaveBegun = members.contains { $0.qos == .exactlyOnce && self.mayHaveEnded($0, since: number) }
+        guard self.ledger.messages[number].qos == .atLeastOnce || !mayHaveBegun else { return nil }
         // Whether some member stayed and must get the message.
         let stays = members.contains {
             self.ledger.isOwed(number, to: $0) && !self.isExcused(number, $0) && (isCalm || self.isReached(number, $0))
         }
         return stays && !self.ledger.lostShares.contains(number) ? "came to nobody" : nil
+    }
+
+    /// Whether the session of a subscription has ended, and may have done so after the message was sent.
+    private func mayHaveEnded(_ member: ClusterLedger.Subscription, since number: Int) -> Bool {
+        let record = self.ledger.clients[member.client]
+        return member.generation != record.generation && record.generationAt > self.ledger.messages[number].sentAt
     }
 
     /// Whether the publisher and all members have stayed. A publisher that comes back repeats what was not

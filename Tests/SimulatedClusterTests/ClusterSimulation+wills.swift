@@ -23,7 +23,8 @@ extension ClusterSimulation {
                 qos: .exactlyOnce,
                 sentAt: self.time.now,
                 wholeAt: 0,
-                isWill: true
+                isWill: true,
+                isRetained: client.reportsPresence
             )
         )
         self.ledger.wills.append(

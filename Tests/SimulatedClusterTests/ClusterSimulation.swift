@@ -83,6 +83,8 @@ final class ClusterSimulation: @unchecked Sendable {
     var findings: [Finding] = []
     /// The deliveries that were owed to subscriptions outside share groups, and the missing ones that a fault excused.
     var deliveries = (checked: 0, excused: 0)
+    /// Since when each offline member's first job could have gone to a connected member.
+    var waitingJobs: [String: UInt64] = [:]
     /// A script's own assertions, run together with the general ones.
     var finalCheck: (() -> Void)?
 
@@ -277,6 +279,7 @@ final class ClusterSimulation: @unchecked Sendable {
         self.ledger.deaths[process.epoch] = self.time.now
         self.noteExit(of: node, process)
         self.noteLostShares(of: process)
+        self.notePossiblySent(at: process, isEnding: true)
         node.end()
         if !isTold {
             node.losePower()
@@ -307,6 +310,7 @@ final class ClusterSimulation: @unchecked Sendable {
         self.tell("\(client.name) connects to \(node.name)")
         let epoch = node.process?.epoch ?? 0
         self.sampleSeparations()
+        for process in self.living.compactMap(\.process) { self.notePossiblySent(at: process) }
         self.ledger.onConnecting(client.index, at: self.time.now)
         self.ledger.clients[client.index].visits.append(.init(node: node.index, epoch: epoch, time: self.time.now))
     }
@@ -525,7 +529,8 @@ final class ClusterSimulation: @unchecked Sendable {
                 payload: payload,
                 qos: qos,
                 sentAt: self.time.now,
-                wholeAt: self.wholeAt > process.startedAt ? self.wholeAt : 0
+                wholeAt: self.wholeAt > process.startedAt ? self.wholeAt : 0,
+                isRetained: retain
             )
         )
         self.tell("\(client.name) publishes \(number) on \(topic) at \(node.name), \(qos)\(isEmpty ? ", empty" : "")")

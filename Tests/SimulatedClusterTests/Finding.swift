@@ -17,8 +17,10 @@ struct Finding {
         case unsettled
         /// The message was delivered at QoS 0, so there was no acknowledgement to record.
         case downgraded
-        /// A share group's message was assigned again.
+        /// A share group's message was assigned again, because its member or a node failed during the delivery.
         case reassigned
+        /// A retained value was sent again, because an older one had followed it or its node had not had it.
+        case winningValue
         /// The receipts belong to different sessions of the subscriber.
         case newSession
         /// The subscriber connected to a node that was separated from the node with its history.

@@ -47,6 +47,14 @@ final class VirtualClient {
     private var outgoing: [Outgoing] = []
     /// The payloads of QoS 2 messages for which it has had no PUBREL, by packet identifier.
     private(set) var unreleased: [UInt16: ByteBuffer] = [:]
+    /// The identifiers whose PUBREL came on this connection, and on earlier ones. A node may have missed their PUBCOMP.
+    private var released: (now: Set<UInt16>, earlier: Set<UInt16>) = ([], [])
+    /// The identifiers that a node has had in flight for it, whether or not their messages arrived.
+    var possiblySent: Set<UInt16> = []
+    /// The last payload on each topic in this session.
+    private(set) var lastValues: [String: String] = [:]
+    /// The payload that the latest message has replaced there.
+    private(set) var previousValue: String?
     private var lastPacketID: UInt16 = 0
     private var subscribing: [UInt16: [Int]] = [:]
 
@@ -219,7 +227,9 @@ final class VirtualClient {
         case .publish(let publish): self.onPublish(publish)
         case .ack(let ack): self.onAck(ack)
         case .subAck(let answer):
-            guard let numbers = self.subscribing.removeValue(forKey: answer.packetID) else { return }
+            guard let numbers = self.subscribing.removeValue(forKey: answer.packetID) else {
+                return self.simulation.breaks("\(self.name) did not ask for \(packet)")
+            }
             guard answer.reasons.allSatisfy({ !$0.isError }) else {
                 return self.simulation.breaks("\(self.name) may not subscribe: \(answer.reasons)")
             }
@@ -230,7 +240,7 @@ final class VirtualClient {
             // Closes both ends. A client that says goodbye waits for that.
             self.closeSocket()
             self.onInactive()
-        default: break
+        default: self.simulation.breaks("\(self.name) did not ask for \(packet)")
         }
     }
 
@@ -241,7 +251,10 @@ final class VirtualClient {
         }
         self.isOnline = true
         let lost = answer.sessionPresent ? [] : self.outgoing.map(\.message)
+        self.released = ([], self.released.earlier.union(self.released.now))
         if !answer.sessionPresent {
+            self.released.earlier.formUnion(self.unreleased.keys)
+            self.lastValues = [:]
             self.unreleased = [:]
             self.outgoing = []
         }
@@ -263,7 +276,9 @@ final class VirtualClient {
     private func onPublish(_ publish: Publish) {
         let held =
             publish.qos == .exactlyOnce ? self.unreleased.updateValue(publish.payload, forKey: publish.packetID) : nil
+        if publish.qos == .exactlyOnce { self.released.now.remove(publish.packetID) }
         if held == nil {
+            self.previousValue = self.lastValues.updateValue(String(buffer: publish.payload), forKey: publish.topic)
             self.simulation.onReceived(self, publish)
         } else if held != publish.payload, self.simulation.ledger.hasOneSeriesOfIdentifiers(self.index) {
             self.simulation.breaks(
@@ -291,10 +306,17 @@ final class VirtualClient {
         case .pubRel:
             if self.unreleased.removeValue(forKey: ack.packetID) != nil {
                 self.simulation.ledger.onReleased(self.index, packetID: ack.packetID, at: self.simulation.time.now)
+            } else if self.released.now.contains(ack.packetID)
+                || !self.released.earlier.contains(ack.packetID) && !self.possiblySent.contains(ack.packetID)
+            {
+                return self.simulation.breaks("\(self.name) did not ask for PUBREL \(ack.packetID)")
             }
+            self.released.now.insert(ack.packetID)
             self.send(.ack(Ack(.pubComp, packetID: ack.packetID)))
         case .pubAck, .pubRec:
-            guard let index = self.outgoing.firstIndex(where: { $0.publish.packetID == ack.packetID }) else { return }
+            guard let index = self.outgoing.firstIndex(where: { $0.publish.packetID == ack.packetID }) else {
+                return self.simulation.breaks("\(self.name) did not ask for \(ack)")
+            }
             guard !ack.reason.isError else {
                 return self.simulation.breaks("\(self.name) may not publish: \(ack.reason)")
             }
@@ -306,6 +328,9 @@ final class VirtualClient {
                 self.send(.ack(Ack(.pubRel, packetID: ack.packetID)))
             }
         case .pubComp:
+            guard self.outgoing.contains(where: { $0.publish.packetID == ack.packetID && $0.isReceived }) else {
+                return self.simulation.breaks("\(self.name) did not ask for \(ack)")
+            }
             self.outgoing.removeAll { $0.publish.packetID == ack.packetID }
         }
     }

@@ -377,6 +377,8 @@ final class VirtualNode: @unchecked Sendable {
             configuration.maximumQueuedMessages = ClusterSimulation.smallQueueLimit
             configuration.maximumInflight = 1
         }
+        if self.simulation.script == .replacedWorkers { configuration.queueMemoryBytes = 512 }
+        if self.simulation.script == .presumedWills { configuration.failoverWillDelaySeconds = 2 }
         configuration.adaptsToLoad = self.simulation.adaptsToLoad
         configuration.logger = self.logger
         return configuration

@@ -153,9 +153,11 @@ final class FailoverCoordinator {
 
     /// Tells the broker whether sessions may have second copies.
     func updateCondition() {
+        // After a restart, only the outbox knows of members that have not returned.
+        let lacksMembers: Bool = self.outbox?.members.missing.contains { !self.core.isRecovered($0) } == true
         self.broker?.setClusterCondition(
             isHealthy: self.core.isHealthy(at: self.hub.loop.now),
-            hasUnreachableMembers: self.hasSilentMembers,
+            hasUnreachableMembers: self.hasSilentMembers || lacksMembers,
             retainsHistory: self.core.retainsHistory
         )
     }

@@ -67,6 +67,14 @@ final class ClusterHost: LinkHost {
         self.broker.setPressure(filters, of: peer.slot)
     }
 
+    func completedJobs(after serial: inout UInt64, countMax: Int) -> [UInt64] {
+        self.broker.completedJobs(after: &serial, countMax: countMax)
+    }
+
+    func noteCompletedJobs(_ jobs: [UInt64]) {
+        self.broker.noteCompletedJobs(jobs)
+    }
+
     func applyRoutes(_ changes: [TableChange], of peer: PeerOutlet) {
         self.outbox?.onRoutes(changes, areAll: false)
         self.broker.applyPeerRoutes(peer.slot, changes.map(RouteChange.init))

@@ -16,6 +16,7 @@ final class OutboxCoordinator {
     let queue: OutboxQueue
     let members: RosterKeeper
     private let sender: OutboxSender
+    private let router: OutboxRouter
     private(set) var routes: StoredRoutes
     private var lanes: [OutboxLane] = []
     private var isStarted: Bool = false
@@ -25,6 +26,7 @@ final class OutboxCoordinator {
         let storage = OutboxStorage(of: broker)
         let router = OutboxRouter(of: broker)
         self.failover = failover
+        self.router = router
         self.queue = OutboxQueue(storage)
         self.members = RosterKeeper(failover, storage: storage)
         self.sender = OutboxSender(hub: failover.hub, queue: self.queue, router: router)
@@ -63,6 +65,7 @@ final class OutboxCoordinator {
             self.hub.host.applyRoutes(peer.oldRoutes(besides: peer.table.all), of: peer.outlet)
         }
         self.review()
+        self.failover.updateCondition()
         for segment in self.queue.segments where segment.progress.isQueued { segment.lane?.divert() }
     }
 
@@ -214,6 +217,8 @@ final class OutboxCoordinator {
         if gaps.isEmpty { self.routes.sweep(self.hub.peers.values) }
         let hasMessages: Bool = !self.queue.segments.isEmpty
         if hasMessages || self.members.expectsRedirections { self.failover.onDisturbance() }
+        // With gaps, a peer keeps its messages after sending them.
+        self.router.setExpectsBacklog(gaps.isEmpty && self.members.expectsRedirections)
         self.members.report(hasMessages: hasMessages)
         self.sender.resume(gaps: gaps)
         if hasMessages { self.scheduleReview(in: Self.reviewInterval) }

@@ -13,7 +13,7 @@ package struct SuccessionCore: Sendable {
         /// After so long a silence it counts as dead: other nodes keep nothing for it any longer.
         package var goneMax = TimeAmount.minutes(30)
 
-        /// How long wills are postponed after early adoption, and so the longest partition that publishes none.
+        /// How long session expiry is postponed after early adoption, and wills at most, unless their delay is set.
         package var willPostponement: TimeAmount = .minutes(10)
         /// How long early adoption waits for proof of death, which spares wills their postponement.
         package var proofTime: TimeAmount = .milliseconds(250)

@@ -17,6 +17,7 @@ extension LinkFrame {
         case .heartbeat: LinkFrameType.heartbeat.rawValue
         case .acknowledgement: LinkFrameType.acknowledgement.rawValue
         case .held: LinkFrameType.held.rawValue
+        case .completedJobs: LinkFrameType.completedJobs.rawValue
         case .outbox: LinkFrameType.outbox.rawValue
         case .backpressure: LinkFrameType.backpressure.rawValue
         case .written: LinkFrameType.written.rawValue
@@ -117,6 +118,9 @@ extension LinkFrame {
             body.writeImmutableBuffer(control)
         case .goodbye(let reason):
             body.writeInteger(reason.rawValue)
+        case .completedJobs(let jobs):
+            body.writeLinkInteger(UInt64(jobs.count))
+            for job in jobs { body.writeInteger(job) }
         case .outbox(let report):
             report.encode(into: &body)
         case .backpressure(let filters):

@@ -33,6 +33,7 @@ package enum LinkFrameType: UInt8, CaseIterable, Sendable {
     case written = 133
     case backpressure = 134
     case outbox = 135
+    case completedJobs = 136
 
     /// From this number on, unknown frames are skipped, so that later releases can add frames that earlier ones may
     /// ignore.
@@ -141,6 +142,8 @@ package enum LinkFrame: Hashable, Sendable {
     /// The filters of the initiator's slow and full subscribers. They replace those sent earlier on this connection.
     case backpressure([PressuredFilter])
     case outbox(OutboxReport)
+    /// Hashes of QoS 2 deliveries that members of share groups have received from the initiator.
+    case completedJobs([UInt64])
     case checkRequest(UInt64)
     /// What people want to know of the called node.
     case question(number: UInt64, ByteBuffer)

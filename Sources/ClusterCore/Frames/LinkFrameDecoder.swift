@@ -120,6 +120,10 @@ package struct LinkFrameDecoder: Sendable {
                     retainedDigest: try reader.integer()
                 )
             )
+        case .completedJobs:
+            var jobs: [UInt64] = []
+            for _ in 0..<(try reader.count(bytesEach: 8)) { jobs.append(try reader.integer()) }
+            return .completedJobs(jobs)
         case .outbox:
             return .outbox(try OutboxReport(&reader))
         case .backpressure:
@@ -278,7 +282,8 @@ package struct LinkFrameDecoder: Sendable {
             let condition = PressuredFilter.Condition(rawValue: try reader.integer())
             let filter: [UInt8] = try reader.bytes(try reader.count(bytesEach: 1))
             // The pointer does not leave the closure.
-            guard let condition, filter.withUnsafeBytes({ TopicFilter.isValid($0, shared: false) }) else {
+            guard let condition, filter.withUnsafeBytes({ TopicFilter.isValid($0, shared: condition == .busyGroup) })
+            else {
                 throw LinkError(.malformed, "invalid backpressure entry")
             }
             filters.append(PressuredFilter(condition, filter: filter))

@@ -42,6 +42,7 @@ struct ConsoleAPI: Sendable {
         case .access: return ConsoleResponse(json: try await self.access(parameters))
         case .subscriptions: return ConsoleResponse(json: try await self.receivers(parameters))
         case .subscriptionList: return ConsoleResponse(json: try await self.subscriptionList(parameters))
+        case .groups: return ConsoleResponse(json: try await GroupList(asking: self.questions))
         case .history: return ConsoleResponse(json: try await self.history(parameters))
         case .topics: return ConsoleResponse(json: try await self.topics(parameters))
         case .retained: return ConsoleResponse(json: try await self.retained(parameters))

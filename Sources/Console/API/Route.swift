@@ -4,7 +4,7 @@ import Support
 /// What can be asked below `/api/v1`. `OpenAPI` describes it in full, and a test compares the two.
 enum Route: String, CaseIterable, Sendable {
     case nodes, status, settings, members, check, drain, bridges, alerts
-    case clients, client, access, subscriptions
+    case clients, client, access, subscriptions, groups
     case subscriptionList = "subscription-list"
     case history
     case topics, retained, message
@@ -63,7 +63,7 @@ enum Route: String, CaseIterable, Sendable {
 
     func parameters(_ method: Method) -> Set<String> {
         switch self {
-        case .nodes, .check, .bridges, .alerts, .session, .openAPI: []
+        case .nodes, .check, .bridges, .alerts, .groups, .session, .openAPI: []
         case .members: method == .get ? [] : ["name"]
         case .status, .settings, .drain: ["node"]
         case .clients: ["search", "user", "address", "any", "state", "sort", "node", "limit", "after"]

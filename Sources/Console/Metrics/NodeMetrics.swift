@@ -21,12 +21,13 @@ struct NodeMetrics: Sendable {
     /// The answers of this port, by the first digit of their status.
     var responses: [String: Int]
     var alerts: [Alert]
+    var groups = GroupMetrics()
 
     var text: String { self.all.map(\.text).joined() }
 
     var all: [Metric] {
         self.ofProcess + self.ofBroker + self.ofStorage + self.ofGossip + self.ofLinks + self.ofPeers + self.ofReplicas
-            + self.ofBridges + self.ofAlerts
+            + self.ofBridges + self.groups.all + self.ofAlerts
     }
 
     /// Every kind has a series, so that it returns to 0. Subjects are omitted, because clients choose them.

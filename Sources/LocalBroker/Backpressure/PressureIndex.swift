@@ -15,7 +15,7 @@ struct PressureIndex: Sendable {
     private var nodes: [[PressuredFilter]] = [[]]
 
     init(_ filters: Set<PressuredFilter> = []) {
-        for entry in filters {
+        for entry in filters where entry.condition != .busyGroup {
             var node: Int = 0
             for level in entry.filter.split(separator: Self.separator, omittingEmptySubsequences: false)
             where level != [UInt8(ascii: "#")] {

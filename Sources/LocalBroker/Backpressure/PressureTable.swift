@@ -4,6 +4,7 @@ import Synchronization
 final class PressureTable: Sendable {
     enum Source: Hashable {
         case shard(Int)
+        case shareGroups
         case peer(PeerSlot)
     }
 
@@ -15,7 +16,7 @@ final class PressureTable: Sendable {
     /// The filters of this node's own subscribers.
     var local: Set<PressuredFilter> {
         self.sources.withLock { sources in
-            var filters: Set<PressuredFilter> = []
+            var filters: Set<PressuredFilter> = sources[.shareGroups] ?? []
             for case (.shard, let own) in sources { filters.formUnion(own) }
             return filters
         }
@@ -39,6 +40,13 @@ final class PressureTable: Sendable {
     func has(_ condition: PressuredFilter.Condition, for message: MessageView) -> Bool {
         guard self.conditions.load(ordering: .relaxed) & Self.bit(condition) != 0 else { return false }
         return self.index.withLock { $0 }.has(condition, topic: message.topic)
+    }
+
+    /// Whether all members that a group has at a peer are busy.
+    func isBusy(group filter: [UInt8], at peer: PeerSlot) -> Bool {
+        guard self.conditions.load(ordering: .relaxed) & Self.bit(.busyGroup) != 0 else { return false }
+        let filters: Set<PressuredFilter> = self.sources.withLock { $0[.peer(peer)] ?? [] }
+        return filters.contains(PressuredFilter(.busyGroup, filter: filter)) || filters.contains(.allGroupsBusy)
     }
 
     private static func bit(_ condition: PressuredFilter.Condition) -> UInt8 { 1 << condition.rawValue }

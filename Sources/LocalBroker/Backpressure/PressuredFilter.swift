@@ -8,10 +8,15 @@ package struct PressuredFilter: Hashable, Sendable {
         case full = 1
         /// As `full`, for an offline member of a share group. It applies only while no member is connected.
         case fullOfflineMember = 2
+        /// The node's connected members of a share group want no jobs from the queues of other members.
+        case busyGroup = 3
     }
 
+    /// Applies to a peer of release 0.3.0, which cannot say when its members are busy.
+    package static var allGroupsBusy: PressuredFilter { PressuredFilter(.busyGroup, filter: []) }
+
     package var condition: Condition
-    /// Without a `$share` prefix.
+    /// Without a `$share` prefix, except for `busyGroup`.
     package var filter: [UInt8]
 
     package init(_ condition: Condition, filter: [UInt8]) {

@@ -48,7 +48,8 @@ final class BridgeSession {
 extension BridgeSession: Sendable {}
 
 extension ClientID {
-    var isBridge: Bool { self.text.utf8.starts(with: BridgeSession.prefix.utf8) }
+    var isReserved: Bool { self.text.utf8.starts(with: BridgeSession.prefix.utf8) }
+    var isBridge: Bool { self.isReserved && !self.holdsJobs }
 }
 
 extension Session {

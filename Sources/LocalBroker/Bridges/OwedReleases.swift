@@ -43,6 +43,7 @@ struct StoredReleases: Sendable {
     static let settingPrefix: String = "pubrel/"
 
     private var sessions: [UInt64: [UInt16]] = [:]
+    private var identifiers: [UInt64: StoredIdentifiers] = [:]
     /// The settings that are malformed or that no session has taken.
     private(set) var unusedNames: Set<String> = []
 
@@ -53,10 +54,18 @@ struct StoredReleases: Sendable {
         guard setting.name.hasPrefix(Self.settingPrefix) else { return }
         self.unusedNames.insert(setting.name)
         let path: [Substring] = setting.name.split(separator: "/")
-        guard path.count == 3, let session = UInt64(path[1]), let packetID = UInt16(path[2]), packetID > 0 else {
-            return
+        guard path.count == 3, let session = UInt64(path[1]) else { return }
+        if path[2] == StoredIdentifiers.suffix {
+            self.identifiers[session] = StoredIdentifiers(settingValue: setting.value)
+        } else if let packetID = UInt16(path[2]), packetID > 0 {
+            self.sessions[session, default: []].append(packetID)
         }
-        self.sessions[session, default: []].append(packetID)
+    }
+
+    mutating func takeIdentifiers(session: UInt64) -> StoredIdentifiers? {
+        guard let identifiers = self.identifiers.removeValue(forKey: session) else { return nil }
+        self.unusedNames.remove(StoredIdentifiers.name(session: session))
+        return identifiers
     }
 
     /// - Parameter client: an earlier version may have reused the session number for an ordinary client.

@@ -1,12 +1,6 @@
 package import NIOCore
 
 extension Broker {
-    /// The packet identifiers of a stand-in's sessions begin so far ahead of the last ones that are known: the node that
-    /// it stands in for may have given more of them before it died, or may still give some behind a broken network.
-    static let packetIDsAhead: UInt16 = 16_384
-    /// And so much further for each backup whose turn came before.
-    static let packetIDsOfTurn: UInt16 = 4_096
-
     /// Makes another broker in this process, with the sessions of a dead node. It has no listeners: its sessions stay
     /// until other nodes claim them.
     ///
@@ -82,7 +76,7 @@ extension Broker {
         configuration.memoryMark = .off
         configuration.systemIntervalSeconds = 0
         configuration.standsIn = StandInSettings(
-            packetIDsAhead: Self.packetIDsAhead + Self.packetIDsOfTurn * UInt16(min(turn, 3)),
+            turn: turn,
             willsHeldSeconds: willsHeldSeconds,
             former: former,
             batch: batch,
@@ -99,9 +93,9 @@ struct StandInSettings: Sendable {
     /// and no session here may count as newer than the one that it has there.
     static let clockError: Int64 = 5_000
 
-    /// Added to the last known packet identifier of each session.
-    var packetIDsAhead: UInt16
-    /// How much later wills are due.
+    /// How many of the primary's replicas come before this one.
+    var turn: Int
+    /// The longest postponement of wills, unless `BrokerConfiguration.failoverWillDelaySeconds` is set; 0 for none.
     var willsHeldSeconds: UInt32
     /// What its sessions take along.
     var former: FormerNodes

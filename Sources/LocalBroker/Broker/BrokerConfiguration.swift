@@ -45,6 +45,9 @@ public struct BrokerConfiguration: Sendable {
     public var outboundTopicAliasMaximum: UInt16 = 32
     /// Which member of a shared subscription's group gets a message.
     public var shareStrategy = ShareStrategy.local
+    /// How long the wills of an unreachable node's clients wait after its replica is promoted here, in seconds. Nil for
+    /// 1.5 times the client's keep alive, within one to ten minutes.
+    public var failoverWillDelaySeconds: UInt32?
     /// The longest keep-alive of an MQTT 5 client, in seconds. A client that asks for more, or for none, is told this
     /// one. Nil for no maximum. [MQTT-3.1.2-21]
     public var maximumKeepAlive: UInt16?

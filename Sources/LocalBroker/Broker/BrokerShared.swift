@@ -39,6 +39,9 @@ final class BrokerShared: Sendable {
     let peerCount = Atomic<Int>(0)
     let congestedPeers = PeerSet()
     let pressure = PressureTable()
+    let busyMembers = BusyMembers()
+    let completedJobs = CompletedJobs()
+    let retainedConflicts = RetainedConflicts()
     /// Peers that are members but have no link from here.
     let unlinkedPeers = PeerSet()
     /// The peers whose messages are stored in the outbox.

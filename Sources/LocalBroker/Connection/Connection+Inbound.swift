@@ -323,6 +323,7 @@ extension Connection {
             self.pumpIfNeeded(session)
         case .pubRec:
             let isError = ack.reason.isError
+            if !session.state.shares.isEmpty { self.shard.noteJobReceived(ack.packetID, by: session) }
             if session.state.log.onReceived(ack.packetID, isError: isError) {
                 self.shard.storeChanges(of: session)
                 if isError {
@@ -337,6 +338,8 @@ extension Connection {
                 self.acknowledge(.pubRel, ack.packetID, .packetIdentifierNotFound)
             }
         case .pubComp:
+            // A bridge's session reuses the identifiers of its other copies.
+            if !session.isBridge { _ = session.state.ledger?.completed.insert(ack.packetID) }
             if session.state.log.onComplete(ack.packetID) {
                 self.pumpIfNeeded(session)
             } else if self.releasedUnknown.remove(ack.packetID) {

@@ -138,7 +138,7 @@ extension Connection {
 
     /// Moves queued messages into the connection, as far as the client's window and the socket allow.
     func pump() {
-        guard let session = self.session, self.core.phase == .connected else { return }
+        guard let session = self.session, self.core.phase == .connected, !session.pausesForJobs else { return }
         while self.isTaking, session.state.log.canSendAgain(window: session.window) {
             session.state.log.sendNextAgain { entry, record in self.sendAgain(entry, record) }
         }
@@ -185,7 +185,10 @@ extension Connection {
         var isNew: Bool = true
         if message.id.isPresent {
             let id: MessageID = MessageID(of: message, entry, shares: session.state.shares)
-            isNew = session.state.history?.all.contains(id) != true && session.deliveriesInFlight.insert(id).inserted
+            let wasRestated: Bool = entry.share == 0 && !isDuplicate && session.state.hasRestated(message)
+            isNew =
+                !wasRestated && session.state.history?.all.contains(id) != true
+                && session.deliveriesInFlight.insert(id).inserted
         }
         guard entry.qos == .exactlyOnce else { return isNew }
         let mayHaveBeenSent: Bool = isDuplicate || session.state.ledger?.mayHaveSent(entry.packetID) == true
@@ -231,6 +234,11 @@ extension Connection {
             if entry.qos == .exactlyOnce, mayHaveBeenSent { self.freePacketID(entry.packetID) }
             return false
         }
+        if entry.share != 0, entry.qos == .exactlyOnce, !isDuplicate, message.id.isPresent, let session,
+            self.shard.shared.completedJobs.contains(MessageID(of: message, entry, shares: session.state.shares))
+        {
+            return false
+        }
         guard self.passesLedger(message, entry, isDuplicate: isDuplicate) else { return false }
         let header = PublishHeader(
             version: self.version,
@@ -249,6 +257,9 @@ extension Connection {
             self.noteDropped(.tooLarge)
             self.session?.drops?.acknowledgedTooLarge += 1
             return false
+        }
+        if message.stamp != 0, entry.share == 0, let session, session.state.ledger != nil {
+            self.shard.retainedCatchUp.onSent(message, to: session.clientID)
         }
         self.messagesTaken &+= 1
         return true

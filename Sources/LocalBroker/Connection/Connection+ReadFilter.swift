@@ -95,6 +95,7 @@ extension Shard {
     /// The rules of an offline session may have changed.
     func onRulesChanged(for session: Session) {
         session.readable = .unknown
+        if session.clientID.holdsJobs { return self.suspendShares(Set(session.state.subscriptions.keys), of: session) }
         guard session.phase == .present, !session.state.shares.isEmpty,
             let rules: [TopicRules] = self.rulesWhileOffline(session)
         else { return }
@@ -108,7 +109,7 @@ extension Shard {
     private func rulesWhileOffline(_ session: Session) -> [TopicRules]? {
         let access = self.shared.access
         // Rights that come with credentials are known only when the client is back.
-        guard session.feed == nil, !session.isBridge, !access.mayGrant else { return nil }
+        guard session.feed == nil, !session.clientID.isReserved, !access.mayGrant else { return nil }
         if access.directory.awaitsRights(of: session.state.userName?.text) { return nil }
         // The listener of a restored or migrated session is not known. It queues what any listener's ACL allows, and
         // the queue is filtered when the client reconnects.

@@ -136,5 +136,6 @@ extension Shard {
             operations.append(.setAway(filter: filter.bytes, session.subscriberID, session.state.isAwayInGroups))
         }
         if !operations.isEmpty { self.shared.routes.apply(operations) }
+        if !filters.isEmpty, session.connection != nil { self.jobs.review(session) }
     }
 }

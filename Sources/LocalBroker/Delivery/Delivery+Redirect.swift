@@ -78,7 +78,6 @@ extension MessageView {
             var message: MessageView = self
             message.origin = mark
             message.retain = false
-            message.stamp = 0
             body(message)
         }
     }

@@ -7,7 +7,10 @@ extension Delivery {
     /// Gives a session of this shard a message that it has subscribed to, if its client may read it.
     @inline(__always)
     func deliver(_ message: MessageView, to session: Session, receiver: Outbox.Receiver, isShared: Bool) {
-        guard self.shard.mayRead(message.topic, session) else { return }
+        guard self.shard.mayRead(message.topic, session) else {
+            if receiver.share != 0 { self.reassign(message, share: receiver.share, of: session) }
+            return
+        }
         self.deliverAllowed(message, to: session, receiver: receiver, isShared: isShared)
     }
 
@@ -24,12 +27,16 @@ extension Delivery {
             if self.hasHad(message, session) { return }
         }
         if let hook, !hook.allows(message, to: session, nowMilliseconds: self.shard.nowMilliseconds) { return }
+        if message.stamp != 0, receiver.share == 0 {
+            self.shard.retainedCatchUp.onDelivery(message, to: session, qos: receiver.qos)
+        }
         let retain = receiver.retainAsPublished && message.retain
         if let queue = BridgeQueue(session, shard: self.shard) {
             return queue.deliver(message, subscribed: receiver.qos, retain: retain)
         }
         if session.mayBeReplaying, self.putBehindRetained(message, for: session, receiver, retain: retain) { return }
         guard receiver.qos == .atMostOnce, !self.queuesAtMostOnce(session) else {
+            if receiver.share != 0 { return self.enqueueJob(message, for: session, receiver, retain: retain) }
             self.enqueue(
                 message,
                 for: session,
@@ -183,7 +190,8 @@ extension Delivery {
         _ subscriptionIdentifier: UInt32,
         _ share: UInt16
     ) -> Bool {
-        guard let connection = session.connection else { return false }
+        // The queue checks a QoS 2 job against `CompletedJobs`.
+        guard let connection = session.connection, share == 0 || qos != .exactlyOnce else { return false }
         let header = PublishHeader(
             version: connection.version,
             qos: qos,

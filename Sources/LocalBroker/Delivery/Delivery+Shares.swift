@@ -158,7 +158,7 @@ extension Delivery {
     ///
     /// The session's routes are gone by then, so it is not chosen again.
     func redistribute(_ session: Session) {
-        guard !session.state.shares.isEmpty else { return }
+        guard !session.state.shares.isEmpty, !session.clientID.holdsJobs || session.crossing != nil else { return }
         self.shard.enterTable()
         var unassigned = ByteBuffer()
         session.state.log.forEachUndelivered { share, record in
@@ -171,7 +171,7 @@ extension Delivery {
             if !self.deliverToGroup(message, filter, question), session.crossing != nil {
                 NamedGroups.append(message, forGroup: filter, key: question.key, to: &unassigned)
             }
-            self.forwardShares(message, from: nil, key: question.key, hops: 0)
+            self.forwardShares(message, from: nil, key: question.key, hops: 0, keepsStamp: true)
         }
         // A migrating session has not ended, and may be on a node that this one cannot reach.
         if unassigned.readableBytes > 0 { _ = self.keepUnassigned?(unassigned) }
@@ -185,9 +185,9 @@ extension Delivery {
         _ filter: [UInt8],
         _ question: ShareChooser.Question
     ) -> Bool {
-        guard let group = self.reader.group(filter), let member = self.chooseMember(ofGroup: group, question) else {
-            return false
-        }
+        guard let group = self.reader.group(filter) else { return false }
+        let ready: Route? = message.stamp == 0 ? nil : self.chooseReadyMember(ofGroup: group, filter, question)
+        guard let member = ready ?? self.chooseMember(ofGroup: group, question) else { return false }
         self.publishSerial &+= 1
         var touched: UInt64 = 0
         self.deliverToMember(message, by: member, ofGroup: group, from: nil, touched: &touched)
@@ -210,7 +210,15 @@ extension Delivery {
 
     /// Sends the current message to the peers that were chosen for groups, one copy each. The copy names the groups and
     /// is for nobody else there: ordinary subscribers get another one, at their own QoS.
-    func forwardShares(_ message: MessageView, from source: Connection?, key: UInt32, hops: UInt8) {
+    ///
+    /// - Parameter keepsStamp: the message's stamp, if it has one, is the time when it was first queued.
+    func forwardShares(
+        _ message: MessageView,
+        from source: Connection?,
+        key: UInt32,
+        hops: UInt8,
+        keepsStamp: Bool = false
+    ) {
         guard !self.remoteShares.isEmpty else { return }
         var shares = self.remoteShares
         self.remoteShares.removeAll(keepingCapacity: true)
@@ -228,7 +236,7 @@ extension Delivery {
                 var copy = message
                 copy.groups = names
                 copy.qos = receiver.qos
-                copy.stamp = 0
+                if !keepsStamp { copy.stamp = 0 }
                 self.publishSerial &+= 1
                 var touched: UInt64 = 0
                 self.add(receiver, of: copy, from: source, toShard: Shard.linkShard, touched: &touched)
@@ -259,7 +267,7 @@ extension Delivery {
             if self.deliverToGroup(message, filter, question) || message.qos == .atMostOnce { continue }
             NamedGroups.append(message, forGroup: filter, key: groups.key, to: &unassigned)
         }
-        self.forwardShares(message, from: nil, key: groups.key, hops: groups.hops)
+        self.forwardShares(message, from: nil, key: groups.key, hops: groups.hops, keepsStamp: true)
         if unassigned.readableBytes > 0, self.keepUnassigned?(unassigned) == true { self.awaited.storage = true }
         let awaited = self.awaited
         self.shard.flushOverdue()

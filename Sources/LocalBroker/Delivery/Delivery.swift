@@ -75,6 +75,8 @@ final class Delivery {
     // Share groups.
 
     @exclusivity(unchecked) var shareChooser: ShareChooser
+    /// Spreads the jobs of offline members over all nodes.
+    var jobChooser = ShareChooser(strategy: .roundRobin, start: 0)
     /// Groups that had connected members here when the last process of this broker ended.
     var groupsServedBefore: Set<FilterKey> = []
     /// Set in a stand-in.

@@ -22,7 +22,7 @@ extension Shard {
     /// Whether an authenticated client may have a session now. If not, it has been refused.
     func allowsConnect(of connection: Connection, _ request: SessionRequest) -> Bool {
         if connection.isBridgeLink { return true }
-        guard !request.clientID.isBridge else {
+        guard !request.clientID.isReserved else {
             connection.refuse(
                 .clientIdentifierNotValid,
                 "client refused: client IDs that begin with $bridge/ are reserved"

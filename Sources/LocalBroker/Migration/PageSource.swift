@@ -35,8 +35,7 @@ final class PageSource {
         self.shard = shard
         self.session = session
         self.crossing = crossing
-        // Only the tail is released, and a session with shared subscriptions has none.
-        self.releases = releases && session.state.shares.isEmpty && session.state.expirySeconds > 0
+        self.releases = releases && session.state.expirySeconds > 0
         if self.releases { session.state.log.moveToTail(memory: 0) } else { shard.shrinkQueue(of: session) }
     }
 

@@ -171,7 +171,7 @@ extension SessionMigration {
         isNewer: (_ epoch: UInt64) -> Bool
     ) -> Union {
         guard let session = self.shard.sessions[clientID], session.owner == owner, session.phase == .present,
-            !session.isUniting
+            !session.isUniting, session.jobsInTransit == nil
         else { return .later }
         if session.connection?.isOpen == true, LoadedEpoch.isEstimate(otherEpoch), otherEpoch >= session.state.epoch {
             session.state.epoch = otherEpoch + 1
@@ -234,6 +234,7 @@ extension SessionMigration {
             session.connection?.reauthorizeTopics()
             session.connection?.pump()
         }
+        if session.connection == nil, !session.state.shares.isEmpty { self.shard.jobs.review(session) }
         self.shard.whenStored(session, reply.onTaken)
         self.shard.goOn(withHeldHandOversOf: session)
     }
@@ -243,6 +244,7 @@ extension SessionMigration {
         self.shard.reconciler.histories.willMerge(state, into: session)
         let missing: OutboundLog = session.state.unite(state, tail: tail)
         let messages: OutboundLog = self.shard.wills.withoutSuperseded(missing)
+        self.shard.retainedCatchUp.onMerged(messages, into: session)
         // No client has read from a provisional copy, or from one that arrived without its state.
         if state.provisional == nil, state.expirySeconds > 0 {
             session.state.mergeEpoch = self.shard.shared.makeEpoch()

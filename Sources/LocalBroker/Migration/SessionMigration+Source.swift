@@ -176,6 +176,7 @@ extension SessionMigration {
         session.phase = .present
         session.lacksEarlier(self.shard.shared)
         self.forgetStoredBeside(session, crossing)
+        self.shard.reconciler.onTakenBack(session)
         // Of each node's messages `copies` has the newer ones, so `rest` comes first.
         self.shard.appendEarly(crossing.earlyRest, to: session)
         self.shard.appendEarly(crossing.rest, to: session)

@@ -94,7 +94,7 @@ final class StagedQueue {
         }
         if holder.state.storedNumber != 0 {
             let number: UInt64 = self.shard.nextMessage(behind: holder.state.log.lastMessage)
-            let joinsTail: Bool = entry.state == .waiting && holder.state.shares.isEmpty
+            let joinsTail: Bool = entry.state == .waiting
             if joinsTail {
                 holder.state.log.appendToTail(&entry, storedAs: number)
             } else {

@@ -4,7 +4,7 @@ package import NIOCore
 ///
 /// Confined to the link loop.
 package struct OutboxRouter {
-    private let shard: Shard
+    let shard: Shard
 
     package init(of broker: Broker) {
         self.init(on: broker.linkShard)

@@ -150,7 +150,7 @@ extension Broker {
         self.linkShard.delivery.redispatch(records)
     }
 
-    /// Stores a retained message that a peer sent to make the stores equal. Subscribers do not get it.
+    /// Stores a retained message that a peer sent to make the stores equal. Subscribers get it if they lack it.
     ///
     /// - Returns: false if the record cannot be read.
     package func storeFromPeer(_ record: UnsafeRawBufferPointer) -> Bool {

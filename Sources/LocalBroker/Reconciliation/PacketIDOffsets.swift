@@ -1,8 +1,16 @@
-/// Chooses where a session's packet identifiers begin if the last one that its client received is unknown.
+/// Chooses where a session's packet identifiers continue if another copy of the session may have used some.
 ///
-/// The client may still hold identifiers from another copy of the session. Each kind of session has a separate range,
-/// and a random offset within that range separates copies of the same kind.
+/// A client drops a QoS 2 message as a duplicate if it still holds its identifier. A session with a QoS 2 subscription
+/// therefore stays within one `IdentifierRange`, and each kind of copy moves ahead by a different number of ranges.
 struct PacketIDOffsets: Sendable {
+    enum Copy {
+        case restarted
+        /// The session stays at the source of a migration, although the destination may have it too.
+        case takenBack
+        /// - Parameter turn: how many replicas come before this one.
+        case promoted(turn: Int)
+    }
+
     private let seed: UInt64
     private var count: UInt64 = 0
 
@@ -10,15 +18,24 @@ struct PacketIDOffsets: Sendable {
         self.seed = seed
     }
 
-    /// In addition to `StandInSettings.packetIDsAhead`. The sum is below 32,768.
-    mutating func forPromotedSession() -> UInt16 { self.next(below: 2_048) }
+    /// The identifier after which a copy continues. The random parts separate two copies of the same kind.
+    mutating func start(of copy: Copy, after range: IdentifierRange) -> UInt16 {
+        let steps: UInt16 =
+            switch copy {
+            case .restarted: 1 + self.next(below: 3)
+            case .takenBack: 4 + self.next(below: 2)
+            case .promoted(let turn): 6 + UInt16(min(turn, 3))
+            }
+        return range.advanced(by: steps).base + self.next(below: IdentifierRange.size)
+    }
 
-    mutating func forRestartedSession() -> UInt16 { 32_768 + self.next(below: 16_384) }
+    /// The same for a session that replaces an unreachable one, whose range is unknown.
+    mutating func startOfNewSession() -> UInt16 {
+        IdentifierRange.reserved.base + self.next(below: IdentifierRange.size)
+    }
 
-    mutating func forNewSession() -> UInt16 { 49_152 + self.next(below: 8_192) }
-
-    private mutating func next(below limit: UInt64) -> UInt16 {
+    private mutating func next(below limit: UInt16) -> UInt16 {
         self.count += 1
-        return UInt16(StableHash.combine(self.seed, self.count) % limit)
+        return UInt16(StableHash.combine(self.seed, self.count) % UInt64(limit))
     }
 }

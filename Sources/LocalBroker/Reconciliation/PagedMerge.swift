@@ -41,8 +41,10 @@ final class PagedMerge {
         let isScanned: Bool = session.state.ledger != nil && session.state.storedNumber != 0
         self.scan = isScanned ? TailScan(session, shard: shard, unidentifiedThrough: comparable) : nil
         for packetID in other.owedReleases.all { _ = session.state.owedReleases.insert(packetID) }
-        // A restored copy does not know which of its messages are in flight.
-        if other.ledger?.isRestored == true, session.connection != nil { session.state.ledger?.releasesFirst = true }
+        // A restored copy of a bridge's session does not know which of its messages are in flight.
+        if session.isBridge, other.ledger?.isRestored == true, session.connection != nil {
+            session.state.ledger?.releasesFirst = true
+        }
         if other.provisional == nil, other.expirySeconds > 0 { session.state.mergeEpoch = shard.shared.makeEpoch() }
         self.addHistory()
     }
@@ -91,7 +93,9 @@ final class PagedMerge {
         let messages: OutboundLog = exchange(&self.withheld, with: OutboundLog())
         let hadTail: Bool = session.state.log.tail.count > 0
         let previous: UInt64 = session.state.log.lastMessage
-        self.shard.appendAndStore(self.shard.wills.withoutSuperseded(messages), to: session)
+        let current: OutboundLog = self.shard.wills.withoutSuperseded(messages)
+        self.shard.retainedCatchUp.onMerged(current, into: session)
+        self.shard.appendAndStore(current, to: session)
         self.scan?.skipAppended(after: previous)
         // The other copy may be from a time when the client had more permissions.
         session.connection?.judgeMessages()

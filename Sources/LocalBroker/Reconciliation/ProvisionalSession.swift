@@ -11,6 +11,8 @@ final class ProvisionalSession: Sendable {
     /// Lower still, because a remnant lacks the will, the QoS 2 state and the older messages of its session.
     static let remnantEpoch: UInt64 = 1
 
+    private static let failoverSecondsMin: UInt32 = 60
+
     let original: SessionHome
     let willPostponedSeconds: UInt32
     let expiryPostponedSeconds: UInt32
@@ -37,6 +39,20 @@ final class ProvisionalSession: Sendable {
     /// identifies it even after it has been loaded or migrated.
     var sessionEpoch: UInt64 {
         self.willPostponedSeconds == 0 && self.expiryPostponedSeconds > 0 ? Self.remnantEpoch : Self.epoch
+    }
+
+    /// How long a client may need to notice that its node has failed, and to connect to another one.
+    static func failoverSeconds(keepAlive: UInt16, atMost limit: UInt32) -> UInt32 {
+        keepAlive == 0 ? limit : min(max(UInt32(keepAlive) * 3 / 2, Self.failoverSecondsMin), limit)
+    }
+
+    func postponingWill(by seconds: UInt32) -> ProvisionalSession {
+        ProvisionalSession(
+            original: self.original,
+            willPostponedSeconds: seconds,
+            expiryPostponedSeconds: self.expiryPostponedSeconds,
+            inherited: self.inherited
+        )
     }
 
     /// Notes the queue that the replica had.

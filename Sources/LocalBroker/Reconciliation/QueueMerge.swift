@@ -64,7 +64,10 @@ struct QueueMerge {
                 hasIdentity ? own.hasDelivered(id, hasIdentity: true) : self.unidentified.contains(id)
             let isQueued: Bool = self.queued[id] != nil || tail.contains(id) || self.added.contains(id)
             let isKnown: Bool = (hasIdentity || self.provisional != nil) && (isDelivered || isQueued)
-            if self.needsRelease(entry, id: id, isKnown: isKnown) { _ = own.owedReleases.insert(entry.packetID) }
+            let isFinished: Bool = isDelivered && own.ledger?.completed.contains(entry.packetID) == true
+            if !isFinished, self.needsRelease(entry, id: id, isKnown: isKnown) {
+                _ = own.owedReleases.insert(entry.packetID)
+            }
             guard entry.state != .awaitingComplete else {
                 if hasIdentity { self.history.insert(id) } else { self.ledger.unidentified.insert(id) }
                 return
@@ -108,7 +111,8 @@ struct QueueMerge {
     private func needsRelease(_ entry: OutboundLog.Entry, id: MessageID, isKnown: Bool) -> Bool {
         guard entry.qos == .exactlyOnce, entry.packetID != 0, self.position <= self.inFlight + Self.possiblySentMax
         else { return false }
-        guard self.provisional == nil else { return !isKnown && self.ledger.mayHaveSent(entry.packetID) }
+        guard entry.state != .waiting || self.ledger.mayHaveSent(entry.packetID) else { return false }
+        guard self.provisional == nil else { return !isKnown }
         // A release of an identifier that the same message still has here would let the client accept it twice.
         return !isKnown || self.queued[id] != entry.packetID
     }

@@ -29,13 +29,16 @@ struct SessionLedger: Sendable {
     var retiresAfter: UInt64?
     /// The session was loaded from storage or a replica, so its earlier homes are unknown.
     private(set) var isRestored: Bool = false
-    /// The client may hold packet identifiers from another copy, so each new QoS 2 message is preceded by a PUBREL.
+    /// Each new QoS 2 message is preceded by a PUBREL, because another copy may have used any packet identifier. That is
+    /// so for bridges, and for sessions from release 0.3.0.
     var releasesFirst: Bool = false
     /// The session is provisional, and is being merged into a later state of its original. Not encoded.
     var isSuperseded: Bool = false
     /// The session has accepted redirected messages, which it may have queued before it was loaded, migrated or merged.
     /// Not encoded.
     var mayHaveDuplicates: Bool = false
+    /// The packet identifiers for which the client has sent PUBCOMP to this copy. Not encoded.
+    var completed = PacketIDSet()
     /// The packet identifiers of the messages that were loaded.
     private var firstRestored: UInt16 = 0
     private var restoredCount: UInt16 = 0

@@ -20,7 +20,7 @@ final class SessionReconciler {
         self.offsets = PacketIDOffsets(seed: shard.shared.firstStream + UInt64(shard.index))
     }
 
-    private var isEnabled: Bool { self.shared.isEnabled.load(ordering: .relaxed) }
+    var isEnabled: Bool { self.shared.isEnabled.load(ordering: .relaxed) }
 
     private func home(_ number: UInt64) -> SessionHome {
         SessionHome(
@@ -39,17 +39,33 @@ final class SessionReconciler {
     // MARK: Ledgers
 
     /// The session was loaded from storage or a replica. Neither has the identifiers that its client may still hold.
-    func onLoaded(_ session: Session) {
-        guard session.state.ledger != nil else { return }
-        if session.state.history != nil { session.state.ledger?.releasesFirst = true }
+    func onLoaded(_ session: Session, identifiers: StoredIdentifiers?) {
+        let turn: Int? = self.shard.shared.configuration.standsIn?.turn
+        let isEmpty: Bool = session.state.log.isEmpty && session.state.log.tail.count == 0
+        let last = IdentifierRange(containing: session.state.log.lastPacketID)
+        let needsRange: Bool = identifiers != nil || !session.isBridge && session.state.subscribesExactlyOnce
+        session.state.log.staysInRange = needsRange
+        guard session.state.ledger != nil else {
+            if isEmpty, let identifiers { session.state.log.lastPacketID = identifiers.range.base }
+            return
+        }
+        // Bridges and release 0.3.0 use all identifiers.
+        if session.isBridge ? session.state.history != nil : needsRange && identifiers == nil && turn != nil {
+            session.state.ledger?.releasesFirst = true
+        }
         self.histories.update(session)
         // A gap within a queue would widen `mayHaveSent` at the next load, and so suppress protective PUBRELs.
-        guard session.state.log.isEmpty, session.state.log.tail.count == 0 else { return }
-        if self.shard.shared.configuration.standsIn != nil {
-            session.state.log.lastPacketID &+= self.offsets.forPromotedSession()
-        } else {
-            session.state.log.lastPacketID = self.offsets.forRestartedSession()
-        }
+        guard identifiers != nil || isEmpty || turn != nil else { return }
+        let copy: PacketIDOffsets.Copy = turn.map { .promoted(turn: $0) } ?? .restarted
+        let start: UInt16 = self.offsets.start(of: copy, after: identifiers?.range ?? last)
+        if isEmpty || IdentifierRange(containing: start) != last { session.state.log.lastPacketID = start }
+    }
+
+    /// A migration was rolled back. The destination may have served the client anyway.
+    func onTakenBack(_ session: Session) {
+        guard self.isEnabled, session.state.log.staysInRange else { return }
+        let range = IdentifierRange(containing: session.state.log.lastPacketID)
+        session.state.log.lastPacketID = self.offsets.start(of: .takenBack, after: range)
     }
 
     /// A client wanted to resume its session and got a new one. An unreachable node may have the old one.
@@ -57,7 +73,7 @@ final class SessionReconciler {
         guard self.isEnabled, self.shared.hasUnreachableMembers.load(ordering: .relaxed),
             session.state.expirySeconds > 0, session.state.log.isEmpty
         else { return }
-        session.state.log.lastPacketID = self.offsets.forNewSession()
+        session.state.log.lastPacketID = self.offsets.startOfNewSession()
     }
 
     func onUnsubscribed(_ filter: [UInt8], of session: Session) {
@@ -91,7 +107,7 @@ final class SessionReconciler {
             session.state.ledger?.isRestored == true && self.shared.isRecording.load(ordering: .relaxed)
         if mayBeStale || session.state.provisional != nil || self.shared.hasUnreachableMembers.load(ordering: .relaxed)
         {
-            session.state.updateLedger { $0.releasesFirst = true }
+            session.state.updateLedger { $0.releasesFirst = $0.releasesFirst || session.isBridge }
         }
         if session.state.provisional.take() != nil { session.state.hasResumeMark = true }
     }

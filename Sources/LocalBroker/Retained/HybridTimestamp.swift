@@ -20,13 +20,14 @@ package struct HybridTimestamp: Comparable, Hashable, Sendable {
     /// Distinguishes events of one millisecond.
     package var counter: UInt16 { UInt16(truncatingIfNeeded: self.rawValue) }
 
+    var isDeletion: Bool { self.rawValue & 1 == 1 }
+
     /// This one or the next, whichever is for such a change: deletions have odd counters, messages even ones.
     ///
     /// Two nodes may make the same stamp for a topic at the same moment. If one deleted a message and the other published
     /// one, each would keep its own: a deletion with the stamp of a message only says that the message has expired.
     func next(isDeletion: Bool) -> HybridTimestamp {
-        let isOdd = self.rawValue & 1 == 1
-        return isOdd == isDeletion || self.rawValue == .max ? self : HybridTimestamp(rawValue: self.rawValue + 1)
+        self.isDeletion == isDeletion || self.rawValue == .max ? self : HybridTimestamp(rawValue: self.rawValue + 1)
     }
 
     /// Skips the timestamps that an unreachable node may give to a will that replaces this value.

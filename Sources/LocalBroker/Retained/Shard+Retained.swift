@@ -15,7 +15,10 @@ extension Shard {
             ? self.storeOwn(&message, in: self.shared.retained)
             : self.store(message, in: self.shared.retained, origin: isOwnWill ? .client : .peer)
         switch outcome {
-        case .stored, .superseded: return true
+        case .stored: return true
+        case .superseded:
+            self.retainedCatchUp.onLateMessage()
+            return true
         case .countLimit, .bytesLimit:
             self.note(.retained)
             return false
@@ -50,7 +53,10 @@ extension Shard {
         self.beginTick()
         // A tombstone without an expiry must not stay forever.
         let end = message.expiry == 0 ? self.tombstoneEnd(HybridTimestamp(rawValue: message.stamp)) : message.expiry
-        self.store(message, in: self.shared.retained, origin: .peer, tombstoneEnd: end)
+        let isChange: Bool = !self.isRetained(payloadOf: message)
+        if self.store(message, in: self.shared.retained, origin: .peer, tombstoneEnd: end) == .stored, isChange {
+            self.retainedCatchUp.onRepaired(message)
+        }
         return true
     }
 

@@ -70,10 +70,14 @@ extension OutboundLog {
             self.lastMessage = entry.message
             self.lastPacketID = entry.packetID
         }
-        guard entry.state == .awaitingComplete else { return }
-        var unfinished = self.unfinishedInFlight + 1
-        for offset in self.inFlight..<(self.entries.count - 1) {
-            let index = self.entries.index(self.entries.startIndex, offsetBy: offset)
+        if entry.state == .awaitingComplete { self.markSent(through: entry.message) }
+    }
+
+    /// Treats the restored messages up to this number as in flight.
+    mutating func markSent(through number: UInt64) {
+        while self.inFlight < self.entries.count, self.entry(self.inFlight).message <= number {
+            let index = self.entries.index(self.entries.startIndex, offsetBy: self.inFlight)
+            self.inFlight += 1
             switch self.entries[index].qos {
             case .atMostOnce:
                 self.entries[index].state = .done
@@ -81,12 +85,11 @@ extension OutboundLog {
                 if self.entries[index].message != 0 { self.noteFinished(self.entries[index].message) }
                 continue
             case .atLeastOnce: self.entries[index].state = .awaitingAck
-            case .exactlyOnce: self.entries[index].state = .awaitingReceived
+            case .exactlyOnce:
+                if self.entries[index].state == .waiting { self.entries[index].state = .awaitingReceived }
             }
-            unfinished += 1
+            self.unfinishedInFlight += 1
         }
-        self.inFlight = self.entries.count
-        self.unfinishedInFlight = unfinished
         self.resendIndex = self.inFlight
         self.releaseHead()
     }

@@ -78,6 +78,8 @@ struct OutboundLog: Sendable {
     var storedThrough: UInt64 = 0
     /// Some dropped messages had packet identifiers, so those in the log are not consecutive.
     var hasGaps = false
+    /// New packet identifiers stay within the `IdentifierRange` of the last one.
+    var staysInRange: Bool = false
 
     init() {
         self.entries = Self.noEntries
@@ -146,8 +148,14 @@ struct OutboundLog: Sendable {
 
     /// Consecutive identifiers differ for all messages in flight, and are found without a search.
     mutating func nextPacketID() -> UInt16 {
-        self.lastPacketID = self.lastPacketID == .max ? 1 : self.lastPacketID + 1
+        self.lastPacketID = self.packetID(after: self.lastPacketID)
         return self.lastPacketID
+    }
+
+    @inline(__always)
+    private mutating func packetID(after last: UInt16) -> UInt16 {
+        let size: UInt16 = self.staysInRange ? IdentifierRange.size : .max
+        return last & size == size ? last - size + 1 : last + 1
     }
 
     /// Whether the next waiting message may be sent, to a client that takes `window` unfinished ones.
@@ -160,20 +168,23 @@ struct OutboundLog: Sendable {
     @inline(__always)
     mutating func canSend(window: Int) -> Bool {
         self.heldWaitingCount > 0 && self.hasRoom(inWindow: window)
-            && (self.lastMessage <= self.storedThrough && !self.hasGaps || self.mayNextBeSent())
+            && (self.lastMessage == 0 && !self.hasGaps || self.mayNextBeSent())
     }
 
     @inline(__always)
     mutating func hasRoom(inWindow window: Int) -> Bool {
-        self.unfinishedInFlight < window && self.unsentAgain == 0 && self.inFlight < min(max(1024, 2 * window), 65_534)
+        self.unfinishedInFlight < window && self.unsentAgain == 0
+            && self.inFlight < min(max(1024, 2 * window), self.staysInRange ? Int(IdentifierRange.size) - 1 : 65_534)
     }
 
-    /// A QoS 2 message that is to be stored must be stored first. And if messages were dropped, the next identifier may
-    /// still be in use.
+    /// A QoS 2 message that is to be stored must be stored first. And if identifiers are not consecutive, the next one
+    /// may still be in use.
     private mutating func mayNextBeSent() -> Bool {
         let next = self.entry(self.inFlight + self.dropped)
         guard next.qos != .exactlyOnce || next.message <= self.storedThrough else { return false }
-        guard self.hasGaps, next.packetID != 0 else { return true }
+        guard next.packetID != 0, self.inFlight > 0 else { return true }
+        if next.packetID != self.packetID(after: self.entry(self.inFlight - 1).packetID) { self.hasGaps = true }
+        guard self.hasGaps else { return true }
         return !self.entries.prefix(self.inFlight).contains { $0.packetID == next.packetID && $0.state != .done }
     }
 
@@ -327,6 +338,13 @@ struct OutboundLog: Sendable {
     /// Drops the oldest waiting message. False if none is in memory.
     mutating func dropOldestWaiting() -> Bool {
         guard self.heldWaitingCount > 0 else { return false }
+        self.markOldestDropped()
+        self.releaseDropped()
+        return true
+    }
+
+    /// `releaseDropped` must follow.
+    mutating func markOldestDropped() {
         let index = self.entries.index(self.entries.startIndex, offsetBy: self.inFlight + self.dropped)
         self.heldBytes -= Int(self.entries[index].length)
         if self.entries[index].qos == .atMostOnce { self.atMostOnce -= 1 }
@@ -336,13 +354,15 @@ struct OutboundLog: Sendable {
             self.hasGaps = true
         }
         self.dropped += 1
+    }
+
+    mutating func releaseDropped() {
         let waste = self.bytes.readableBytes - self.heldBytes
         if self.inFlight == 0 {
             self.releaseHead()
         } else if waste > self.heldBytes + 4096 || self.dropped > self.entries.count / 2 + 64 {
             self.compact()
         }
-        return true
     }
 
     /// Releases unused memory: that of dropped messages, and what is left of a longer queue.
@@ -381,14 +401,6 @@ struct OutboundLog: Sendable {
         self.tail.count > 0 || self.entries.contains { $0.share == share && $0.state != .done }
     }
 
-    /// Calls `body` for each message that another member of its group may get, as the session ends: those not sent, and
-    /// those at QoS 1 not acknowledged. A QoS 2 message that was sent must not go to anybody else. [MQTT-4.8.2-5]
-    func forEachUndelivered(_ body: (_ share: UInt16, _ record: UnsafeRawBufferPointer) -> Void) {
-        for entry in self.entries where entry.share != 0 && (entry.state == .waiting || entry.state == .awaitingAck) {
-            self.withBytes(of: entry) { body(entry.share, $0) }
-        }
-    }
-
     func withBytes(of entry: Entry, _ body: (UnsafeRawBufferPointer) -> Void) {
         guard entry.hasRecord else { return body(UnsafeRawBufferPointer(start: nil, count: 0)) }
         let start = Int(entry.offset - self.base)
@@ -397,7 +409,7 @@ struct OutboundLog: Sendable {
         }
     }
 
-    private mutating func finish(_ index: CircularBuffer<Entry>.Index) {
+    mutating func finish(_ index: CircularBuffer<Entry>.Index) {
         if self.entries[index].qos == .atMostOnce { self.atMostOnce -= 1 }
         self.entries[index].state = .done
         if self.entries[index].message != 0 {
@@ -445,7 +457,8 @@ struct OutboundLog: Sendable {
     /// nearly always leads there.
     func find(_ packetID: UInt16) -> CircularBuffer<Entry>.Index? {
         guard self.inFlight > 0, let first = self.entries.first else { return nil }
-        let guess = Int(packetID &- first.packetID)
+        let hasWrapped: Bool = self.staysInRange && packetID < first.packetID
+        let guess = Int(packetID &- first.packetID &+ (hasWrapped ? IdentifierRange.size : 0))
         if guess < self.inFlight {
             let index = self.entries.index(self.entries.startIndex, offsetBy: guess)
             if self.entries[index].packetID == packetID, self.entries[index].state != .done { return index }

@@ -23,6 +23,8 @@ struct StoredWill: Sendable {
     var id: MessageID = .absent
     /// The lowest timestamp that it may have as a retained message.
     var stampFloor: UInt64 = 0
+    /// Of its connection; 0 for none or unknown. A stored will has it in its record's otherwise unused expiry field.
+    var keepAliveSeconds: UInt16 = 0
 
     init(_ will: Will) throws(ProtocolError) {
         self.topic = Array(will.topic.utf8)
@@ -42,7 +44,7 @@ struct StoredWill: Sendable {
                 (
                     topic: [UInt8](message.topic), properties: ByteBuffer(bytes: message.properties),
                     payload: [UInt8](message.payload), qos: message.qos, retain: message.retain,
-                    id: message.id, stamp: message.stamp
+                    id: message.id, stamp: message.stamp, keepAlive: UInt16(clamping: message.expiry)
                 )
             }
         }
@@ -54,6 +56,7 @@ struct StoredWill: Sendable {
         self.retain = parts.retain
         self.delaySeconds = stored.delaySeconds
         self.expirySeconds = stored.expirySeconds
+        self.keepAliveSeconds = parts.keepAlive
         if parts.id.isWill {
             self.id = parts.id
             self.stampFloor = parts.stamp
@@ -267,6 +270,10 @@ final class Session {
     var historyWeight: Int = 0
     /// The changes to its history are to be stored with the shard's next submission.
     var isHistoryDirty: Bool = false
+    /// Nothing is sent until `JobDispatcher` has moved the jobs that the client may no longer read.
+    @exclusivity(unchecked) var pausesForJobs: Bool = false
+    /// Set while jobs that are still in its queue are on their way to other members: the calls to make afterwards.
+    var jobsInTransit: [() -> Void]?
     /// The tail is being read.
     var isReadingTail = false
     /// Messages for it that were dropped, if that is still to be told.

@@ -170,6 +170,7 @@ extension Shard {
         }
         if isPresent { self.reconciler.onResumed(session) }
         if !isPresent, !request.isCleanStart { self.reconciler.onNotFound(session) }
+        session.window = connection.connect.window
         self.storeSession(session, disconnectedAt: 0)
         self.storeEarly(session)
         self.wills.identify(connection, of: session)
@@ -247,7 +248,7 @@ extension Shard {
         self.reconciler.endIfObsolete(session)
         // A closed connection is still attached while its last messages are being authorized.
         let isFinishing: Bool = request.isForLocalClient && session.connection?.isEnding == true
-        guard session.phase == .present, !session.isUniting, !isFinishing else {
+        guard session.phase == .present, !session.isUniting, !isFinishing, session.jobsInTransit == nil else {
             session.heldHandOvers.append(request)
             if request.isForLocalClient, let onWanted = session.onWanted.take() { onWanted() }
             return
@@ -313,27 +314,39 @@ extension Shard {
                 : .retarget(filter: filter.bytes, from: from, to: request.target)
         }
         let isStoredEnd = ends && session.state.storedNumber != 0
+        var movedThrough: UInt64 = 0
         if case .earlier = request.newcomer, let copied = self.delivery.copiedShares {
             // These have moved with the session.
-            session.state.log.forgetShares(through: copied.lastMessage(of: session.clientID))
+            movedThrough = copied.lastMessage(of: session.clientID)
+            session.state.log.forgetShares(through: movedThrough)
         }
-        if ends {
-            self.noteEnded(session, request.discards ? .cleanStart : .disconnected)
-            self.forgetStored(session)
-        }
+        if ends { self.noteEnded(session, request.discards ? .cleanStart : .disconnected) }
+        if ends, !LeftoverJobs(shard: self).areLeft(by: session) { self.forgetStored(session) }
         // Before the client is told elsewhere that it is connected.
         self.handOverEvents()
         self.retire(session, operations) { session in
-            self.storeChanges(of: session)
-            self.leaveStored(session, to: Int(request.target.shard))
-            if ends { self.delivery.redistribute(session) }
-            // Reply only when the end is stored: after a crash the session must not come back.
-            self.afterStorage(ifNeeded: isStoredEnd) {
-                self.noteBridgeHandOver(of: session, isPending: !ends)
-                request.reply(ends ? nil : session.state)
-                self.forget(session)
+            let reply: () -> Void = {
+                // Reply only when the end is stored: after a crash the session must not come back.
+                self.afterStorage(ifNeeded: isStoredEnd) {
+                    self.noteBridgeHandOver(of: session, isPending: !ends)
+                    request.reply(ends ? nil : session.state)
+                    self.forget(session)
+                }
             }
+            self.storeChanges(of: session)
+            guard !ends else { return self.passOnJobs(of: session, after: movedThrough, reply) }
+            self.leaveStored(session, to: Int(request.target.shard))
+            reply()
         }
+    }
+
+    /// Gives the jobs of a session that has ended to other members. Its routes must be gone.
+    private func passOnJobs(of session: Session, after number: UInt64 = 0, _ done: @escaping () -> Void) {
+        guard session.state.storedNumber == 0 else {
+            return LeftoverJobs(shard: self).takeOver(from: session, after: number, done)
+        }
+        self.delivery.redistribute(session)
+        done()
     }
 
     /// Ends a session that nobody takes over.
@@ -347,17 +360,18 @@ extension Shard {
         self.handOverEvents()
         self.publishWill(ofEnding: session)
         let isStoredEnd = session.state.storedNumber != 0
-        self.forgetStored(session)
+        if !LeftoverJobs(shard: self).areLeft(by: session) { self.forgetStored(session) }
         // If the session was stored, a client that comes back waits until its end is stored too.
         if !isStoredEnd { self.shared.directory.release(session.clientID, owner: session.owner) }
         session.phase = .departing
         let from = session.subscriberID
         self.retire(session, session.state.subscriptions.keys.map { .unsubscribe(filter: $0.bytes, from) }) { session in
-            self.delivery.redistribute(session)
-            self.afterStorage(ifNeeded: isStoredEnd) {
-                self.shared.directory.release(session.clientID, owner: session.owner)
-                self.forget(session)
-                done()
+            self.passOnJobs(of: session) {
+                self.afterStorage(ifNeeded: isStoredEnd) {
+                    self.shared.directory.release(session.clientID, owner: session.owner)
+                    self.forget(session)
+                    done()
+                }
             }
         }
     }
@@ -451,7 +465,10 @@ extension Shard {
     func scheduleTimer(of session: Session) {
         DirectorySweep.endIfUserIsDeleted(session, on: self)
         // A restored or migrated session has routes for all of its shared subscriptions.
-        if !session.state.shares.isEmpty { self.onRulesChanged(for: session) }
+        if !session.state.shares.isEmpty {
+            self.onRulesChanged(for: session)
+            self.jobs.review(session)
+        }
         let due = min(session.endDue, session.willDue)
         guard due < .distantFuture else { return }
         self.schedule(

@@ -18,6 +18,7 @@ extension Shard {
         if session.state.storedNumber == 0 { session.state.storedNumber = self.shared.makeSessionNumber() }
         if disconnectedAt != 0, session.state.hasResumeMark { self.reconciler.deleteMark(of: session) }
         self.reconciler.storeMark(of: session)
+        self.storeIdentifiers(of: session)
         self.store(
             .put(
                 .session(
@@ -33,16 +34,36 @@ extension Shard {
         )
     }
 
+    private func storeIdentifiers(of session: Session) {
+        guard session.state.log.staysInRange else { return }
+        let unreceived: Int = session.state.log.entries.prefix(session.state.log.inFlight).count {
+            $0.state == .awaitingReceived
+        }
+        let isOffline: Bool = session.connection == nil && session.phase == .present
+        let identifiers = StoredIdentifiers(
+            range: IdentifierRange(containing: session.state.log.lastPacketID),
+            possiblySent: max(unreceived, isOffline ? 0 : session.connection?.connect.window ?? session.window)
+        )
+        self.store(.put(.setting(identifiers.setting(ofSession: session.state.storedNumber))))
+    }
+
+    /// Removes what storage has about a session besides its row, its subscriptions and its queue.
+    func deleteExchanges(of session: Session) {
+        self.reconciler.deleteMark(of: session)
+        self.reconciler.histories.deleteRows(of: session)
+        BridgeReceipts(shard: self, session: session).deleteAllStored()
+        OwedReleases(shard: self, session: session).deleteAllStored()
+        guard session.state.log.staysInRange else { return }
+        self.store(.delete(.setting(StoredIdentifiers.name(session: session.state.storedNumber))))
+    }
+
     /// Removes a session from the storage.
     ///
     /// - Parameter hasEnded: false if it continues elsewhere.
     func forgetStored(_ session: Session, hasEnded: Bool = true) {
         guard session.state.storedNumber != 0 else { return }
         if hasEnded { self.reconciler.onEnded(session, storedAs: session.state.storedNumber) }
-        self.reconciler.deleteMark(of: session)
-        self.reconciler.histories.deleteRows(of: session)
-        BridgeReceipts(shard: self, session: session).deleteAllStored()
-        OwedReleases(shard: self, session: session).deleteAllStored()
+        self.deleteExchanges(of: session)
         self.storeChanges(of: session)
         for message in session.state.log.storedMessages {
             self.store(.delete(.delivery(session: session.state.storedNumber, message: message)))
@@ -61,6 +82,10 @@ extension Shard {
         retainedFrom cursor: RetainedCursor?
     ) {
         guard session.state.storedNumber != 0 else { return }
+        // A bridge releases the identifiers that its remote broker holds.
+        if held.options.qos == 2, !session.isBridge, !exchange(&session.state.log.staysInRange, with: true) {
+            self.storeIdentifiers(of: session)
+        }
         self.store(
             .put(
                 .subscription(
@@ -94,12 +119,11 @@ extension Shard {
         session.wasSubscribed = !loaded.state.subscriptions.isEmpty
         session.state.isAwayInGroups = true
         if let standsIn = self.shared.configuration.standsIn {
-            session.state.log.lastPacketID &+= standsIn.packetIDsAhead
             let copied = loaded.state.unconfirmed.all
             session.state.former = standsIn.former.former(of: loaded.state.storedNumber, copied: copied)
             self.delivery.copiedShares?.add(loaded.state, of: loaded.clientID)
         }
-        self.reconciler.onLoaded(session)
+        self.reconciler.onLoaded(session, identifiers: loaded.identifiers)
         if let endsAt = loaded.endsAt { session.endDue = self.due(at: endsAt) }
         if let (will, dueAt) = loaded.will {
             session.delayedWill = will
@@ -123,111 +147,5 @@ extension Shard {
             if share != nil { operations.append(.setAway(filter: filter.bytes, session.subscriberID, true)) }
         }
         return session.marked(operations)
-    }
-}
-
-/// A session as it was stored by an earlier process.
-struct LoadedSession: Sendable {
-    var clientID: ClientID
-    var state: SessionState
-    /// By the broker's clock.
-    var disconnectedAt: UInt64
-    /// The client was connected when that process ended.
-    let wasConnected: Bool
-    /// The will whose delay runs, and when it is due.
-    var will: (StoredWill, dueAt: UInt64)?
-    /// Memory that its messages take so far.
-    private var memory = 0
-    /// The last message of the tail that the client is known to have received; 0 for none.
-    private(set) var receivedThrough: UInt64 = 0
-
-    /// - Parameters:
-    ///   - nowMilliseconds: counts as the time of the disconnect if the client was connected until the end.
-    ///   - wallLead: how far the wall clock is ahead of the broker's.
-    init(_ stored: Stored.Session, nowMilliseconds: UInt64, wallLead: Int64) {
-        self.clientID = ClientID(text: stored.clientID)
-        self.state = SessionState()
-        self.state.needsNoRepeated = true
-        self.state.storedNumber = stored.number
-        self.state.userName = stored.userName.map { UserName($0) }
-        self.state.expirySeconds = stored.expirySeconds
-        self.wasConnected = stored.disconnectedAt == 0
-        // A clock that was set back must not prolong the session.
-        self.disconnectedAt = self.wasConnected ? nowMilliseconds : min(stored.disconnectedAt, nowMilliseconds)
-        self.state.epoch =
-            self.wasConnected
-            ? LoadedEpoch.unknown : LoadedEpoch.estimate(disconnectedAt: stored.disconnectedAt.shifted(by: wallLead))
-    }
-
-    mutating func add(_ stored: Stored.Subscription) {
-        let held = HeldSubscription(
-            options: SubscriptionOptions(rawValue: stored.options & 0b1111),
-            identifier: stored.identifier
-        )
-        guard self.state.subscriptions.updateValue(held, forKey: FilterKey(stored.filter)) == nil else { return }
-        self.state.filterBytes += stored.filter.count
-        if stored.share != 0 { self.state.shares.restore(stored.filter, number: stored.share) }
-        guard let topic = stored.retainedFrom else { return }
-        self.state.retained.append(
-            RetainedDelivery(
-                filter: stored.filter,
-                options: held.options,
-                subscriptionIdentifier: held.identifier,
-                cursor: RetainedCursor(key: topic),
-                isStored: true
-            )
-        )
-    }
-
-    /// Whether the next message fits into memory, where waiting ones may take `memory` bytes. If so it is counted.
-    mutating func takes(_ stored: Stored.Delivery, memory: Int) -> Bool {
-        guard self.memory < memory || !self.state.shares.isEmpty else { return false }
-        self.memory += Int(stored.size) + OutboundLog.entryBytes
-        return true
-    }
-
-    /// Adds a message. They must come in the order of their numbers.
-    ///
-    /// - Returns: false if it is malformed.
-    mutating func add(_ stored: Stored.Delivery, record: [UInt8]) -> Bool {
-        guard let entry = OutboundLog.Entry(stored) else { return false }
-        return record.withUnsafeBytes { record in
-            guard MessageRecord.read(record) != nil else { return false }
-            self.state.log.restore(record, entry)
-            return true
-        }
-    }
-
-    /// Adds a message that stays in the storage.
-    mutating func addToTail(_ stored: Stored.Delivery) {
-        self.state.log.restoreInTail(stored)
-        if stored.isReceived { self.receivedThrough = stored.message }
-    }
-
-    /// Adds further messages that stay in the storage.
-    mutating func addToTail(_ summary: TailSummary) {
-        self.state.log.extendTail(summary)
-        self.receivedThrough = max(self.receivedThrough, summary.receivedThrough)
-    }
-
-    /// Adds a receipt. They must come in the order of their packet identifiers.
-    mutating func add(_ stored: Stored.Receipt) {
-        guard stored.packetID != Shard.confirmationID else {
-            self.state.isConfirmationStored = true
-            return
-        }
-        _ = self.state.received.insert(stored.packetID)
-        if !self.state.isConfirmationStored { _ = self.state.unconfirmed.insert(stored.packetID) }
-    }
-
-    /// Share groups with this client as a connected member.
-    var servedGroups: [FilterKey] { self.wasConnected ? self.state.subscriptions.keys.filter(\.isShared) : [] }
-
-    /// When the session ends, by the broker's clock; nil for never.
-    var endsAt: UInt64? {
-        guard self.state.expirySeconds != .max else { return nil }
-        let seconds = UInt64(self.state.expirySeconds) + self.state.postponedEndSeconds
-        let (end, isOver) = self.disconnectedAt.addingReportingOverflow(seconds * 1000)
-        return isOver ? nil : end
     }
 }

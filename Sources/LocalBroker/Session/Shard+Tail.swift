@@ -7,8 +7,7 @@ import Synchronization
 /// The tail of a stored session's queue: messages that only the storage has, as too many wait for memory.
 ///
 /// They are read in pages as the client takes the ones before. A connected client will soon take its messages, so more
-/// of them stay in memory than for an absent one. A session with shared subscriptions keeps all in memory: if it ends,
-/// other members of the groups get what it has not delivered.
+/// of them stay in memory than for an absent one.
 extension Shard {
     /// How many times more memory a connected client's messages may take: room for bursts of many publishers.
     private static let connectedFactor = 256
@@ -27,7 +26,6 @@ extension Shard {
             session.connection == nil
             ? self.offlineQueueBytes : self.shared.configuration.queueMemoryBytes * Self.connectedFactor
         return session.state.log.continuesInTail(memory: memory)
-            && (session.state.log.tail.count > 0 || session.state.shares.isEmpty)
     }
 
     /// The memory for one offline session's queue.
@@ -48,7 +46,7 @@ extension Shard {
 
     /// The client has gone away, so its queue gets less memory.
     func shrinkQueue(of session: Session) {
-        guard session.state.storedNumber != 0, session.state.shares.isEmpty else { return }
+        guard session.state.storedNumber != 0 else { return }
         session.state.log.moveToTail(memory: self.offlineQueueBytes)
     }
 
@@ -56,7 +54,7 @@ extension Shard {
     func evictQueue(of session: Session) {
         guard session.state.storedNumber != 0, session.state.log.waitingMemory > Self.residentBytesMax else { return }
         self.whenStored {
-            guard session.phase == .present, session.connection == nil, session.state.shares.isEmpty else { return }
+            guard session.phase == .present, session.connection == nil else { return }
             session.state.log.moveToTail(memory: 0)
         }
     }
@@ -98,7 +96,7 @@ extension Shard {
         // All clients may fetch their queues at once.
         if self.limits.memoryLevel > 0 { memory = min(memory, Self.residentBytesMax) }
         guard !session.isReadingTail, session.phase == .present,
-            session.state.log.wantsPage(memory: memory) || !session.state.shares.isEmpty
+            session.state.log.wantsPage(memory: memory)
         else { return }
         session.isReadingTail = true
         let tail = session.state.log.tail

@@ -58,7 +58,7 @@ extension Shard {
             session.willNumber = number == 0 ? self.shared.makeSessionNumber() : number
         }
         var record = self.takeBuffer()
-        will.withMessage(expiry: 0) { MessageRecord.append($0, qos: will.qos, to: &record) }
+        will.withMessage(expiry: UInt64(will.keepAliveSeconds)) { MessageRecord.append($0, qos: will.qos, to: &record) }
         self.store(
             .put(
                 .will(

@@ -10,6 +10,8 @@ struct TailRead: Sendable {
     var includesPostponed: Bool = false
     /// Called by the writer's task with the messages that were found.
     var reply: @Sendable ([StoredMessage]) -> Void
+    /// If set, the records of other deliveries may be omitted.
+    var wantsRecord: (@Sendable (Stored.Delivery) -> Bool)?
 }
 
 /// A message of a session, read from the storage.
@@ -25,11 +27,11 @@ extension Storage {
         var deliveries: [Stored.Delivery] = []
         var bytes = 0
         for delivery in try await self.deliveries(of: read.session, after: read.after, limit: read.countMax) {
-            bytes += Int(delivery.size) + OutboundLog.entryBytes
+            bytes += (read.wantsRecord?(delivery) == false ? 0 : Int(delivery.size)) + OutboundLog.entryBytes
             if bytes > read.bytesMax, !deliveries.isEmpty { break }
             deliveries.append(delivery)
         }
-        return try await self.messages(of: deliveries)
+        return try await self.messages(of: deliveries, where: read.wantsRecord)
     }
 
     /// A session's deliveries after a message, in order.
@@ -46,9 +48,12 @@ extension Storage {
     }
 
     /// Adds the records to deliveries.
-    func messages(of deliveries: [Stored.Delivery]) async throws -> [StoredMessage] {
-        let numbers = Set(deliveries.map(\.message)).sorted()
-        guard !numbers.isEmpty else { return [] }
+    func messages(
+        of deliveries: [Stored.Delivery],
+        where isWanted: ((Stored.Delivery) -> Bool)? = nil
+    ) async throws -> [StoredMessage] {
+        let numbers = Set((isWanted.map { deliveries.filter($0) } ?? deliveries).map(\.message)).sorted()
+        guard !numbers.isEmpty else { return deliveries.map { StoredMessage(delivery: $0, record: []) } }
         let messages: [Stored.Message] =
             if let database = self as? SQLiteStorage {
                 try await database.queuedMessages(numbers)

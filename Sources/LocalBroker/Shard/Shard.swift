@@ -44,6 +44,9 @@ final class Shard {
     let reader: RoutingReader
     private(set) lazy var delivery = Delivery(self)
     private(set) lazy var pressure = PressureMonitor(self)
+    private(set) lazy var jobs = JobDispatcher(self)
+    private(set) lazy var busyMembers = BusyMemberWatch(self)
+    private(set) lazy var retainedCatchUp = RetainedCatchUp(self)
     private(set) lazy var reconciler: SessionReconciler = SessionReconciler(self)
     @exclusivity(unchecked) var recentAcknowledgements: RecentAcknowledgements = RecentAcknowledgements()
     var migration: SessionMigration { SessionMigration(shard: self) }

@@ -58,11 +58,12 @@ extension BrokerStorage {
             guard case .setting(let mark) = value, mark.name.hasPrefix(ProvisionalSession.settingPrefix) else { return }
             marks[mark.name] = mark.value
         }
-        var (sessions, willOwners) = try await self.readSessions(
+        var (sessions, expired) = try await self.readSessions(
             nowMilliseconds: nowMilliseconds,
             wallLead: wallLead,
             marks: marks,
             standsIn: standsIn,
+            willDelaySeconds: shared.configuration.failoverWillDelaySeconds,
             hasSuccessor: hasSuccessor
         )
         let goneCount = areGone ? sessions.values.count(where: { !$0.isOutbox }) : 0
@@ -73,13 +74,36 @@ extension BrokerStorage {
         try await self.forEach(.subscriptions) { value in
             guard case .subscription(let subscription) = value else { return }
             let isValid = subscription.filter.withUnsafeBytes { TopicFilter.isValid($0, shared: true) }
-            if isValid, sessions[subscription.session] != nil {
+            if isValid, !areGone, subscription.share != 0, sessions[subscription.session] == nil,
+                let ended: Stored.Session = expired[subscription.session]
+            {
+                sessions[ended.number] = self.keepJobs(of: ended, nowMilliseconds: nowMilliseconds, wallLead: wallLead)
+            }
+            if isValid, sessions[subscription.session] != nil,
+                subscription.share != 0 || expired[subscription.session] == nil
+            {
                 sessions[subscription.session]?.session.add(subscription)
             } else {
                 // Its session has been adopted, or the database is corrupt.
                 if isValid, areGone { outbox.add(adopted: subscription) }
                 self.submit(.delete(value.key))
             }
+        }
+        var willOwners: [UInt64: OfflineAccess.Owner] = [:]
+        for (number, ended) in expired.sorted(by: { $0.key < $1.key }) {
+            if sessions[number] == nil { self.submit(.delete(.session(number))) }
+            // The will of a session that is not kept stays stored until it is published.
+            if ended.expirySeconds != 0 { self.submit(.delete(.will(session: number))) }
+            willOwners[number] = OfflineAccess.Owner(
+                clientID: ClientID(text: ended.clientID),
+                userName: ended.userName.map { UserName($0) }
+            )
+        }
+        for (number, loading) in sessions {
+            loading.session.add(
+                releases.takeIdentifiers(session: number),
+                windowMax: shared.configuration.maximumInflight
+            )
         }
         let (last, lastOrphan) = try await self.readMessages(into: sessions)
         try await self.forEach(.receipts) { value in
@@ -98,7 +122,7 @@ extension BrokerStorage {
             for will in wills { self.submit(.delete(.will(session: will.session))) }
             wills = []
         }
-        for will in wills {
+        for will in wills where willOwners[will.session] == nil {
             guard let session: LoadedSession = sessions[will.session]?.session else { continue }
             willOwners[will.session] = OfflineAccess.Owner(clientID: session.clientID, userName: session.state.userName)
         }
@@ -132,7 +156,8 @@ extension BrokerStorage {
             }
             session.state.history = histories.take(session: number, client: session.clientID)
             if self.hasHadCopies || !outbox.settings.isEmpty || standsIn != nil || session.state.history != nil {
-                session.state.ledger = SessionLedger(restoring: known)
+                // With stored identifiers, all messages that may have been sent are marked as in flight.
+                session.state.ledger = SessionLedger(restoring: session.identifiers == nil ? known : OutboundLog())
                 session.state.ledger?.addHome(
                     SessionHome(
                         node: standsIn?.former.node ?? self.lastBootEpoch,
@@ -196,6 +221,19 @@ extension BrokerStorage {
         return goneCount
     }
 
+    /// Turns a member's session that has expired since the last process into `LeftoverJobs`.
+    private func keepJobs(of ended: Stored.Session, nowMilliseconds: UInt64, wallLead: Int64) -> Loading {
+        let stored = Stored.Session(
+            number: ended.number,
+            clientID: LeftoverJobs.clientID(for: ClientID(text: ended.clientID), storedAs: ended.number).text,
+            userName: nil,
+            expirySeconds: .max,
+            disconnectedAt: max(1, nowMilliseconds)
+        )
+        self.submit(.put(.session(stored)))
+        return Loading(LoadedSession(stored, nowMilliseconds: nowMilliseconds, wallLead: wallLead))
+    }
+
     private static func noteRemnant(_ remnant: LoadedSession, _ shared: BrokerShared) {
         let clientID: String = remnant.clientID.text
         shared.reconciliation.loadedRemnants.withLock { _ = $0.insert(clientID) }
@@ -225,7 +263,17 @@ extension BrokerStorage {
                 shared.wills.note([id.connection], nowSeconds: 0)
             }
             let wasConnected = stored.dueAt == 0
-            let loading: Loading? = sessions[stored.session]
+            let loading: Loading? = sessions[stored.session].flatMap { $0.session.clientID.holdsJobs ? nil : $0 }
+            if let loading, !loading.wasProvisional, let limit: UInt32 = shared.configuration.standsIn?.willsHeldSeconds
+            {
+                let seconds: UInt32 =
+                    shared.configuration.failoverWillDelaySeconds.map { max(1, $0) }
+                    ?? ProvisionalSession.failoverSeconds(
+                        keepAlive: StoredWill(stored)?.keepAliveSeconds ?? 0,
+                        atMost: limit
+                    )
+                loading.session.state.provisional = loading.session.state.provisional?.postponingWill(by: seconds)
+            }
             // The delay ends when the session expires, even if a provisional session is kept for longer.
             let delaySeconds: UInt32 = min(stored.delaySeconds, loading?.session.state.expirySeconds ?? .max)
             let latest = nowMilliseconds + UInt64(delaySeconds) * 1000
@@ -235,7 +283,7 @@ extension BrokerStorage {
             // An overdue will must migrate with its session, as a promoted replica publishes none without proof of death.
             if heldSeconds > 0, isPromoted { stored.dueAt = max(stored.dueAt, nowMilliseconds) }
             stored.dueAt = (wasConnected ? latest : min(stored.dueAt, latest)) + postponement
-            guard sessions[stored.session] != nil, stored.dueAt > nowMilliseconds, let will = StoredWill(stored) else {
+            guard loading != nil, stored.dueAt > nowMilliseconds, let will = StoredWill(stored) else {
                 due.append(stored)
                 return
             }
@@ -291,7 +339,11 @@ extension BrokerStorage {
             sessions[session]?.session.addToTail(tail)
         }
         // Messages before one that the client has received must have been sent too.
-        for (number, loading) in sessions where loading.session.receivedThrough != 0 {
+        for (number, loading) in sessions {
+            if let identifiers: StoredIdentifiers = loading.session.finishQueue() {
+                self.submit(.put(.setting(identifiers.setting(ofSession: number))))
+            }
+            guard loading.session.receivedThrough != 0 else { continue }
             let (after, through) = (loading.session.state.log.tail.after, loading.session.receivedThrough)
             try await self.forEachMessage(of: number, after: after, through: through) { message in
                 loading.session.state.log.removeFromTail(message.delivery)
@@ -304,7 +356,7 @@ extension BrokerStorage {
         return (last, orphans.max() ?? 0)
     }
 
-    /// Sessions that have not ended, by their numbers. If a client was connected until the end, its disconnect is
+    /// Sessions by their numbers. The caller deletes the expired ones. If a client was connected until the end, its disconnect is
     /// stored now, so that its session ends in time even if the broker starts again and again.
     ///
     /// - Parameter wallLead: how far the wall clock is ahead of the broker's. Sessions of one client are ordered by the
@@ -315,10 +367,11 @@ extension BrokerStorage {
         wallLead: Int64,
         marks: [String: String],
         standsIn: StandInSettings?,
+        willDelaySeconds: UInt32?,
         hasSuccessor: Bool
-    ) async throws -> (sessions: [UInt64: Loading], ended: [UInt64: OfflineAccess.Owner]) {
+    ) async throws -> (sessions: [UInt64: Loading], expired: [UInt64: Stored.Session]) {
         var sessions: [UInt64: Loading] = [:]
-        var ended: [UInt64: OfflineAccess.Owner] = [:]
+        var expired: [UInt64: Stored.Session] = [:]
         try await self.forEach(.sessions) { value in
             guard case .session(var stored) = value else { return }
             var session = LoadedSession(stored, nowMilliseconds: nowMilliseconds, wallLead: wallLead)
@@ -331,11 +384,12 @@ extension BrokerStorage {
             }
             let wasProvisional: Bool = session.state.provisional != nil
             if !wasProvisional, let standsIn, standsIn.willsHeldSeconds > 0 {
+                let postponedSeconds: UInt32 = max(standsIn.willsHeldSeconds, willDelaySeconds ?? 0)
                 session.state.provisional = ProvisionalSession(
                     original: SessionHome(node: standsIn.former.node, number: stored.number, batch: standsIn.batch),
                     willPostponedSeconds: standsIn.willsHeldSeconds,
                     // A session that ended earlier would publish its will.
-                    expiryPostponedSeconds: session.wasConnected ? standsIn.willsHeldSeconds : 0
+                    expiryPostponedSeconds: session.wasConnected ? postponedSeconds : 0
                 )
             } else if hasSuccessor, session.wasConnected {
                 // Its will must wait for the merge, which shows whether the client has reconnected elsewhere.
@@ -351,10 +405,7 @@ extension BrokerStorage {
             }
             if let provisional = session.state.provisional { session.state.epoch = provisional.sessionEpoch }
             guard session.endsAt.map({ $0 > nowMilliseconds }) ?? true else {
-                self.submit(.delete(value.key))
-                ended[stored.number] = OfflineAccess.Owner(clientID: session.clientID, userName: session.state.userName)
-                // The will of a session that is not kept stays stored until it is published.
-                if stored.expirySeconds != 0 { self.submit(.delete(.will(session: stored.number))) }
+                expired[stored.number] = stored
                 return
             }
             sessions[stored.number] = Loading(session)
@@ -363,6 +414,6 @@ extension BrokerStorage {
             stored.disconnectedAt = nowMilliseconds
             self.submit(.put(.session(stored)))
         }
-        return (sessions, ended)
+        return (sessions, expired)
     }
 }

@@ -64,9 +64,15 @@ extension MessageID {
     /// The connection that a will belongs to.
     var connection: AcceptedConnection { AcceptedConnection(client: self.stream, epoch: self.sequence) }
 
-    /// Marks a will that is published without proof that its connection has ended. If the connection ends later, its
-    /// will must not be mistaken for a duplicate.
+    var isPresumed: Bool { self.stream >> 60 == 7 }
+
+    /// Marks a will that is published without proof that its connection has ended.
+    ///
+    /// It takes the next epoch, which no connection gets. Nodes announce that epoch like a connection, so the client's
+    /// node learns of the will, and the connection's own will is superseded.
     mutating func markPresumed() {
-        if self.isWill { self.stream |= 0x1000_0000_0000_0000 }
+        guard self.isWill, !self.isPresumed else { return }
+        self.stream |= 0x1000_0000_0000_0000
+        self.sequence &+= 1
     }
 }

@@ -1,4 +1,6 @@
+import Logging
 import NIOCore
+import Protocol
 import Synchronization
 
 /// Applies the decisions of the `WillRegistry` to one shard's connections, wills and queues.
@@ -28,6 +30,7 @@ struct WillOrdering {
         guard connection.will != nil else { return }
         connection.will?.id = MessageID(willOf: AcceptedConnection(session.clientID, epoch: epoch))
         connection.will?.stampFloor = self.shard.shared.makeStamp().rawValue
+        connection.will?.keepAliveSeconds = connection.connect.keepAlive
     }
 
     /// Calls `body` once the client's earlier wills have been delivered on this node. If the connection is still open
@@ -49,10 +52,10 @@ struct WillOrdering {
         connection.will?.id = id
     }
 
-    /// Repairs the wills of connections that only appear superseded, as when this node's clock was behind during a
-    /// network partition. Call this every second on one shard.
+    /// Disconnects clients whose wills another node has published, and repairs the wills of connections that only appear
+    /// superseded, as when this node's clock was behind during a network partition. Call this every second on one shard.
     func renewContested() {
-        let clients: Set<UInt64> = self.registry.contestedClients(nowSeconds: self.shard.now.seconds)
+        let clients: Set<UInt64> = self.registry.contestedClients
         guard !clients.isEmpty else { return }
         for mailbox in self.shard.shared.mailboxes { mailbox.post(.command { $0.wills.renew(clients) }) }
     }
@@ -63,7 +66,12 @@ struct WillOrdering {
         for session in self.shard.sessions.values where session.phase == .present {
             guard let connection = session.connection, connection.isOpen, connection.epoch != 0 else { continue }
             let old: AcceptedConnection = AcceptedConnection(session.clientID, epoch: connection.epoch)
-            guard clients.contains(old.client),
+            guard clients.contains(old.client) else { continue }
+            if connection.will != nil, self.registry.isPresumedEnded(old) {
+                self.disconnectAfterWill(connection)
+                continue
+            }
+            guard
                 let renewed = self.registry.renew(
                     old,
                     lastReadSeconds: connection.lastReceived.seconds,
@@ -75,6 +83,28 @@ struct WillOrdering {
             connection.will?.id = MessageID(willOf: renewed)
             if let will = connection.will { self.shard.storeWill(will, of: session) }
         }
+    }
+
+    /// Disconnects the clients whose wills have become the retained values of these topics since they connected. This
+    /// covers a node that has restarted since it published a will, and so no longer announces that.
+    func disconnectOwners(ofRetained stamps: [[UInt8]: UInt64]) {
+        for session in self.shard.sessions.values where session.phase == .present {
+            guard let connection = session.connection, let will: StoredWill = connection.will, will.retain,
+                let stamp: UInt64 = stamps[will.topic], will.stampFloor < stamp,
+                will.withMessage(expiry: 0, { self.shard.isRetained(payloadOf: $0) })
+            else { continue }
+            self.disconnectAfterWill(connection)
+        }
+    }
+
+    /// Subscribers regard the client as offline. It announces itself again only if it has to reconnect.
+    private func disconnectAfterWill(_ connection: Connection) {
+        self.shard.logger.notice(
+            "another node published the client's will during a network partition; disconnecting the client",
+            metadata: connection.metadata
+        )
+        connection.will = nil
+        connection.disconnect(.unspecifiedError, "your will was published during a network partition; reconnect")
     }
 
     // MARK: Publishing
@@ -89,9 +119,13 @@ struct WillOrdering {
 
     /// Whether a will may be routed. Counts it otherwise.
     func admit(_ will: MessageID, isOwn: Bool) -> Bool {
-        if self.registry.admit(will, isOwn: isOwn, nowSeconds: self.shard.now.seconds) { return true }
-        self.shard.statistics.willsSuperseded += 1
-        return false
+        let now: Int = self.shard.now.seconds
+        guard self.registry.admit(will, isOwn: isOwn, nowSeconds: now) else {
+            self.shard.statistics.willsSuperseded += 1
+            return false
+        }
+        if will.isPresumed { self.registry.note([will.connection], nowSeconds: now) }
+        return true
     }
 
     /// The lowest timestamp that replaces this node's retained value. An isolated node cannot know that the client has

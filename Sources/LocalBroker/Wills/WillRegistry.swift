@@ -73,16 +73,12 @@ final class WillRegistry: Sendable {
         return MessageID(willOf: Self.outliving(connection, latest, lastReadSeconds: lastReadSeconds) ?? connection)
     }
 
-    /// The clients whose connections to this node may have outlived a later one by now.
-    func contestedClients(nowSeconds: Int) -> Set<UInt64> {
-        let limit: UInt32 = UInt32(clamping: nowSeconds - Self.outlivingSeconds)
-        return self.state.withLock { (state) -> Set<UInt64> in
-            var clients: Set<UInt64> = []
-            for client in state.contested {
-                if let entry = state.log[client], entry.notedAtSeconds < limit { clients.insert(client) }
-            }
-            return clients
-        }
+    /// The clients that are connected to this node although a connection with a higher epoch is known.
+    var contestedClients: Set<UInt64> { self.state.withLock { $0.contested } }
+
+    /// Whether another node has published the will of this connection. See `MessageID.markPresumed`.
+    func isPresumedEnded(_ connection: AcceptedConnection) -> Bool {
+        self.state.withLock { $0.log[connection.client]?.epoch == connection.epoch &+ 1 }
     }
 
     /// Records an open connection as the latest if it has outlived a later one, and returns its new identity.

@@ -24,6 +24,7 @@ extension NodeOptions {
         node.drainNoticeSeconds = self.cluster.drainNotice
         node.replicas = self.replicas.replicas
         node.withoutReplica = self.replicas.withoutReplica
+        node.broker.failoverWillDelaySeconds = self.replicas.failoverWillDelay.seconds
         node.zone = self.replicas.zone
         return node
     }

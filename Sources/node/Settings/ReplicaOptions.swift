@@ -29,6 +29,15 @@ struct ReplicaOptions: ParsableArguments {
     )
     var zone: String?
 
+    @Option(
+        help: ArgumentHelp(
+            "Seconds before the wills of an unreachable node's clients are published. "
+                + "auto is 1.5 times the client's keep alive, within 60 to 600 seconds.",
+            valueName: "seconds"
+        )
+    )
+    var failoverWillDelay: WillDelay = .auto
+
     /// Settings that have no effect.
     ///
     /// - Parameter given: the settings that have a value from any source.
@@ -37,6 +46,24 @@ struct ReplicaOptions: ParsableArguments {
         return ["without-replica", "zone"].filter(given.contains).map {
             "\($0) has no effect without replication: set replicas or data too"
         }
+    }
+}
+
+/// The value of `--failover-will-delay`.
+struct WillDelay: SettingValue, Equatable {
+    static let auto = WillDelay(seconds: nil)
+    static let valid: String = "a number of seconds from 1 to 86400, or auto, such as 600"
+
+    let seconds: UInt32?
+
+    var defaultValueDescription: String { self.seconds.map { "\($0)" } ?? "auto" }
+}
+
+extension WillDelay {
+    init?(argument: String) {
+        let seconds: UInt32? = UInt32(argument).flatMap { (1...86_400).contains($0) ? $0 : nil }
+        guard seconds != nil || argument.lowercased() == "auto" else { return nil }
+        self.init(seconds: seconds)
     }
 }
 

@@ -95,6 +95,11 @@ enum GoldenFrames {
         (.control(ByteBuffer(bytes: [7])), "02 10 07"),
         (.acknowledgement(sequence: 301, tableSequence: 2), "04 0c ad 02 02"),
         (.held(sequence: 301), "03 84 ad 02"),
+        (.completedJobs([0x0102]), "0a 88 01 00 00 00 00 00 00 01 02"),
+        (
+            .backpressure([.init(.busyGroup, filter: Array("$share/g/t".utf8))]),
+            "0e 86 01 03 0a 24 73 68 61 72 65 2f 67 2f 74"
+        ),
         (.backpressure([.init(.slow, filter: [0x61]), .init(.full, filter: [0x23])]), "08 86 02 00 01 61 01 01 23"),
         (
             .outbox(.init(isDurable: true, hasMessages: false, absent: [.init(NodeID(name: "a", epoch: 7), .active)])),

@@ -84,6 +84,8 @@ struct StandInLinkTests {
         let kept = TableChange(filter: Array("u".utf8), interest: 1 | TableChange.keptBit)
         try await nodes.standIn.run { _, hub in hub.ownTableChanged([kept]) }
         let routes = isOwnerDead ? ["u"] : ["t", "u"]
+        // The primary's routes apply until a heartbeat has confirmed the replica's table.
+        #expect(try await nodes.a.waitForHub { $0.peers["b~1"]?.oldRoutes.isEmpty == true })
         #expect(try await nodes.a.wait { seen, _ in seen.routes["b~1"]?.keys.sorted() == routes })
         try await nodes.a.run { _, hub in hub.memberGone(name: "b~1", epoch: 5) }
         #expect(try await nodes.a.seen().routes["b~1"]?.keys.sorted() == routes)

@@ -83,6 +83,10 @@ final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {
 
     func setPressure(_ filters: [PressuredFilter], of peer: PeerOutlet) {}
 
+    func completedJobs(after serial: inout UInt64, countMax: Int) -> [UInt64] { [] }
+
+    func noteCompletedJobs(_ jobs: [UInt64]) {}
+
     func setCongested(_ peer: PeerOutlet, _ isCongested: Bool) {
         self.seen.withLock { $0.congested.append(isCongested) }
     }

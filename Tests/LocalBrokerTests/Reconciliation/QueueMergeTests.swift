@@ -41,6 +41,7 @@ struct QueueMergeTests {
         let ids: [UInt16] = [1, 2, 3, 4, 1, 5]
         var other = SessionState()
         other.addToHistory(MessageID(stream: 1, sequence: 4))
+        other.ledger = SessionLedger(restoring: self.log(ids))
         for split in 0...ids.count {
             var own = SessionState()
             own.log = self.log([2])
@@ -49,6 +50,18 @@ struct QueueMergeTests {
             #expect(added == [1, 5])
             #expect(own.owedReleases.all == [1, 3, 4, 5])
         }
+    }
+
+    @Test("only identifiers that may be unfinished are released")
+    func releases() {
+        var other = SessionState()
+        other.log = self.log([1, 2, 3])
+        other.log.markSent(through: 2)
+        var own = SessionState()
+        own.addToHistory(MessageID(stream: 1, sequence: 1))
+        own.updateLedger { _ = $0.completed.insert(1) }
+        _ = own.unite(other)
+        #expect(own.owedReleases.all == [2])
     }
 
     @Test("only inherited messages are superseded, despite wrapped identifiers, gaps and dropped messages")

@@ -144,7 +144,7 @@ struct StoredTailTests {
             while try await client.next() != .ack(Ack(.pubRel, packetID: last.packetID)) {}
         }
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
-            #expect(try await broker.log(of: "c").inFlight == 61)
+            #expect(try await broker.log(of: "c").inFlight == 100)
             let client = try await broker.reconnect("c")
             let payloads = try await client.take(99, finishing: 100)
             #expect(payloads == self.texts(0..<60) + self.texts(61..<100))
@@ -306,15 +306,15 @@ struct StoredTailTests {
         }
     }
 
-    @Test("a session with shared subscriptions keeps all in memory")
+    @Test("the jobs in storage go to another member when their session ends")
     func share() async throws {
         let storage = MemoryStorage()
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             try await self.fill(broker, 0..<100, filter: "$share/g/t")
-            #expect(try await broker.log(of: "c").heldWaitingCount == 100)
+            #expect(try await broker.log(of: "c").tail.count > 0)
         }
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
-            #expect(try await broker.log(of: "c").heldWaitingCount == 100)
+            #expect(try await broker.log(of: "c").tail.count > 0)
             let other = try await broker.connect("d")
             try await other.subscribe("$share/g/t", .exactlyOnce)
             _ = try await broker.connect("c")

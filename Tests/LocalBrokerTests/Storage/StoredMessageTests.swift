@@ -121,7 +121,7 @@ struct StoredMessageTests {
         }
         try await TestBroker.run(self.configuration(storage)) { broker async throws in
             let client = try await broker.reconnect("c")
-            let again = try await client.expectMessage("t", "x", .exactlyOnce)
+            let again = try await client.expectMessage("t", "x", .exactlyOnce, dup: true)
             #expect(again == identifier)
             try await client.expectNothing()
         }

@@ -60,12 +60,11 @@ struct ConnectionLogTests {
         _ = registry.accept(own, nowSeconds: 0)
         registry.note([self.connection(1, 20), self.connection(2, 20)], nowSeconds: 0)
         let serial = registry.serial
-        #expect(registry.contestedClients(nowSeconds: 5).isEmpty)
-        #expect(registry.contestedClients(nowSeconds: 6) == [1])
+        #expect(registry.contestedClients == [1])
         #expect(registry.renew(own, lastReadSeconds: 5, nowSeconds: 6) == nil)
         #expect(registry.renew(own, lastReadSeconds: 6, nowSeconds: 6) == renewed)
         #expect(registry.page(after: serial, countMax: 9)?.connections == [renewed])
-        #expect(registry.contestedClients(nowSeconds: 60).isEmpty)
+        #expect(registry.contestedClients.isEmpty)
     }
 
     @Test("a will keeps its identity in records and images")
@@ -101,6 +100,6 @@ struct ConnectionLogTests {
         let streams = Set(keys.map(\.stream))
         #expect(keys.count == 4)
         #expect(streams.count == 1)
-        #expect(ids[0].connection == ids[1].connection)
+        #expect(ids[0].connection == AcceptedConnection(client: 1, epoch: ids[1].connection.epoch + 1))
     }
 }

@@ -223,6 +223,8 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
             self.hub.host.noteConnections(page.connections, source: peer.connections.onPage(page))
         case .backpressure(let filters):
             self.hub.host.setPressure(filters, of: peer.outlet)
+        case .completedJobs(let jobs):
+            self.hub.host.noteCompletedJobs(jobs)
         case .outbox(let report):
             self.hub.lifecycle?.onReport(report, from: peer)
         case .checkRequest(let request):
@@ -318,6 +320,7 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         self.via = hello.via
         self.hub.onIdentified(self.source)
         self.input.decoder.frameBytesMax = self.hub.configuration.frameBytesMax
+        if self.peer != nil, answer.version == 3 { self.hub.host.setPressure([.allGroupsBusy], of: peer.outlet) }
         self.writeReporter = self.peer.map { WriteReporter(link: self, peer: $0) }
         try self.setUpInput(isCompressed: answer.compression == .zstd)
         guard let owner = self.owner else { return }

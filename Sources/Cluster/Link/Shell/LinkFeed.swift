@@ -26,6 +26,7 @@ final class LinkFeed {
     /// The peer may not have this node's current pressured filters.
     var isPressureStale: Bool = true
     private var hasSentPressure: Bool = false
+    private var completedJobsCursor: UInt64 = 0
     private(set) var snapshotsSent: UInt64 = 0
     private(set) var retainedSent: UInt64 = 0
 
@@ -68,6 +69,7 @@ final class LinkFeed {
             try self.connections.send(before: batch?.isClaimBatch == false ? .messages : .other)
             try self.sendChanges(of: table)
             if self.isPressureStale { try self.sendPressure() }
+            try self.sendCompletedJobs()
             if var batch {
                 if batch.isControl { batch.records = try self.host.control(batch.records, forVersion: self.version) }
                 try self.output.send(batch)
@@ -102,6 +104,17 @@ final class LinkFeed {
         guard self.hasSentPressure || !filters.isEmpty else { return }
         self.hasSentPressure = true
         try self.output.send(.backpressure(filters))
+    }
+
+    private func sendCompletedJobs() throws(LinkError) {
+        while self.output.isWritable {
+            let jobs: [UInt64] = self.host.completedJobs(
+                after: &self.completedJobsCursor,
+                countMax: max(1, self.recordBytesMax / 8)
+            )
+            guard !jobs.isEmpty else { return }
+            try self.output.send(.completedJobs(jobs))
+        }
     }
 
     private func sendChanges(of table: OwnTable) throws(LinkError) {
@@ -159,6 +172,7 @@ final class LinkFeed {
         guard self.output.isWritable, self.tableCursor == table.sequence else { return }
         let digest = self.host.retainedDigests().reduce(0, ^)
         try self.connections.send(before: .heartbeat)
+        try self.sendCompletedJobs()
         try self.sendClocks()
         try self.send(
             .heartbeat(

@@ -29,6 +29,10 @@ package protocol LinkHost: AnyObject {
     var pressuredFilters: Set<PressuredFilter> { get }
     func setPressure(_ filters: [PressuredFilter], of peer: PeerOutlet)
 
+    /// The next QoS 2 deliveries of share groups to announce. Advances the position.
+    func completedJobs(after serial: inout UInt64, countMax: Int) -> [UInt64]
+    func noteCompletedJobs(_ jobs: [UInt64])
+
     func applyRoutes(_ changes: [TableChange], of peer: PeerOutlet)
     func replaceRoutes(_ all: [TableChange], of peer: PeerOutlet)
 

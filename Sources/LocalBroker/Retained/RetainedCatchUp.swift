@@ -1,0 +1,298 @@
+import NIOCore
+import Protocol
+import Synchronization
+
+/// What the link loop tells all shards about retained messages that arrive late.
+final class RetainedConflicts: Sendable {
+    /// Until this time of the broker's clock, shards record which retained values their subscribers receive.
+    fileprivate let watchedUntil: Atomic<UInt64> = Atomic(0)
+    /// A peer is sending its outbox, which may have the values that subscribers lack.
+    fileprivate let expectsBacklog: Atomic<Bool> = Atomic(false)
+}
+
+/// Sends a topic's retained value to the subscribers of one shard that have not received it last.
+///
+/// After a network partition, values arrive in any order: in backlogs, in merged queues, and as repairs of the retained
+/// store. All of those messages are delivered as usual, and the value that won follows once the topic is quiet.
+///
+/// Owned by the shard's event loop.
+final class RetainedCatchUp {
+    /// What a subscriber has of a topic.
+    private enum Progress {
+        case winner
+        /// The winner came as a repair of the store, and the subscriber has had no message since.
+        case missedRepair
+        /// Its last message had an older value. The winner may follow in its queue.
+        case olderValue
+    }
+
+    private struct Topic {
+        /// The highest timestamp seen.
+        var winner: UInt64 = 0
+        var isRepaired: Bool = false
+        var subscribers: [ClientID: Progress] = [:]
+        var due: NIODeadline = .distantPast
+    }
+
+    private static let quietTime: TimeAmount = .seconds(1)
+    /// How long a delivery is remembered for a repair that may follow.
+    private static let memoryTime: TimeAmount = .seconds(10)
+    /// How long a queue that never empties may delay the winner.
+    private static let queueTimeMax: TimeAmount = .seconds(60)
+    private static let deliveriesMax: Int = 100_000
+    /// How many values a session's ledger records, so that their messages are skipped if they still arrive.
+    private static let restatedMax: Int = 4_096
+    private static let topicsPerTurn: Int = 1_000
+
+    private unowned let shard: Shard
+    private var topics: [[UInt8]: Topic] = [:]
+    private var deliveryCount: Int = 0
+    /// The topics that were due at the last search.
+    private var ready: [[UInt8]] = []
+    private var matches = RouteMatches()
+    private var isScheduled: Bool = false
+
+    init(_ shard: Shard) {
+        self.shard = shard
+    }
+
+    // MARK: On the link shard
+
+    /// A peer's retained message has lost against the stored one, and is about to be delivered.
+    func onLateMessage() {
+        let until: UInt64 = self.shard.nowMilliseconds + UInt64(Self.memoryTime.nanoseconds / 1_000_000)
+        self.shard.shared.retainedConflicts.watchedUntil.store(until, ordering: .relaxed)
+    }
+
+    /// A repair has changed a topic's payload.
+    func onRepaired(_ value: MessageView) {
+        // A will concerns its client, even without subscribers.
+        var shards: Set<Int> = PublicationTime.of(value) == nil ? [] : Set(0..<self.shard.shared.shardCount)
+        self.forEachRoute(to: value.topic) { shards.insert(Int($0.subscriber.shard)) }
+        guard !shards.isEmpty else { return }
+        self.onLateMessage()
+        let (topic, stamp): ([UInt8], UInt64) = ([UInt8](value.topic), value.stamp)
+        for index in shards.sorted() {
+            self.shard.shared.mailboxes[index].post(.command { $0.retainedCatchUp.recordRepair(of: topic, stamp) })
+        }
+    }
+
+    // MARK: Recording
+
+    private func recordRepair(of name: [UInt8], _ stamp: UInt64) {
+        self.shard.beginTick()
+        var clients: [ClientID] = []
+        // The pointer does not leave the closure.
+        name.withUnsafeBytes { name in
+            self.forEachSubscriber(to: name) { _, session in
+                // The original of a provisional session gets the value at its own node.
+                if session.state.provisional == nil { clients.append(session.clientID) }
+            }
+        }
+        self.update(name, winner: stamp) { topic in
+            guard topic.winner == stamp else { return }
+            topic.isRepaired = true
+            for client in clients where topic.subscribers[client] == nil { topic.subscribers[client] = .missedRepair }
+        }
+    }
+
+    /// A message with a timestamp is about to reach a session.
+    @inline(never)
+    func onDelivery(_ message: MessageView, to session: Session, qos: QoS) {
+        let watchedUntil: UInt64 = self.shard.shared.retainedConflicts.watchedUntil.load(ordering: .relaxed)
+        guard self.shard.nowMilliseconds < watchedUntil || !self.topics.isEmpty || message.isRedirected else { return }
+        // A ledger may still remove the message as a duplicate.
+        self.record(message, for: session.clientID, isCertain: session.state.ledger == nil || qos == .atMostOnce)
+    }
+
+    /// A session with a ledger sends a queued message with a timestamp.
+    func onSent(_ message: MessageView, to client: ClientID) {
+        self.record(message, for: client, isCertain: true)
+    }
+
+    /// Messages from another copy of the session are appended to its queue.
+    func onMerged(_ messages: OutboundLog, into session: Session) {
+        messages.forEachWaiting { entry, record in
+            guard entry.share == 0, let message: MessageView = MessageRecord.read(record), message.stamp != 0 else {
+                return
+            }
+            self.record(message, for: session.clientID, isCertain: false)
+        }
+    }
+
+    private func record(_ message: MessageView, for client: ClientID, isCertain: Bool) {
+        let name = [UInt8](message.topic)
+        let stored: UInt64 = self.shard.shared.retained.stamp(topic: message.topic)?.rawValue ?? 0
+        let known: Progress? = self.topics[name]?.subscribers[client]
+        let isWinner: Bool =
+            message.stamp >= max(stored, self.topics[name]?.winner ?? 0) || self.shard.isRetained(payloadOf: message)
+        guard isCertain || isWinner && known != .olderValue, known != nil || self.deliveryCount < Self.deliveriesMax
+        else { return }
+        self.update(name, winner: max(message.stamp, stored)) {
+            $0.subscribers[client] = isWinner ? .winner : .olderValue
+        }
+    }
+
+    private func forEachRoute(to topic: UnsafeRawBufferPointer, _ body: (Route) -> Void) {
+        self.shard.enterTable()
+        self.shard.reader.match(topic: topic, into: &self.matches)
+        for index in 0..<self.matches.runCount {
+            for route in self.matches[index] where route.subscriber.isSession { body(route) }
+        }
+    }
+
+    private func forEachSubscriber(to topic: UnsafeRawBufferPointer, _ body: (Route, Session) -> Void) {
+        self.forEachRoute(to: topic) { route in
+            guard Int(route.subscriber.shard) == self.shard.index else { return }
+            if let session: Session = self.shard.delivery.slots[Int(route.subscriber.slot)] { body(route, session) }
+        }
+    }
+
+    private func update(_ name: [UInt8], winner: UInt64, _ body: (inout Topic) -> Void) {
+        var topic: Topic = self.topics.removeValue(forKey: name) ?? Topic()
+        self.deliveryCount -= topic.subscribers.count
+        if winner > topic.winner { topic = Topic(winner: winner) }
+        body(&topic)
+        self.deliveryCount += topic.subscribers.count
+        topic.due = self.shard.now + Self.quietTime
+        self.topics[name] = topic
+        self.schedule(in: Self.quietTime)
+    }
+
+    // MARK: Sending
+
+    private func schedule(in delay: TimeAmount) {
+        guard !exchange(&self.isScheduled, with: true) else { return }
+        self.shard.eventLoop.assumeIsolated().scheduleTask(in: delay) { [weak self] in self?.run() }
+    }
+
+    private func run() {
+        self.isScheduled = false
+        guard !self.shard.isStopping else { return }
+        self.shard.beginTick()
+        let now: NIODeadline = self.shard.now
+        let isWaiting: Bool = self.shard.shared.retainedConflicts.expectsBacklog.load(ordering: .relaxed)
+        if self.ready.isEmpty, !isWaiting {
+            self.ready = self.topics.filter { $0.value.due <= now }.keys.sorted { $1.lexicographicallyPrecedes($0) }
+        }
+        var wills: [[UInt8]: UInt64] = [:]
+        for _ in 0..<Self.topicsPerTurn {
+            guard let name: [UInt8] = self.ready.popLast() else { break }
+            guard let topic: Topic = self.topics[name], topic.due <= now else { continue }
+            let owed: Set<ClientID> = self.owedClients(of: topic)
+            // The pointer does not leave the closure.
+            if topic.isRepaired || !owed.isEmpty, name.withUnsafeBytes({ self.send($0, topic, to: owed) }),
+                topic.isRepaired
+            {
+                wills[name] = topic.winner
+            }
+            self.topics[name]?.isRepaired = false
+            for client in owed { self.topics[name]?.subscribers[client] = .winner }
+            guard topic.due + Self.memoryTime <= now, let old: Topic = self.topics[name], old.due <= now,
+                !old.subscribers.contains(where: { $1 != .winner && self.shard.sessions[$0]?.connection != nil })
+            else { continue }
+            self.topics[name] = nil
+            self.deliveryCount -= old.subscribers.count
+        }
+        if !wills.isEmpty { self.shard.wills.disconnectOwners(ofRetained: wills) }
+        if !self.topics.isEmpty { self.schedule(in: self.ready.isEmpty ? .milliseconds(500) : .milliseconds(20)) }
+    }
+
+    private func owedClients(of topic: Topic) -> Set<ClientID> {
+        var owed: Set<ClientID> = []
+        for (client, progress) in topic.subscribers where progress != .winner {
+            guard let session: Session = self.shard.sessions[client], session.phase == .present else { continue }
+            let hasOutlasted: Bool = session.connection != nil && topic.due + Self.queueTimeMax <= self.shard.now
+            if progress == .missedRepair || !session.state.log.hasUnsent || hasOutlasted { owed.insert(client) }
+        }
+        return owed
+    }
+
+    /// - Returns: whether the value is a will.
+    private func send(_ name: UnsafeRawBufferPointer, _ topic: Topic, to clients: Set<ClientID>) -> Bool {
+        let store: RetainedStore = self.shard.shared.retained
+        // A later value is delivered, or recorded, in its own right.
+        guard store.stamp(topic: name)?.rawValue == topic.winner else { return false }
+        guard let entry: RetainedEntry = store.message(topic: name, nowMilliseconds: self.shard.nowMilliseconds) else {
+            guard HybridTimestamp(rawValue: topic.winner).isDeletion else { return false }
+            let empty = UnsafeRawBufferPointer(start: nil, count: 0)
+            self.send(
+                MessageView(topic: name, properties: empty, payload: empty, qos: .atLeastOnce, retain: true),
+                topic,
+                to: clients
+            )
+            return false
+        }
+        return entry.withRecord { (record) -> Bool in
+            guard var value: MessageView = MessageRecord.read(record), self.shard.isSourceAllowed(value) else {
+                return false
+            }
+            let isWill: Bool = PublicationTime.of(value) != nil
+            value.expiry = entry.expiryMilliseconds ?? 0
+            value.origin = UnsafeRawBufferPointer(start: nil, count: 0)
+            value.stamp = 0
+            self.send(value, topic, to: clients)
+            return isWill
+        }
+    }
+
+    private func send(_ value: MessageView, _ topic: Topic, to clients: Set<ClientID>) {
+        let delivery: Delivery = self.shard.delivery
+        delivery.nodeAtHand = Crossing.ownOrigin
+        delivery.publishSerial &+= 1
+        delivery.beginMessage()
+        delivery.beginJoining()
+        self.forEachSubscriber(to: value.topic) { route, session in
+            // Unless the value comes from another node, the subscriber may have published it. [MQTT-3.8.3-3]
+            guard clients.contains(session.clientID), !route.options.noLocal || topic.isRepaired else { return }
+            if self.shard.reconciler.isEnabled {
+                session.state.updateLedger { ledger in
+                    guard ledger.unidentified.weight < Self.restatedMax else { return }
+                    ledger.unidentified.insert(MessageID(restating: value.topic, topic.winner))
+                }
+            }
+            delivery.join(Outbox.Receiver(route, message: value), session: session)
+        }
+        delivery.deliverJoined(value)
+        self.shard.flushOverdue()
+        delivery.stallRequest = nil
+    }
+}
+
+@available(*, unavailable)
+extension RetainedCatchUp: Sendable {}
+
+extension Shard {
+    /// Whether the topic's retained value has this message's payload. A missing value counts as empty.
+    func isRetained(payloadOf message: MessageView) -> Bool {
+        guard
+            let entry: RetainedEntry = self.shared.retained.message(
+                topic: message.topic,
+                nowMilliseconds: self.nowMilliseconds
+            )
+        else { return message.payload.isEmpty }
+        return entry.withRecord { MessageRecord.read($0)?.payload.elementsEqual(message.payload) == true }
+    }
+}
+
+extension MessageID {
+    /// A retained value has no identity of its own, but its topic and timestamp are unique.
+    fileprivate init(restating topic: UnsafeRawBufferPointer, _ stamp: UInt64) {
+        self.init(stream: UInt64.max - 2, sequence: StableHash.combine(StableHash.hash(topic), stamp))
+    }
+}
+
+extension SessionState {
+    /// Whether the session has got this message from `RetainedCatchUp`, ahead of the backlog or queue that contains it.
+    func hasRestated(_ message: MessageView) -> Bool {
+        message.stamp != 0
+            && self.ledger?.unidentified.contains(MessageID(restating: message.topic, message.stamp)) == true
+    }
+}
+
+extension OutboxRouter {
+    /// Says whether a peer is sending stored messages that it will soon be done with.
+    package func setExpectsBacklog(_ expectsBacklog: Bool) {
+        self.shard.shared.retainedConflicts.expectsBacklog.store(expectsBacklog, ordering: .relaxed)
+    }
+}

@@ -1,0 +1,153 @@
+import NIOCore
+import Protocol
+import Synchronization
+
+/// Routes jobs that have been queued for another member. They carry the time of that in their `stamp`.
+extension Delivery {
+    /// Who can take a group's jobs.
+    enum GroupDemand {
+        case ready
+        /// Members are connected, but have enough jobs for now.
+        case busy
+        case offline
+        case noMembers
+    }
+
+    /// The shard must have entered the table.
+    func demand(ofGroup filter: [UInt8], besides holder: SubscriberID) -> GroupDemand {
+        guard let group: UInt32 = self.reader.group(filter) else { return .noMembers }
+        let members: ShareMembers = self.reader.members(ofGroup: group)
+        let connected: [Route] = self.connected(members).filter { $0.subscriber != holder }
+        if !connected.isEmpty { return connected.contains { self.isReady($0, filter) } ? .ready : .busy }
+        return members.peers.isEmpty && members.away.allSatisfy { $0.subscriber == holder } ? .noMembers : .offline
+    }
+
+    private func connected(_ members: ShareMembers) -> [Route] {
+        members.present
+            + members.peers.filter { $0.online > 0 && !self.shared.unlinkedPeers.contains($0.subscriber.slot) }
+    }
+
+    private func isReady(_ route: Route, _ filter: [UInt8]) -> Bool {
+        guard route.subscriber.isPeer else { return !self.shared.busyMembers.contains(route.subscriber) }
+        let peer: PeerSlot = route.subscriber.slot
+        return !self.shared.congestedPeers.contains(peer) && !self.shared.pressure.isBusy(group: filter, at: peer)
+    }
+
+    /// Chooses a connected member that has room for the job; nil if the job must wait.
+    func chooseReadyMember(
+        ofGroup group: UInt32,
+        _ filter: [UInt8],
+        _ question: ShareChooser.Question,
+        besides holder: SubscriberID? = nil
+    ) -> Route? {
+        var candidates: [Route] = self.connected(self.reader.members(ofGroup: group))
+        candidates.removeAll { $0.subscriber == holder || question.isOwnOnly && $0.subscriber.isPeer }
+        // With these strategies, a busy member must not lose its messages to another one.
+        let hasAffinity: Bool = [.sticky, .hashClient, .hashTopic].contains(self.shareChooser.strategy)
+        if !hasAffinity { candidates.removeAll { !self.isReady($0, filter) } }
+        let route: Route? = self.choose(
+            among: candidates,
+            areConnected: true,
+            ofGroup: group,
+            question,
+            inTurn: !hasAffinity
+        )
+        return route.flatMap { self.isReady($0, filter) ? $0 : nil }
+    }
+
+    /// Chooses a member while none is connected; nil if the job must wait.
+    func chooseOfflineMember(ofGroup group: UInt32, besides holder: SubscriberID) -> Route? {
+        let members: ShareMembers = self.reader.members(ofGroup: group)
+        var candidates: [Route] = members.away.filter { $0.subscriber != holder }
+        for peer in members.peers where !self.shared.congestedPeers.contains(peer.subscriber.slot) {
+            candidates.append(self.shared.unlinkedPeers.contains(peer.subscriber.slot) ? peer.unreachable : peer)
+        }
+        return self.choose(
+            among: candidates,
+            areConnected: false,
+            ofGroup: group,
+            ShareChooser.Question(),
+            inTurn: true
+        )
+    }
+
+    private func choose(
+        among candidates: [Route],
+        areConnected: Bool,
+        ofGroup group: UInt32,
+        _ question: ShareChooser.Question,
+        inTurn: Bool
+    ) -> Route? {
+        let hashes: () -> ShareChooser.NodeHashes = { self.shared.nodeHashes.withLock { $0 } }
+        let none = UnsafeBufferPointer<Route>(start: nil, count: 0)
+        // The chooser copies the route that it returns.
+        return candidates.filter { !$0.subscriber.isPeer }.withUnsafeBufferPointer { own in
+            candidates.filter(\.subscriber.isPeer).withUnsafeBufferPointer { (peers) -> Route? in
+                let members = ShareMembers(
+                    present: areConnected ? own : none,
+                    away: areConnected ? none : own,
+                    peers: peers
+                )
+                return inTurn
+                    ? self.jobChooser.choose(members, ofGroup: group, question, hashes: hashes, keepsUp: { _ in true })
+                    : self.shareChooser.choose(
+                        members,
+                        ofGroup: group,
+                        question,
+                        hashes: hashes,
+                        keepsUp: { _ in true }
+                    )
+            }
+        }
+    }
+
+    /// Gives a job to a member. This tick's promises cover it, even if the member's session is not persistent.
+    func move(_ job: MessageView, to member: Route, ofGroup group: UInt32, key: UInt32) {
+        var member: Route = member
+        if member.subscriber.isPeer { member.options.isKept = true }
+        self.beginMessage()
+        self.publishSerial &+= 1
+        var touched: UInt64 = 0
+        self.deliverToMember(job, by: member, ofGroup: group, from: nil, touched: &touched)
+        self.finish(job, touched: touched)
+        self.forwardShares(job, from: nil, key: key, hops: 0, keepsStamp: true)
+        self.stallRequest = nil
+    }
+
+    /// Queues a message for a member of its group.
+    @inline(never)
+    func enqueueJob(_ message: MessageView, for session: Session, _ receiver: Outbox.Receiver, retain: Bool) {
+        var job: MessageView = message
+        let waits: Bool =
+            session.connection == nil || session.state.log.waitingCount > 0
+            || session.state.log.unfinishedCount >= session.window
+        if job.stamp == 0, waits {
+            job.stamp = HybridTimestamp(milliseconds: self.shard.wallTime(ago: 0)).rawValue
+            // Other sessions may have stored the message without its time.
+            self.storedMessage = 0
+        }
+        self.enqueue(
+            job,
+            for: session,
+            qos: receiver.qos,
+            retain: retain,
+            subscriptionIdentifier: receiver.subscriptionIdentifier,
+            share: receiver.share
+        )
+        if session.connection == nil {
+            self.shard.jobs.onJob(receiver.share, for: session)
+        } else if message.stamp != 0 {
+            self.shard.busyMembers.onJob(for: session)
+        }
+    }
+
+    /// Passes on a message that was already routed to a member when that lost its permission.
+    func reassign(_ message: MessageView, share: UInt16, of session: Session) {
+        guard let filter: [UInt8] = session.state.shares.filter(share),
+            session.state.suspendedShares.contains(FilterKey(filter))
+        else { return }
+        var records = ByteBuffer()
+        NamedGroups.append(message, forGroup: filter, key: 0, to: &records)
+        self.redispatch(records)
+    }
+}
