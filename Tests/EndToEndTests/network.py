@@ -129,6 +129,10 @@ class Network:
     def isolate(self, host):
         self.partition([other for other in self.hosts if other is not host], [host])
 
+    def set_cable(self, host, is_plugged):
+        """Unlike in a partition, the host notices that its link is down."""
+        self._batch(f"link set p{host.number} {'up' if is_plugged else 'down'}")
+
     def cut_one_way(self, sender, receiver):
         """What the sender has for the receiver gets lost without a word; the other way all goes on."""
         sender.ip("neigh", "replace", receiver.address, "lladdr", NOBODY, "dev", "eth0", "nud", "permanent")

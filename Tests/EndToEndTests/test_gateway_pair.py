@@ -28,6 +28,18 @@ mount --rbind /run/netns "$1/run/netns"
 mount --rbind "$1/run" /run
 """
 
+HANG_ONCE = r"""
+mount -t tmpfs tmpfs /mnt
+cp "$1" /mnt
+install -o dunlin /dev/null /mnt/hangs
+cat >/mnt/wrapper <<END
+#!/bin/sh
+if rm /mnt/hangs 2>/dev/null; then exec sleep 60; fi
+/mnt/${1##*/} "\$@" && touch /mnt/again
+END
+chmod 755 /mnt/wrapper
+mount --bind /mnt/wrapper "$1"
+"""
 
 pytestmark = [pytest.mark.full, pytest.mark.alone]
 
@@ -131,6 +143,19 @@ class Gateway(Machine):
             lambda: re.findall(pattern, self._log_path.read_text())[-1:] == [str(priority)],
             f"the priority of {self.name} is {priority}; its log:\n{self._log_path.read_text()}",
         )
+
+    def hang_once(self, program):
+        """Makes keepalived's next run of the program hang, as on an overloaded host, and waits for the run after it."""
+        enter = ["nsenter", f"--target={self._keepalived.pid}", "--mount", "sh", "-euc"]
+        subprocess.run([*enter, HANG_ONCE, "sh", program], check=True)
+        until(lambda: subprocess.run([*enter, "[ -e /mnt/again ]"]).returncode == 0, f"{program} is run again")
+        subprocess.run([*enter, f"umount --lazy {program} /mnt"], check=True)
+
+    def log(self):
+        return self._log_path.read_text()
+
+    def wait_for_log(self, text, start):
+        until(lambda: text in self.log()[start:], f"keepalived on {self.name} logs '{text}'")
 
     def stop(self):
         if self._keepalived:
@@ -268,3 +293,80 @@ def test_both_have_the_address_while_they_are_apart_and_one_when_they_are_not(ne
     until(connections[other].ended.is_set, "a connection to the one that has given up the address ends")
     # Its clients know where the address is now.
     connect(clients[other]).close()
+
+
+PINGREQ, PINGRESP = 0xC0, 0xD0
+
+
+@contextlib.contextmanager
+def undisturbed_client(host, gateway):
+    """Asserts that a client stays connected to the gateway, and that its host never learns another Ethernet address."""
+    (link,) = json.loads(gateway.run("ip -json link show dev eth0"))
+    stop = threading.Event()
+
+    def ping(session):
+        while True:
+            is_last = stop.wait(0.05)
+            session.send(PINGREQ, b"")
+            assert session.packet() == (PINGRESP, b"")
+            if is_last:
+                return
+
+    connect(host).close()
+    with host.inside():
+        session = RawSession(Pair, "steady")
+    start = len(gateway.log())
+    monitor = subprocess.Popen([*host.prefix, "ip", "monitor", "neigh"], stdout=subprocess.PIPE, text=True)
+    try:
+        with session, concurrent.futures.ThreadPoolExecutor() as pool:
+            pinger = pool.submit(ping, session)
+            try:
+                yield
+            finally:
+                stop.set()
+            pinger.result()
+    finally:
+        monitor.terminate()
+        changes = monitor.communicate()[0]
+    assert set(re.findall(rf"^{re.escape(Pair.address)} .*lladdr (\S+)", changes, re.MULTILINE)) <= {link["address"]}
+    assert "Entering" not in gateway.log()[start:]
+
+
+@pytest.mark.parametrize("network", [3], indirect=True)
+def test_a_gateway_that_is_plugged_back_in_does_not_disturb_the_clients_of_the_other_one(network, pair):
+    owner, other = pair
+    clients = network.hosts[2]
+    with clients.inside():
+        stranded = RawSession(Pair, "stranded")
+    with stranded:
+        network.set_cable(owner.host, is_plugged=False)
+        until(lambda: other.has_address() and not owner.has_address(), "the address moves")
+        # The gateway has to look the client up when it resets the connection.
+        owner.host.ip("neigh", "flush", "dev", "eth0")
+        with undisturbed_client(clients, other):
+            start = len(owner.log())
+            network.set_cable(owner.host, is_plugged=True)
+            owner.wait_for_log("Entering BACKUP STATE", start)
+            assert wait_for_pair(pair) == [other, owner]
+
+
+@pytest.mark.parametrize("network", [3], indirect=True)
+def test_a_standby_that_restarts_does_not_disturb_clients(network, pair):
+    owner, other = pair
+    with undisturbed_client(network.hosts[2], owner):
+        assert other.node.terminate() == 0
+        other.node.start()
+        assert wait_for_pair(pair) == [owner, other]
+        other.power_off()
+        other.start()
+        assert wait_for_pair(pair) == [owner, other]
+
+
+@pytest.mark.parametrize("network", [3], indirect=True)
+def test_one_slow_check_does_not_move_the_address(network, pair):
+    owner, _ = pair
+    with undisturbed_client(network.hosts[2], owner):
+        start = len(owner.log())
+        owner.hang_once("/usr/bin/test")
+        owner.hang_once("/usr/local/bin/node")
+        assert "VRRP_Script" not in owner.log()[start:]
