@@ -1,5 +1,6 @@
 """The files for Kubernetes are what Kubernetes takes."""
 
+import re
 from pathlib import Path
 
 import kubernetes_validate
@@ -33,6 +34,20 @@ def test_pods_require_the_secret_that_the_manifest_tells_how_to_create():
     reference = variable["valueFrom"]["secretKeyRef"]
     assert not reference.get("optional")
     assert f"create secret generic {reference['name']} --from-literal={reference['key']}=" in MANIFEST.read_text()
+
+
+def test_the_image_has_the_tag_of_this_version():
+    (container,) = OBJECTS["StatefulSet", "dunlin"]["spec"]["template"]["spec"]["containers"]
+    source = MANIFEST.parents[2] / "Sources/LocalBroker/Broker/Broker+Status.swift"
+    assert container["image"] == "dunlin:" + re.search(r'let current\b.*"(.+)"', source.read_text())[1]
+
+
+def test_a_stopping_pod_leaves_the_service_before_it_refuses_clients():
+    pod = OBJECTS["StatefulSet", "dunlin"]["spec"]["template"]["spec"]
+    (container,) = pod["containers"]
+    (notice,) = [int(item["value"]) for item in container["env"] if item["name"] == "DUNLIN_DRAIN_NOTICE"]
+    probe = container["readinessProbe"]
+    assert probe["periodSeconds"] * probe["failureThreshold"] < notice <= pod["terminationGracePeriodSeconds"] - 30
 
 
 @pytest.mark.parametrize("optional_lines", ["#- ", ""], ids=["as shipped", "with optional lines"])

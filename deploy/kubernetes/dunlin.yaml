@@ -56,6 +56,8 @@ spec:
   replicas: 3
   # After a full shutdown, start all pods together so that none has to wait for another.
   podManagementPolicy: Parallel
+  # A pod becomes ready before its replica is in sync. A rollout waits this long before it stops the next one.
+  minReadySeconds: 60
   selector:
     matchLabels: {app.kubernetes.io/name: dunlin}
   template:
@@ -64,7 +66,7 @@ spec:
     spec:
       # Allows time for a graceful shutdown. If you raise DUNLIN_DRAIN_TIME or DUNLIN_DRAIN_NOTICE, raise this by the
       # same amount.
-      terminationGracePeriodSeconds: 30
+      terminationGracePeriodSeconds: 45
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -80,14 +82,18 @@ spec:
                   matchLabels: {app.kubernetes.io/name: dunlin}
       containers:
         - name: node
-          image: dunlin
+          image: dunlin:0.4.0
           env:
             - {name: DUNLIN_JOIN, value: dunlin-nodes}
             # Encrypts and authenticates traffic between nodes. Pods do not start until this Secret exists.
             - name: DUNLIN_CLUSTER_SECRET
               valueFrom:
                 secretKeyRef: {name: dunlin-cluster, key: secret}
-            # Uncomment to require a login from MQTT clients: kubectl exec -it dunlin-0 -- node user add alice
+            # A stopping pod accepts clients until its readiness probe has failed and it has left the service.
+            - {name: DUNLIN_DRAIN_NOTICE, value: "15"}
+            # Uncomment to require a login from MQTT clients, and then create a role and a user:
+            #   kubectl exec dunlin-0 -- node role set plant --read 'plant/#' --write 'plant/#'
+            #   kubectl exec -it dunlin-0 -- node user add alice --role plant
             # - {name: DUNLIN_USERS, value: "true"}
             # Replicate sessions to one other node for failover.
             - {name: DUNLIN_REPLICAS, value: "1"}
@@ -111,6 +117,7 @@ spec:
             httpGet: {path: /readyz, port: metrics}
             periodSeconds: 5
             timeoutSeconds: 5
+            failureThreshold: 2
           resources:
             requests: {cpu: 250m, memory: 256Mi}
             limits: {memory: 1Gi}
@@ -131,4 +138,5 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         resources:
-          requests: {storage: 1Gi}
+          # Holds this node's queues and retained messages, and a replica of another node's.
+          requests: {storage: 10Gi}
