@@ -8,7 +8,7 @@ struct PubCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "pub",
         abstract: "Publish messages, like mosquitto_pub.",
-        usage: "node pub [-h <host>] -t <topic> (-m <text> | -f <file> | -l | -s | -n) [options]",
+        usage: "\(ProgramName.current) pub [-h <host>] -t <topic> (-m <text> | -f <file> | -l | -s | -n) [options]",
         helpNames: .customLong("help")
     )
 

@@ -8,7 +8,8 @@ struct RRCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "rr",
         abstract: "Publish a request and print the response, like mosquitto_rr.",
-        usage: "node rr [-h <host>] -t <topic> -e <topic> (-m <text> | -f <file> | -s | -n) [options]",
+        usage:
+            "\(ProgramName.current) rr [-h <host>] -t <topic> -e <topic> (-m <text> | -f <file> | -s | -n) [options]",
         helpNames: .customLong("help")
     )
 

@@ -8,7 +8,7 @@ struct SubCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "sub",
         abstract: "Subscribe to topics and print messages, like mosquitto_sub.",
-        usage: "node sub [-h <host>] -t <filter> … [options]",
+        usage: "\(ProgramName.current) sub [-h <host>] -t <filter> … [options]",
         helpNames: .customLong("help")
     )
 

@@ -206,7 +206,10 @@ public final class Console: Service {
         }
         for user in users.rights.keys.map(\.text).sorted() where passwords.hash(of: user) == nil {
             self.configuration.logger.warning(
-                "console user is not in the password file and cannot log in; add the user with \"node passwd\"",
+                """
+                console user is not in the password file and cannot log in; add the user with "\(ProgramName.current) \
+                passwd"
+                """,
                 metadata: ["user": "\(user.logged)"]
             )
         }
@@ -239,7 +242,10 @@ public final class Console: Service {
             guard self.logins.access.withLock({ $0.sessions.useLink(key, now: .now()) }) else {
                 throw ConsoleProblem(
                     .loginNeeded,
-                    "The login link has expired or was already used. Run 'node console' to get a new one."
+                    """
+                    The login link has expired or was already used. Run '\(ProgramName.current) console' to get a new \
+                    one.
+                    """
                 )
             }
             self.log("console login succeeded", visitor, request)

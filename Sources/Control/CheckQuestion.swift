@@ -258,13 +258,22 @@ extension CheckQuestion.Difference.Kind {
         switch self {
         case .rejected: "Give all nodes the same --cluster-key-file or --cluster-secret."
         case .dead:
-            "Restart the node or restore its network. If it will not return, remove it with \"node forget NAME\"."
+            """
+            Restart the node or restore its network. If it will not return, remove it with "\(ProgramName.current) \
+            forget NAME".
+            """
         case .silent:
             "Check the node's host and log. It may be hung, overloaded, or running a version without this command."
         case .unlinked:
-            "Run \"node status\" on this node to see its links, and run \"node check\" on the other node too."
+            """
+            Run "\(ProgramName.current) status" on this node to see its links, and run "\(ProgramName.current) check" \
+            on the other node too.
+            """
         case .unknown:
-            "Compare \"node members\" on both nodes. If the difference persists, check the network between them."
+            """
+            Compare "\(ProgramName.current) members" on both nodes. If the difference persists, check the network \
+            between them.
+            """
         case .clock:
             "Correct the clock and synchronize it with NTP. Timestamps decide which retained message is newer."
         case .link: "Check the logs of both nodes, and that the first node can reach the link port of the second."
@@ -277,21 +286,24 @@ extension CheckQuestion.Difference.Kind {
             """
         case .retained:
             """
-            Nodes exchange missing messages automatically. If this persists, check the "retained" limit in "node \
-            status" on both nodes.
+            Nodes exchange missing messages automatically. If this persists, check the "retained" limit in \
+            "\(ProgramName.current) status" on both nodes.
             """
         case .backup:
             """
-            Run another node with "replicas 1", and with a data directory if the affected node has one. "node \
-            status" on the affected node shows whether a replica is syncing.
+            Run another node with "replicas 1", and with a data directory if the affected node has one. \
+            "\(ProgramName.current) status" on the affected node shows whether a replica is syncing.
             """
         case .replicas:
             """
-            Restore or add nodes until the cluster has more nodes than the "replicas" setting. "node status" on the \
-            affected node shows whether a replica is syncing.
+            Restore or add nodes until the cluster has more nodes than the "replicas" setting. "\(ProgramName.current) \
+            status" on the affected node shows whether a replica is syncing.
             """
         case .files:
-            "Copy the same file to all nodes, or use --users and \"node user\" to replicate users automatically."
+            """
+            Copy the same file to all nodes, or use --users and "\(ProgramName.current) user" to replicate users \
+            automatically.
+            """
         case .bridge: "Give all nodes the same \"bridges\" settings, and reload them with SIGHUP."
         case .directory:
             """
@@ -300,8 +312,8 @@ extension CheckQuestion.Difference.Kind {
             """
         case .backlog:
             """
-            These messages are lost if the affected node stops. Restore the unreachable nodes, or run "node forget" \
-            to discard the backlog of a node that will not return.
+            These messages are lost if the affected node stops. Restore the unreachable nodes, or run \
+            "\(ProgramName.current) forget" to discard the backlog of a node that will not return.
             """
         }
     }

@@ -90,11 +90,17 @@ package struct ForgetQuestionHandler: Sendable {
     private func requireDeparted(_ name: String) async throws {
         guard name != self.node else {
             throw ControlFailure(
-                "\(name.logged) cannot forget itself; stop it with \"node drain\", then run this command on another node"
+                """
+                \(name.logged) cannot forget itself; stop it with "\(ProgramName.current) drain", then run this \
+                command on another node
+                """
             )
         }
         let unknown: ControlFailure = ControlFailure(
-            "no responding node knows a member named '\(name.logged)'; run \"node members\" to list the names"
+            """
+            no responding node knows a member named '\(name.logged)'; run "\(ProgramName.current) members" to list the \
+            names
+            """
         )
         guard name.utf8.count <= GossipNode.memberNameBytesMax else { throw unknown }
         let responses: Responses = try await self.askAll(ForgetLocallyQuestion(name: name, isDryRun: true))
@@ -107,8 +113,8 @@ package struct ForgetQuestionHandler: Sendable {
     private static func liveMemberFailure(_ name: String, seenBy witness: String) -> ControlFailure {
         ControlFailure(
             """
-            \(name.logged) is still a live member according to \(witness.logged); stop it with "node drain", or wait \
-            until "node members" shows it as dead
+            \(name.logged) is still a live member according to \(witness.logged); stop it with "\(ProgramName.current) \
+            drain", or wait until "\(ProgramName.current) members" shows it as dead
             """
         )
     }

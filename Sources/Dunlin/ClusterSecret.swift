@@ -10,7 +10,10 @@ package struct ClusterSecret: Sendable, CustomStringConvertible, CustomReflectab
 
     /// The response to `node key add`, `use` and `remove`.
     package static let keyChangeRefusal: String =
-        "the key is derived from --cluster-secret; to rotate it, first switch to a key file made by 'node key derive'"
+        """
+        the key is derived from --cluster-secret; to rotate it, first switch to a key file made by \
+        '\(ProgramName.current) key derive'
+        """
 
     let text: String
 
@@ -25,7 +28,7 @@ package struct ClusterSecret: Sendable, CustomStringConvertible, CustomReflectab
     package static func problem(_ text: String) -> String? {
         let bytes: [UInt8] = ClusterSecret(text).bytes
         guard bytes.count >= Self.bytesMin else {
-            return "must be at least \(Self.bytesMin) bytes long; create one with 'node key generate'"
+            return "must be at least \(Self.bytesMin) bytes long; create one with '\(ProgramName.current) key generate'"
         }
         return bytes.contains(where: Self.isLineEnd) ? "must be a single line" : nil
     }

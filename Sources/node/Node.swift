@@ -14,8 +14,7 @@ import Darwin
 @main
 struct Node: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        // The Debian package has the other name, as Node.js owns this one on many hosts.
-        commandName: CommandLine.arguments.first?.split(separator: "/").last == "dunlin" ? "dunlin" : "node",
+        commandName: ProgramName.current,
         abstract: "Dunlin: a clustered MQTT broker.",
         discussion: """
             Without a subcommand, runs a broker node that serves MQTT on port 1883. Nodes connected with --join act as \
@@ -45,6 +44,7 @@ struct Node: AsyncParsableCommand {
     @OptionGroup var options: NodeOptions
 
     static func main() async {
+        ProgramName.set(fromPath: CommandLine.arguments.first ?? "")
         if let command = MessageCommand(ProcessArguments.first) { return await command.main() }
         // From the first moment on, as a SIGHUP before the node is ready must not end it.
         signal(SIGHUP, SIG_IGN)

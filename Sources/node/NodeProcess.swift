@@ -131,7 +131,10 @@ struct NodeProcess {
         _ hangups: UnixSignalsSequence
     ) async throws {
         var conduct = ClusterNode.Conduct()
-        conduct.onServing = { self.printReady(node, console) }
+        conduct.onServing = {
+            self.printReady(node, console)
+            ServiceNotification.sendReady(logger: self.logger)
+        }
         conduct.drain = { body in await self.stopping.drain(body) }
         conduct.drainHint = "; send SIGTERM or press Ctrl-C again to skip the wait"
         conduct.onClientsGone = { await control?.stop() }

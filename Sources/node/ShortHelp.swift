@@ -1,4 +1,5 @@
 import ArgumentParser
+import Support
 
 /// The output of `node --help`: the commands, then the common options. `--help-hidden` prints the parser's full help.
 ///
@@ -18,7 +19,7 @@ enum ShortHelp {
     }
 
     static var text: String {
-        let program: String = Node.configuration.commandName ?? "node"
+        let program: String = ProgramName.current
         return """
             OVERVIEW: \(Node.configuration.abstract)
 

@@ -3,12 +3,14 @@
 They change this machine as the processes of one test see it, and no other."""
 
 import re
+import select
 import shutil
+import socket
 import subprocess
 
 import pytest
 
-from dunlin import BINARY, ENVIRONMENT, PATIENCE, ROOT, require, until
+from dunlin import BINARY, ENVIRONMENT, PATIENCE, ROOT, require, unique, until
 from network import namespaces_possible
 from test_listeners import Visitor
 
@@ -146,6 +148,76 @@ def test_a_check_by_root_says_what_the_user_of_the_service_cannot_read(machine):
     assert "Checked as user dunlin; use --user root" in done.stderr
     machine.run(f"{check} --user root")
     machine.run(f"chmod 640 /etc/dunlin/cluster.keys; {check}")
+
+
+def settings_shown(done):
+    assert done.returncode == 0, done.stderr
+    return {row[0]: row[1] for row in (re.split(r"  +", line) for line in done.stdout.splitlines())}
+
+
+def test_config_shows_the_settings_of_the_service_unless_others_are_given(machine):
+    machine.run(documented_steps()[0])
+    machine.run("cat >/etc/dunlin/dunlin.env", "# DUNLIN_SHARDS=3\nDUNLIN_USERS = 'true'\nDUNLIN_ZONE=hall1\n")
+    drop_in = "[Service]\nEnvironment=DUNLIN_ZONE=unused DUNLIN_NAME=mine\nExecStart=\n"
+    drop_in += "ExecStart=/usr/local/bin/node \\\n  --mqtt-port 1900\n"
+    machine.run("install -D -m 644 /dev/stdin /etc/systemd/system/dunlin.service.d/override.conf", drop_in)
+    expected = {"users": "true", "data": "/var/lib/dunlin", "zone": "hall1", "name": "mine", "mqtt-port": "1900"}
+    assert expected.items() <= settings_shown(machine.attempt("node config")).items()
+    changed = settings_shown(machine.attempt("node config --service --mqtt-port 1901"))
+    assert (expected | {"mqtt-port": "1901"}).items() <= changed.items()
+
+    for command in ["node config --no-service", "node config --shards 1", ".build/release/node config"]:
+        assert settings_shown(machine.attempt(command))["users"] == "false"
+    assert "add --service" in machine.attempt("DUNLIN_SHARDS=1 node config").stderr
+    assert machine.attempt(".build/release/node config --service").returncode == 1
+
+    # It must not report the defaults in place of settings that it cannot read.
+    denied = machine.attempt("setpriv --reuid=nobody --regid=nogroup --clear-groups node config")
+    assert (denied.returncode, denied.stdout) == (1, "")
+    assert "cannot read /etc/dunlin/dunlin.env" in denied.stderr
+
+
+@pytest.mark.parametrize("is_abstract", [False, True], ids=["path", "abstract"])
+def test_the_service_manager_is_notified_only_when_the_node_accepts_clients(cluster, tmp_path, is_abstract):
+    name = unique("notify") if is_abstract else str(tmp_path / "notify")
+    variable = {"NOTIFY_SOCKET": f"@{name}" if is_abstract else name}
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(f"\0{name}" if is_abstract else name)
+        manager.settimeout(PATIENCE)
+        node = cluster.node(environment=variable)
+        assert manager.recv(100) == b"READY=1"
+        # The same ports are taken now.
+        failed = subprocess.run(node.command(), env=ENVIRONMENT | variable, capture_output=True, timeout=PATIENCE)
+        assert failed.returncode == 1
+        assert select.select([manager], [], [], 0)[0] == []
+
+
+def test_the_service_writes_nothing_to_syslog(machine, cluster, tmp_path):
+    machine.run(documented_steps()[0] + "touch /etc/dunlin/dunlin.env")
+    variables = machine.variables() | {"DUNLIN_CONTROL_SOCKET": "off"}
+    devices = tmp_path / "dev"
+    devices.mkdir()
+    own_devices = f"""
+        for name in null urandom; do touch {devices}/$name; mount --bind /dev/$name {devices}/$name; done
+        mount --rbind {devices} /dev
+    """
+    subprocess.run([*machine.prefix, "sh", "-euc", own_devices], check=True)
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as syslog:
+        syslog.bind(str(devices / "log"))
+        (devices / "log").chmod(0o666)
+        assert cluster.node(prefix=[*machine.prefix, *AS_SERVICE], environment=variables).terminate() == 0
+        assert select.select([syslog], [], [], 0)[0] == []
+
+
+def test_help_and_hints_use_the_name_that_the_program_was_started_by(tmp_path):
+    (tmp_path / "dunlin").symlink_to(BINARY)
+    for arguments, expected in [
+        (["--help"], "USAGE: dunlin [<options>]"),
+        (["pub", "--help"], "USAGE: dunlin pub"),
+        (["--cluster-secret", "short"], "'dunlin key generate'"),
+    ]:
+        done = subprocess.run([tmp_path / "dunlin", *arguments], env=ENVIRONMENT, capture_output=True, text=True)
+        assert expected in done.stdout + done.stderr
 
 
 @pytest.mark.full

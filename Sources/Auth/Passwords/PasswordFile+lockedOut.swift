@@ -16,7 +16,7 @@ extension PasswordFile {
         let named = self.lockedOut.prefix(Self.toldMax).map { entry in
             """
             \(path) line \(entry.line): user '\(entry.user.logged)' cannot log in because \(entry.reason); set a \
-            password with: node passwd \(Self.word(path)) \(Self.word(entry.user.logged))
+            password with: \(ProgramName.current) passwd \(Self.word(path)) \(Self.word(entry.user.logged))
             """
         }
         let rest = self.lockedOut.count - Self.toldMax

@@ -1,4 +1,5 @@
 package import NIOCore
+import Support
 
 /// Decides which packet identifiers a bridge releases at the remote before it publishes at QoS 2.
 ///
@@ -37,7 +38,10 @@ package struct SessionRecovery: Sendable {
         package var description: String {
             switch self {
             case .unreachablePeer:
-                "an unreachable node may also be running the bridge; if it is gone for good, run `node forget`"
+                """
+                an unreachable node may also be running the bridge; if it is gone for good, run \
+                `\(ProgramName.current) forget`
+                """
             case .rival: "another node is also running the bridge"
             case .refusedSweep: "the remote broker does not answer PUBREL for unknown packet identifiers; use qos 1"
             }

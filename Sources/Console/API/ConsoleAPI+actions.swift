@@ -2,6 +2,7 @@ import Dunlin
 import DunlinControl
 import LocalBroker
 import NIOHTTP1
+import Support
 
 /// What changes something. Who has done it is for the caller to log.
 extension ConsoleAPI {
@@ -35,13 +36,19 @@ extension ConsoleAPI {
             return try await self.changeDirectory(route, change, by: visitor)
         case .members:
             guard visitor.name != nil else {
-                throw ConsoleProblem(.loginNeeded, "Log in to remove a member, or run 'node forget' on any node.")
+                throw ConsoleProblem(
+                    .loginNeeded,
+                    "Log in to remove a member, or run '\(ProgramName.current) forget' on any node."
+                )
             }
             let name: String = try parameters.required("name", "the name of the member to remove")
             return ConsoleResponse(json: try await self.questions.ask(ForgetQuestion(name: name)))
         default:
             guard visitor.name != nil else {
-                throw ConsoleProblem(.loginNeeded, "Log in to stop a node, or run 'node drain' on its host.")
+                throw ConsoleProblem(
+                    .loginNeeded,
+                    "Log in to stop a node, or run '\(ProgramName.current) drain' on its host."
+                )
             }
             return ConsoleResponse(json: try await self.questions.ask(DrainQuestion(), of: parameters["node"]))
         }

@@ -1,6 +1,7 @@
 import DunlinControl
 import LocalBroker
 import NIOHTTP1
+import Support
 
 /// Users, roles and bans.
 extension ConsoleAPI {
@@ -31,7 +32,7 @@ extension ConsoleAPI {
         guard let author: String = visitor.author else {
             throw ConsoleProblem(
                 .loginNeeded,
-                "Log in to change users, roles and bans, or run 'node \(route.rawValue)' on any node."
+                "Log in to change users, roles and bans, or run '\(ProgramName.current) \(route.rawValue)' on any node."
             )
         }
         let change: DirectoryChange =

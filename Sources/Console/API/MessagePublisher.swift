@@ -135,7 +135,7 @@ final class MessagePublisher: Sendable {
         // The advice after the semicolon names Swift properties, which mean nothing to an HTTP caller.
         let hasAdvice: Bool = refusal.text.split(separator: ";").last?.contains("raise maximum") == true
         let end: String.Index = (hasAdvice ? refusal.text.lastIndex(of: ";") : nil) ?? refusal.text.endIndex
-        let advice: String = hasAdvice ? " 'node config' lists the node's limits." : ""
+        let advice: String = hasAdvice ? " '\(ProgramName.current) config' lists the node's limits." : ""
         return ConsoleProblem(kind, "The message was refused: \(refusal.text[..<end]).\(advice)")
     }
 }

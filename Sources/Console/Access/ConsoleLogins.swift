@@ -2,6 +2,7 @@ import Dunlin
 import DunlinControl
 import LocalBroker
 import NIOCore
+import Support
 import Synchronization
 
 /// Holds a console's access rules, and replicates its logins to the other nodes of an authenticated cluster.
@@ -101,7 +102,10 @@ final class ConsoleLogins: Sendable {
         from address: SocketAddress?
     ) async throws(ConsoleProblem) -> (visitor: Visitor, owner: ConsoleSessions.Owner)? {
         let user: String = login.user ?? ""
-        var refusal = ConsoleProblem(.tooMany, "Too many failed logins. Try again in a minute, or run 'node console'.")
+        var refusal = ConsoleProblem(
+            .tooMany,
+            "Too many failed logins. Try again in a minute, or run '\(ProgramName.current) console'."
+        )
         refusal.retrySeconds = LoginThrottle.seconds
         guard self.state.withLock({ $0.throttle.allows(user, from: address, now: .now()) }) else { throw refusal }
         let result = await login.check(self.access.withLock { $0 })

@@ -1,5 +1,6 @@
 import Crypto
 import Protocol
+import Support
 
 #if canImport(FoundationEssentials)
 import FoundationEssentials
@@ -38,7 +39,10 @@ struct ConsoleTokens: Sendable, Equatable {
             guard words[1].utf8.count >= Self.lengthMin else {
                 throw ConsoleFileError(
                     line: index + 1,
-                    "has a token shorter than \(Self.lengthMin) characters; create one with \"node key generate\""
+                    """
+                    has a token shorter than \(Self.lengthMin) characters; create one with "\(ProgramName.current) key \
+                    generate"
+                    """
                 )
             }
             if words.count > 3 { visitor.label = words[3...].joined(separator: " ") }

@@ -1,6 +1,7 @@
 import CDunlinPage
 import LocalBroker
 import NIOHTTP1
+import Support
 
 /// A file of the page. All are a part of the program.
 struct PageFile: Sendable {
@@ -15,11 +16,15 @@ struct PageFile: Sendable {
         var index = 0
         while let file = dunlin_page_file(index)?.pointee {
             // These are constants of the C file, and each knows its size.
-            let bytes = UnsafeRawBufferPointer(start: file.bytes, count: file.count)
-            files["/\(String(cString: file.name))"] = PageFile(
+            var bytes = Array(UnsafeRawBufferPointer(start: file.bytes, count: file.count))
+            let name = String(cString: file.name)
+            if name == "app.js" {
+                bytes.replace("\"node console\"".utf8, with: "\"\(ProgramName.current) console\"".utf8)
+            }
+            files["/\(name)"] = PageFile(
                 type: String(cString: file.type),
-                bytes: Array(bytes),
-                tag: "\"\(String(StableHash.hash(bytes), radix: 16))\""
+                bytes: bytes,
+                tag: "\"\(String(bytes.withUnsafeBytes { StableHash.hash($0) }, radix: 16))\""
             )
             index += 1
         }

@@ -79,7 +79,11 @@ extension Alert {
             .critical,
             node: name,
             "Node \(name) is dead or unreachable.",
-            advice: "Restart it or repair its network. If it is gone for good, remove it with 'node forget'."
+            advice:
+                """
+                Restart it or repair its network. If it is gone for good, remove it with '\(ProgramName.current) \
+                forget'.
+                """
         )
     }
 
@@ -101,7 +105,11 @@ extension Alert {
             node: bridge.node,
             subject: bridge.name,
             "Bridge \(bridge.name) on \(bridge.node) is down\(reason).",
-            advice: "Check the remote broker, the network and the credentials. 'node bridges' shows the backlog."
+            advice:
+                """
+                Check the remote broker, the network and the credentials. '\(ProgramName.current) bridges' shows the \
+                backlog.
+                """
         )
     }
 }

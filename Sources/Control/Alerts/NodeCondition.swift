@@ -180,7 +180,10 @@ struct NodeCondition: Sendable {
                 .warning,
                 part.member,
                 "Node \(self.name) stores \(Self.messages(part.messages)) for the absent node \(part.member).",
-                "Bring that node back before the disk fills, or give up its sessions with 'node forget \(part.member)'."
+                """
+                Bring that node back before the disk fills, or give up its sessions with '\(ProgramName.current) \
+                forget \(part.member)'.
+                """
             )
         }
     }
@@ -264,7 +267,7 @@ struct NodeCondition: Sendable {
                 .warning,
                 peer.name,
                 "Node \(self.name) is not in sync with \(other).",
-                "If this persists, run 'node check' and see the logs of both nodes."
+                "If this persists, run '\(ProgramName.current) check' and see the logs of both nodes."
             )
         }
         if peer.isCongested {

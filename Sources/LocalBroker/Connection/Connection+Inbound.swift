@@ -1,5 +1,6 @@
 import NIOCore
 import Protocol
+import Support
 import Synchronization
 
 /// Handles the packets of a client.
@@ -110,7 +111,7 @@ extension Connection {
             self.countReceived(message)
             let text: String =
                 isCommand
-                ? "dynamic security commands are not supported; use 'node user' or the HTTP API"
+                ? "dynamic security commands are not supported; use '\(ProgramName.current) user' or the HTTP API"
                 : "$SYS topics are reserved for the broker"
             self.refuse(PublishedPacket(publish), .notAuthorized, text)
             return true

@@ -1,5 +1,6 @@
 import Logging
 import NIOConcurrencyHelpers
+import Support
 
 extension SQLiteStorage {
     /// Logs what was wrong with the data directory when it was opened.
@@ -16,8 +17,8 @@ extension SQLiteStorage {
             logger.warning(
                 """
                 the database was copied from a running node without its write-ahead log; the latest changes are missing; \
-                to recover them, stop this node and copy the data again with 'node backup', or copy all files while the \
-                source node is stopped
+                to recover them, stop this node and copy the data again with '\(ProgramName.current) backup', or copy \
+                all files while the source node is stopped
                 """,
                 metadata: ["file": "\(file)", "missing": "\(directory)/\(name)"]
             )

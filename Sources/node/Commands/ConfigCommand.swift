@@ -16,8 +16,8 @@ struct ConfigCommand: AsyncParsableCommand {
         abstract: "Print or check settings, or convert a mosquitto.conf.",
         discussion: """
             Reads the same flags, environment variables and file as a starting node, and prints each setting with its \
-            value and source. Exit status: 64 if a setting is invalid, 1 if --check finds that the node could not start \
-            or has no listener.
+            value and source. If no setting is given, it uses those of the systemd service, if that is installed. Exit \
+            status: 64 if a setting is invalid, 1 if --check finds that the node could not start or has no listener.
             """
     )
 
@@ -32,6 +32,12 @@ struct ConfigCommand: AsyncParsableCommand {
     )
     var user: String?
 
+    @Flag(
+        inversion: .prefixedNo,
+        help: "Start from the settings of the systemd service. (default: if it is installed and no setting is given)"
+    )
+    var service: Bool?
+
     @Option(help: ArgumentHelp("Convert this mosquitto.conf to YAML and print the result.", valueName: "file"))
     var from: FilePath?
 
@@ -45,17 +51,19 @@ struct ConfigCommand: AsyncParsableCommand {
         guard self.from != nil || self.write == nil else { throw ValidationError("'--write' needs '--from'") }
         guard self.from != nil else { return }
         let flags = CommandLineSettings.read(try ProcessArguments.read(), SettingCatalogue(self.options))
-        if let other = self.check ? "check" : flags.entries.first?.key {
+        if let other = self.check ? "check" : self.service == true ? "service" : flags.entries.first?.key {
             throw ValidationError("'--\(other)' cannot be combined with '--from': convert the file first")
         }
     }
 
     func run() async throws {
         if let path = self.from?.path { return try self.translate(path) }
-        // Change the user before the first file is read, as root may read more than the node's user.
+        // systemd reads the service's environment as root.
+        let invocation: Invocation = try Invocation.ofThisProcess().including(service: self.service, self.options)
+        // Change the user before the node's first file is read, as root may read more than the node's user.
         let account = self.check ? try self.takeUser() : nil
         do {
-            try await self.judge(for: account)
+            try await self.judge(invocation, for: account)
         } catch {
             if let account, self.user == nil {
                 let words = "Checked as user \(account.name); use --user root to check as root.\n"
@@ -65,8 +73,8 @@ struct ConfigCommand: AsyncParsableCommand {
         }
     }
 
-    private func judge(for account: Account?) async throws {
-        let settings = try Settings.ofThisProcess()
+    private func judge(_ invocation: Invocation, for account: Account?) async throws {
+        let settings: Settings = try invocation.settings()
         Output.write(settings.table, to: STDOUT_FILENO)
         for warning in settings.overrideWarnings { Output.write("Warning: \(warning)\n", to: STDERR_FILENO) }
         try settings.requireNoProblems()

@@ -45,13 +45,16 @@ struct DirectoryImporter {
             self.report.warnings.append(
                 """
                 users of the node's password file keep access to all topics, as role \
-                '\(DirectoryRole.unrestrictedName)', until node user grant gives them another role
+                '\(DirectoryRole.unrestrictedName)', until \(ProgramName.current) user grant gives them another role
                 """
             )
         }
         guard self.report.users.count > self.unrestricted else { return }
         self.report.warnings.append(
-            "users get no roles, so they can use only topics that an ACL file allows; use --role or node user grant"
+            """
+            users get no roles, so they can use only topics that an ACL file allows; use --role or \
+            \(ProgramName.current) user grant
+            """
         )
     }
 
@@ -122,7 +125,7 @@ struct DirectoryImporter {
         self.report.errors.append(
             """
             cannot import users whose roles differ from those in the file: \(ImportReport.list(missing)); rename the \
-            roles in the file, or use node role set to give them the rules that --dry-run shows
+            roles in the file, or use \(ProgramName.current) role set to give them the rules that --dry-run shows
             """
         )
     }

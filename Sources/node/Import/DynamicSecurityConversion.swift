@@ -190,7 +190,7 @@ struct DynamicSecurityConversion {
                     user: client.username,
                     """
                     disabled, because role '\(self.roles[restricted].name.logged)' forbids wildcard subscriptions, \
-                    which Dunlin cannot enforce; review the user's roles and run node user enable
+                    which Dunlin cannot enforce; review the user's roles and run \(ProgramName.current) user enable
                     """
                 )
             }

@@ -60,7 +60,13 @@ struct DynamicSecurityRules {
     private mutating func addPermission(_ rule: DynamicSecurityFile.Rule, kind: Kind, substitutesNames: Bool) {
         let filter: ImportedFilter = ImportedFilter(rule.topic)
         if rule.topic.utf8.starts(with: "$CONTROL".utf8) {
-            self.note(rule, "is omitted: $CONTROL topics are not supported; use node user and node role")
+            self.note(
+                rule,
+                """
+                is omitted: $CONTROL topics are not supported; use \(ProgramName.current) user and \
+                \(ProgramName.current) role
+                """
+            )
         } else if rule.topic.utf8.starts(with: "$share/".utf8) {
             self.note(rule, "is omitted: a role cannot limit reading to a shared subscription")
         } else if !filter.isValid {

@@ -38,7 +38,10 @@ struct ImportPlan {
     }
 
     mutating func noteUnusableHash(of user: String) {
-        self.note(user: user, "the password hash is not supported; set a password with node user passwd")
+        self.note(
+            user: user,
+            "the password hash is not supported; set a password with \(ProgramName.current) user passwd"
+        )
     }
 
     /// A brace alone does not decide, because user names such as `{GUID}` start with one.

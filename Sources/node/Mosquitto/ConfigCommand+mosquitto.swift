@@ -38,7 +38,8 @@ extension ConfigCommand {
             } catch {
                 try NodeCommandOptions.fail("cannot write \(target): \(error)")
             }
-            said = translation.notes + ["Wrote \(target). Next: node config --check --config \(target)"]
+            said =
+                translation.notes + ["Wrote \(target). Next: \(ProgramName.current) config --check --config \(target)"]
         } else {
             Output.write(translation.yaml, to: STDOUT_FILENO)
         }

@@ -1,4 +1,5 @@
 import DunlinHTTPAccess
+import Support
 
 /// The node settings that replace the plugin.
 extension MosquittoAccessPlugin {
@@ -13,7 +14,7 @@ extension MosquittoAccessPlugin {
     var importCommand: String? {
         guard let path: String = self.usersFile?.value else { return nil }
         let isPlain: Bool = path.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "/._-".contains($0)) }
-        return "node user import " + (isPlain ? path : "'\(path.replacing("'", with: "'\\''"))'")
+        return "\(ProgramName.current) user import " + (isPlain ? path : "'\(path.replacing("'", with: "'\\''"))'")
     }
 
     /// Whether the node accepts all URLs. Omitting the one for topics would allow every topic.
@@ -31,7 +32,13 @@ extension MosquittoAccessPlugin {
         }
         switch self.kind {
         case .dynamicSecurity:
-            node.note(self.line, "mosquitto_ctrl and $CONTROL topics are not supported; use node user and node role")
+            node.note(
+                self.line,
+                """
+                mosquitto_ctrl and $CONTROL topics are not supported; use \(ProgramName.current) user and \
+                \(ProgramName.current) role
+                """
+            )
         case .goAuth:
             self.translateService(into: &node)
             node.note(self.usersFile, "grant these users roles: the HTTP service is not asked about their topics")
@@ -90,7 +97,7 @@ extension MosquittoAccessPlugin {
 
     private static func advice(on option: String) -> String {
         switch option {
-        case "files_acl_path", "acl_path": "not converted; recreate its rules with node role set"
+        case "files_acl_path", "acl_path": "not converted; recreate its rules with \(ProgramName.current) role set"
         case "http_user_agent": "not converted; set request headers with auth-header-file"
         default: "ignored: this plugin option has no equivalent"
         }

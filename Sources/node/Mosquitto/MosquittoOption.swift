@@ -1,3 +1,5 @@
+import Support
+
 /// What is known of an option of mosquitto 1.6 to 2.1. `docs/guides/migrating-from-mosquitto.md` has a row for each; a test compares the two.
 enum MosquittoOption {
     /// What a line is about.
@@ -146,7 +148,9 @@ enum MosquittoOption {
         ("retry_interval store_clean_interval retain_expiry_interval", .dropped("not needed")),
         (
             "connection_messages",
-            .droppedIfOn("list clients with the web console or \"node clients\", or set log-level to debug")
+            .droppedIfOn(
+                "list clients with the web console or \"\(ProgramName.current) clients\", or set log-level to debug"
+            )
         ),
         ("log_timestamp log_timestamp_format", .dropped("log lines always have an ISO 8601 timestamp")),
         ("log_facility", .dropped("set SyslogFacility= in the systemd unit")),

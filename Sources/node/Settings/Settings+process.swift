@@ -2,12 +2,6 @@ import ArgumentParser
 import DunlinClientCommands
 import Support
 
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
-import Foundation
-#endif
-
 #if canImport(Glibc)
 import Glibc
 #elseif canImport(Darwin)
@@ -16,13 +10,7 @@ import Darwin
 
 extension Settings {
     /// The settings that this process was started with.
-    static func ofThisProcess() throws -> Settings {
-        try Settings(
-            arguments: ProcessArguments.read(),
-            environment: ProcessInfo.processInfo.environment,
-            readFile: ConfigurationFile.text
-        )
-    }
+    static func ofThisProcess() throws -> Settings { try Invocation.ofThisProcess().settings() }
 
     /// Prints all errors, if there are any.
     ///

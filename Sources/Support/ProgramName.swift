@@ -1,0 +1,17 @@
+import Synchronization
+
+/// The command that help and hints tell users to type. The Debian package installs `node` as `dunlin`.
+package enum ProgramName {
+    private static let name: Mutex<String> = Mutex("node")
+
+    /// It is `node` in an application that embeds the broker, which has no such commands of its own.
+    package static var current: String { self.name.withLock { $0 } }
+
+    /// Uses the last component of the path that the program was started by, if a shell would take it unquoted.
+    package static func set(fromPath path: String) {
+        guard let name: Substring = path.split(separator: "/").last,
+            name.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || "._+-".contains($0)) })
+        else { return }
+        self.name.withLock { $0 = String(name) }
+    }
+}

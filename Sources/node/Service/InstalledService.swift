@@ -1,0 +1,80 @@
+import Dunlin
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+#if canImport(Glibc)
+import Glibc
+#elseif canImport(Darwin)
+import Darwin
+#endif
+
+/// The systemd service that runs this program on this host.
+struct InstalledService {
+    struct UnreadableFile: Error {
+        let path: String
+        let reason: String
+    }
+
+    static let name: String = "dunlin.service"
+
+    /// In systemd's order of precedence.
+    private static let directories: [String] = ["/etc", "/run", "/usr/local/lib", "/usr/lib", "/lib"].map {
+        $0 + "/systemd/system/"
+    }
+    private static let bytesMax: Int = 1 << 20
+
+    private let unit: ServiceUnit
+
+    /// - Returns: nil if there is no such service, or if it runs another executable.
+    static func find() throws(UnreadableFile) -> InstalledService? {
+        let files: FileManager = FileManager.default
+        guard let path: String = Self.directories.map({ $0 + Self.name }).first(where: files.fileExists) else {
+            return nil
+        }
+        var dropIns: [String: String] = [:]
+        for directory in Self.directories.reversed().map({ $0 + Self.name + ".d/" }) {
+            // Most of these directories do not exist.
+            for name in (try? files.contentsOfDirectory(atPath: directory)) ?? [] where name.hasSuffix(".conf") {
+                dropIns[name] = directory + name
+            }
+        }
+        var unit = ServiceUnit()
+        for path in [path] + dropIns.sorted(by: <).map(\.value) { unit.apply(try Self.read(path)) }
+        guard let program: String = unit.command.first, Self.isThisProgram(program) else { return nil }
+        return InstalledService(unit: unit)
+    }
+
+    var arguments: [String] { Array(self.unit.command.dropFirst()) }
+
+    /// The variables that systemd would start the node with.
+    func environment() throws(UnreadableFile) -> [String: String] {
+        var variables: [String: String] = self.unit.variables
+        for file in self.unit.environmentFiles {
+            let path = String(file.dropFirst(file.hasPrefix("-") ? 1 : 0))
+            if file.hasPrefix("-"), access(path, F_OK) != 0, errno == ENOENT { continue }
+            variables.merge(ServiceUnit.variables(inFile: try Self.read(path))) { $1 }
+        }
+        return variables
+    }
+
+    private static func read(_ path: String) throws(UnreadableFile) -> String {
+        do throws(AccessFileError) {
+            return FileText.decode(try FileContents.read(path, bytesMax: Self.bytesMax))
+        } catch {
+            throw UnreadableFile(path: path, reason: error.description)
+        }
+    }
+
+    private static func isThisProgram(_ path: String) -> Bool {
+        var (own, other): (stat, stat) = (stat(), stat())
+        guard let ownPath: String = try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe") else {
+            return false
+        }
+        return stat(ownPath, &own) == 0 && stat(path, &other) == 0 && own.st_dev == other.st_dev
+            && own.st_ino == other.st_ino
+    }
+}
