@@ -10,6 +10,8 @@ import Support
 /// Owned by the link loop.
 final class OutboxCoordinator {
     private static let reviewInterval: TimeAmount = .milliseconds(100)
+    /// How much memory a node without a disk uses for messages whose share groups have no known members.
+    private static let unassignedBytesMax: Int = 32 << 20
 
     private unowned let failover: FailoverCoordinator
     private var hub: LinkHub { self.failover.hub }
@@ -20,6 +22,7 @@ final class OutboxCoordinator {
     private(set) var routes: StoredRoutes
     private var lanes: [OutboxLane] = []
     private var isStarted: Bool = false
+    private var hasDurablePeer: Bool = false
     private var nextReview: (due: NIODeadline, task: Scheduled<Void>)?
 
     init(_ failover: FailoverCoordinator, broker: Broker) {
@@ -96,6 +99,7 @@ final class OutboxCoordinator {
 
     func onReport(_ report: OutboxReport, from peer: LinkPeer) {
         // An outbox relies on message identities, even without replication.
+        if report.isDurable { self.hasDurablePeer = true }
         if report.isDurable || self.isDurable { self.failover.broker?.enableReconciliation() }
         self.members.onReport(report, from: peer)
         self.members.update()
@@ -167,7 +171,9 @@ final class OutboxCoordinator {
     /// Keeps messages for share groups whose members may be on nodes that this one cannot reach yet.
     private func keep(unassigned shares: ByteBuffer) -> Bool {
         let missed: Set<SegmentProgress.Gap>? = self.isStarted ? self.members.gaps : nil
-        guard self.isDurable, missed?.isEmpty != true else { return false }
+        // A node that has restarted without a disk gets the stored backlog for its former members.
+        let hasRoom: Bool = self.isDurable || self.hasDurablePeer && self.queue.bytes < Self.unassignedBytesMax
+        guard hasRoom, missed?.isEmpty != true else { return false }
         let nobody = NodeID(name: "", epoch: 0)
         self.queue.append(shares, SegmentProgress(for: nobody, .abandoned, missed: missed, reassignsShares: true))
         return true

@@ -268,7 +268,9 @@ extension Delivery {
             NamedGroups.append(message, forGroup: filter, key: groups.key, to: &unassigned)
         }
         self.forwardShares(message, from: nil, key: groups.key, hops: groups.hops, keepsStamp: true)
-        if unassigned.readableBytes > 0, self.keepUnassigned?(unassigned) == true { self.awaited.storage = true }
+        if unassigned.readableBytes > 0, self.keepUnassigned?(unassigned) == true, self.shared.storage != nil {
+            self.awaited.storage = true
+        }
         let awaited = self.awaited
         self.shard.flushOverdue()
         self.stallRequest = nil
