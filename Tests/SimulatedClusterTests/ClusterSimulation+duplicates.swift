@@ -55,9 +55,14 @@ extension ClusterSimulation {
     {
         let message = self.ledger.messages[first.message]
         let record = self.ledger.clients[client]
-        guard message.isRetained, second.time > first.time else { return false }
-        if self.clients[client].previousValue != message.payload { return true }
+        guard message.isRetained else { return false }
         let (old, new) = (record.visits[first.visit], record.visits[second.visit])
+        // A value may have been replaced while it waited for the client.
+        let current = self.nodes[new.node].process.map { self.retained(message.topic, in: $0.broker.retained) }
+        guard current == message.payload || second.time < (new.connectedAt ?? 0) + FaultHistory.second else {
+            return false
+        }
+        if self.clients[client].previousValue != message.payload { return true }
         guard old.epoch != new.epoch else { return false }
         return self.faults.wasSeparated(new.node, message.node, from: message.sentAt, to: second.time)
             || self.faults.exits.contains { [new.node, message.node].contains($0.node) && $0.time < second.time }

@@ -38,15 +38,9 @@ extension ClusterSimulation {
     }
 
     /// Records the QoS 2 identifiers that a later PUBREL may refer to, even if their messages never reach the client.
-    ///
-    /// - Parameter isEnding: storage will not say which messages of a connected client were sent.
-    func notePossiblySent(at process: VirtualNode.Process, isEnding: Bool = false) {
-        for client in self.clients where client.isKept {
-            guard let session = process.session(of: client.clientID) else { continue }
-            let log = session.state.log
-            for entry in log.entries.prefix(isEnding ? .max : log.inFlight) where entry.qos == .exactlyOnce {
-                client.possiblySent.insert(entry.packetID)
-            }
+    func watchIdentifiers() {
+        self.network.onClientAccepted = { [unowned self] client, channel in
+            channel.onWrite = SocketIdentifiers(for: self.clients[client]).onWrite
         }
     }
 

@@ -10,6 +10,7 @@ extension ClusterSimulation {
     /// - Returns: what is wrong; nil if all is well.
     func run() -> String? {
         let isAlone = self.script == .deathAfterJoin
+        self.watchIdentifiers()
         for node in isAlone ? [self.nodes[0]] : self.nodes { self.start(node) }
         self.watch()
         self.run(milliseconds: 3_000)
@@ -79,7 +80,6 @@ extension ClusterSimulation {
         }
         self.watchSessions()
         self.watchJobs()
-        for process in self.living.compactMap(\.process) { self.notePossiblySent(at: process) }
         self.checkPageWindows()
         self.sampleSeparations()
         self.time.plan(inMilliseconds: 100) { [unowned self] in self.watch() }

@@ -279,7 +279,6 @@ final class ClusterSimulation: @unchecked Sendable {
         self.ledger.deaths[process.epoch] = self.time.now
         self.noteExit(of: node, process)
         self.noteLostShares(of: process)
-        self.notePossiblySent(at: process, isEnding: true)
         node.end()
         if !isTold {
             node.losePower()
@@ -310,7 +309,6 @@ final class ClusterSimulation: @unchecked Sendable {
         self.tell("\(client.name) connects to \(node.name)")
         let epoch = node.process?.epoch ?? 0
         self.sampleSeparations()
-        for process in self.living.compactMap(\.process) { self.notePossiblySent(at: process) }
         self.ledger.onConnecting(client.index, at: self.time.now)
         self.ledger.clients[client.index].visits.append(.init(node: node.index, epoch: epoch, time: self.time.now))
     }

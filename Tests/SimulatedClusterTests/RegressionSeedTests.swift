@@ -36,11 +36,27 @@ struct RegressionSeedTests {
         (163, .sites),
         // A backlog has a message at QoS 0 that a merged session has already received at QoS 1.
         (234, .pauses),
+        // A node restarts without a disk, and gets a stored backlog for a share group before it knows the members.
+        (88, .crashes),
+        // A session migrates after it has queued an older retained value behind the newest one.
+        (14, .pauses),
+        // A late retained value is withheld from a subscriber at QoS 0.
+        (84, .pauses), (282, .outages),
+        // A retained value is repaired on a node with an offline copy of a subscriber's session.
+        (97, .all), (17, .sites),
+        // A retained value reaches a subscriber before its node's store, or an older one is routed but not sent.
+        (98, .outages), (95, .pauses), (127, .sites),
+        // A client begins a new session on a restarted node while the old one is on an absent node.
+        (8, .sites),
     ]
 
     static let unfixed: [(UInt64, ClusterSimulation.Weather)] = [
         // A node without a disk or replica dies as it delivers a QoS 2 message to a share group. Another member gets it too.
         (166, .all), (253, .all),
+        // A client resumes a remnant while its session is migrating. The merge renumbers an unfinished QoS 2 delivery.
+        (104, .outages),
+        // An isolated node restarts with an old replica, and publishes the will of a device's earlier connection.
+        (75, .sites),
     ]
 
     @Test(arguments: Self.fixed)

@@ -28,6 +28,7 @@ final class VirtualChannel: Channel, ChannelCore, @unchecked Sendable {
     var way: VirtualWay?
     /// The way that leads here.
     var wayIn: VirtualWay?
+    var onWrite: ((ByteBuffer) -> Void)?
     private var unflushed: [(bytes: ByteBuffer, promise: EventLoopPromise<Void>?)] = []
     private var unsent: [(bytes: ByteBuffer, promise: EventLoopPromise<Void>?)] = []
     private var unsentBytes = 0
@@ -222,6 +223,7 @@ final class VirtualChannel: Channel, ChannelCore, @unchecked Sendable {
             return
         }
         let bytes = self.unwrapData(data, as: ByteBuffer.self)
+        self.onWrite?(bytes)
         self.unflushed.append((bytes, promise))
         self.unsentBytes += bytes.readableBytes
         self.updateWritability()
@@ -251,6 +253,7 @@ final class VirtualChannel: Channel, ChannelCore, @unchecked Sendable {
         }
         self.isOpen = false
         self.isActive = false
+        self.onWrite = nil
         for write in self.unsent + self.unflushed { write.promise?.fail(error) }
         self.unsent = []
         self.unflushed = []

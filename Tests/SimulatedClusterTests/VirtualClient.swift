@@ -49,8 +49,10 @@ final class VirtualClient {
     private(set) var unreleased: [UInt16: ByteBuffer] = [:]
     /// The identifiers whose PUBREL came on this connection, and on earlier ones. A node may have missed their PUBCOMP.
     private var released: (now: Set<UInt16>, earlier: Set<UInt16>) = ([], [])
-    /// The identifiers that a node has had in flight for it, whether or not their messages arrived.
+    /// The identifiers of QoS 2 messages that a node has sent to it, or has stored while it was connected.
     var possiblySent: Set<UInt16> = []
+    /// An identifier that was released since the last message, although the client had never seen it.
+    private var lastPrecaution: UInt16?
     /// The last payload on each topic in this session.
     private(set) var lastValues: [String: String] = [:]
     /// The payload that the latest message has replaced there.
@@ -277,6 +279,10 @@ final class VirtualClient {
         let held =
             publish.qos == .exactlyOnce ? self.unreleased.updateValue(publish.payload, forKey: publish.packetID) : nil
         if publish.qos == .exactlyOnce { self.released.now.remove(publish.packetID) }
+        if publish.qos == .exactlyOnce, self.lastPrecaution == publish.packetID {
+            return self.simulation.breaks("\(self.name) got PUBREL \(publish.packetID) just before its message")
+        }
+        self.lastPrecaution = nil
         if held == nil {
             self.previousValue = self.lastValues.updateValue(String(buffer: publish.payload), forKey: publish.topic)
             self.simulation.onReceived(self, publish)
@@ -310,6 +316,8 @@ final class VirtualClient {
                 || !self.released.earlier.contains(ack.packetID) && !self.possiblySent.contains(ack.packetID)
             {
                 return self.simulation.breaks("\(self.name) did not ask for PUBREL \(ack.packetID)")
+            } else if !self.released.earlier.contains(ack.packetID) {
+                self.lastPrecaution = ack.packetID
             }
             self.released.now.insert(ack.packetID)
             self.send(.ack(Ack(.pubComp, packetID: ack.packetID)))

@@ -145,6 +145,8 @@ final class VirtualConnection {
 final class VirtualNetwork {
     /// Called whenever a node gets something from another one.
     var onPacketBetweenNodes: (() -> Void)?
+    /// Called with the node's end of each new connection from a client.
+    var onClientAccepted: ((_ client: Int, VirtualChannel) -> Void)?
     struct Path: Hashable {
         var from: VirtualSite
         var to: VirtualSite
@@ -290,6 +292,7 @@ final class VirtualNetwork {
     ) {
         let called = self.makeChannel(listener.loop(), local: listener.address, remote: address)
         let opener = self.makeChannel(loop, local: address, remote: listener.address)
+        if case .client(let client) = site { self.onClientAccepted?(client, called) }
         let connection = VirtualConnection(opener: site, called: listener.site, network: self)
         self.connections.append(connection)
         connection.there = self.makeWay(site, listener.site, connection, opener, called)

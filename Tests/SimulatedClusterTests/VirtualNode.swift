@@ -164,7 +164,8 @@ final class VirtualNode: @unchecked Sendable {
                 disk: disk,
                 loop: loop,
                 simulation: self.simulation,
-                delayMaxMilliseconds: self.disk == nil ? 0 : self.diskDelayMaxMilliseconds
+                delayMaxMilliseconds: self.disk == nil ? 0 : self.diskDelayMaxMilliseconds,
+                identifiers: StorageIdentifiers(self.simulation)
             )
             configuration.storage = .custom(storage)
         }

@@ -11,8 +11,10 @@ struct VirtualStorage: Storage, @unchecked Sendable {
     /// One thread runs it all.
     unowned let simulation: ClusterSimulation
     let delayMaxMilliseconds: Double
+    let identifiers: StorageIdentifiers
 
     func write(_ changes: [StorageChange], isDurable: Bool) async throws {
+        self.identifiers.onWrite(changes)
         try await self.wait()
         try await self.disk.write(changes, isDurable: isDurable)
         try await self.wait()

@@ -258,8 +258,8 @@ extension Connection {
             self.session?.drops?.acknowledgedTooLarge += 1
             return false
         }
-        if message.stamp != 0, entry.share == 0, let session, session.state.ledger != nil {
-            self.shard.retainedCatchUp.onSent(message, to: session.clientID)
+        if message.stamp != 0, entry.share == 0, let session {
+            self.shard.retainedCatchUp.onSent(message, to: session.clientID, hasLedger: session.state.ledger != nil)
         }
         self.messagesTaken &+= 1
         return true

@@ -27,7 +27,7 @@ extension Delivery {
             if self.hasHad(message, session) { return }
         }
         if let hook, !hook.allows(message, to: session, nowMilliseconds: self.shard.nowMilliseconds) { return }
-        if message.stamp != 0, receiver.share == 0 {
+        if message.stamp != 0, receiver.share == 0, receiver.qos == .atMostOnce {
             self.shard.retainedCatchUp.onDelivery(message, to: session, qos: receiver.qos)
         }
         let retain = receiver.retainAsPublished && message.retain
@@ -139,6 +139,9 @@ extension Delivery {
         }
         if share != 0, qos != .atMostOnce, let crossing: Crossing = session.crossing, crossing.side == .arriving {
             self.shard.migration.protectShare(message, share, of: session, crossing)
+        }
+        if message.stamp != 0, share == 0, qos != .atMostOnce {
+            self.shard.retainedCatchUp.onDelivery(message, to: session, qos: qos)
         }
         if session.state.ledger != nil, message.id.isPresent, share == 0, qos != .atMostOnce {
             self.shard.reconciler.queued.insert(message.id, in: session)

@@ -20,7 +20,8 @@ final class RetainedCatchUp {
     /// What a subscriber has of a topic.
     private enum Progress {
         case winner
-        /// The winner came as a repair of the store, and the subscriber has had no message since.
+        /// The winner came as a repair of the store while the subscriber was connected, and it has had no message since.
+        /// An offline session gets the message itself, from a backlog or a merge.
         case missedRepair
         /// Its last message had an older value. The winner may follow in its queue.
         case olderValue
@@ -31,6 +32,8 @@ final class RetainedCatchUp {
         var winner: UInt64 = 0
         var isRepaired: Bool = false
         var subscribers: [ClientID: Progress] = [:]
+        /// A hash of each subscriber's last payload. A will can be published twice, with different timestamps.
+        var lastPayloads: [ClientID: UInt64] = [:]
         var due: NIODeadline = .distantPast
     }
 
@@ -47,6 +50,8 @@ final class RetainedCatchUp {
     private unowned let shard: Shard
     private var topics: [[UInt8]: Topic] = [:]
     private var deliveryCount: Int = 0
+    /// The topics for which each subscriber has `Progress.olderValue`.
+    private var outdated: [ClientID: Set<[UInt8]>] = [:]
     /// The topics that were due at the last search.
     private var ready: [[UInt8]] = []
     private var matches = RouteMatches()
@@ -64,7 +69,7 @@ final class RetainedCatchUp {
         self.shard.shared.retainedConflicts.watchedUntil.store(until, ordering: .relaxed)
     }
 
-    /// A repair has changed a topic's payload.
+    /// A topic has got its value by a repair, or by a message that not all of its subscribers receive.
     func onRepaired(_ value: MessageView) {
         // A will concerns its client, even without subscribers.
         var shards: Set<Int> = PublicationTime.of(value) == nil ? [] : Set(0..<self.shard.shared.shardCount)
@@ -85,8 +90,7 @@ final class RetainedCatchUp {
         // The pointer does not leave the closure.
         name.withUnsafeBytes { name in
             self.forEachSubscriber(to: name) { _, session in
-                // The original of a provisional session gets the value at its own node.
-                if session.state.provisional == nil { clients.append(session.clientID) }
+                if Self.isConnected(session) { clients.append(session.clientID) }
             }
         }
         self.update(name, winner: stamp) { topic in
@@ -105,8 +109,15 @@ final class RetainedCatchUp {
         self.record(message, for: session.clientID, isCertain: session.state.ledger == nil || qos == .atMostOnce)
     }
 
-    /// A session with a ledger sends a queued message with a timestamp.
-    func onSent(_ message: MessageView, to client: ClientID) {
+    /// A session sends a queued message with a timestamp. Without a ledger, it was recorded when it was queued.
+    func onSent(_ message: MessageView, to client: ClientID, hasLedger: Bool) {
+        if !hasLedger {
+            // A migrated session can bring a value that reaches this node's store only later.
+            guard self.shard.shared.peerCount.load(ordering: .relaxed) > 0,
+                message.stamp > self.shard.shared.retained.stamp(topic: message.topic)?.rawValue ?? 0,
+                message.stamp > self.topics[[UInt8](message.topic)]?.winner ?? 0
+            else { return }
+        }
         self.record(message, for: client, isCertain: true)
     }
 
@@ -116,7 +127,7 @@ final class RetainedCatchUp {
             guard entry.share == 0, let message: MessageView = MessageRecord.read(record), message.stamp != 0 else {
                 return
             }
-            self.record(message, for: session.clientID, isCertain: false)
+            self.record(message, for: session.clientID, isCertain: session.state.ledger == nil)
         }
     }
 
@@ -130,8 +141,24 @@ final class RetainedCatchUp {
         else { return }
         self.update(name, winner: max(message.stamp, stored)) {
             $0.subscribers[client] = isWinner ? .winner : .olderValue
+            if isCertain { $0.lastPayloads[client] = StableHash.hash(message.payload) }
+        }
+        if isWinner { self.removeOutdated(name, of: client) } else { self.outdated[client, default: []].insert(name) }
+    }
+
+    private func removeOutdated(_ name: [UInt8], of client: ClientID) {
+        guard self.outdated[client]?.remove(name) != nil, self.outdated[client]?.isEmpty == true else { return }
+        self.outdated[client] = nil
+    }
+
+    private func forgetSubscribers(of topic: Topic, named name: [UInt8]) {
+        self.deliveryCount -= topic.subscribers.count
+        for (client, progress) in topic.subscribers where progress == .olderValue {
+            self.removeOutdated(name, of: client)
         }
     }
+
+    private static func isConnected(_ session: Session) -> Bool { session.connection != nil || session.feed != nil }
 
     private func forEachRoute(to topic: UnsafeRawBufferPointer, _ body: (Route) -> Void) {
         self.shard.enterTable()
@@ -150,8 +177,12 @@ final class RetainedCatchUp {
 
     private func update(_ name: [UInt8], winner: UInt64, _ body: (inout Topic) -> Void) {
         var topic: Topic = self.topics.removeValue(forKey: name) ?? Topic()
+        if winner > topic.winner {
+            let old: Topic = exchange(&topic, with: Topic(winner: winner))
+            topic.lastPayloads = old.lastPayloads.filter { old.subscribers[$0.key] != nil }
+            self.forgetSubscribers(of: old, named: name)
+        }
         self.deliveryCount -= topic.subscribers.count
-        if winner > topic.winner { topic = Topic(winner: winner) }
         body(&topic)
         self.deliveryCount += topic.subscribers.count
         topic.due = self.shard.now + Self.quietTime
@@ -160,6 +191,17 @@ final class RetainedCatchUp {
     }
 
     // MARK: Sending
+
+    /// The session is about to leave this shard without its connection. It takes the winning values along in its queue.
+    func onDeparting(_ session: Session) {
+        guard let names: Set<[UInt8]> = self.outdated.removeValue(forKey: session.clientID) else { return }
+        for name in names.sorted(by: { $0.lexicographicallyPrecedes($1) }) {
+            guard let topic: Topic = self.topics[name] else { continue }
+            self.topics[name]?.subscribers[session.clientID] = .winner
+            // The pointer does not leave the closure.
+            _ = name.withUnsafeBytes { self.send($0, topic, to: [session.clientID]) }
+        }
+    }
 
     private func schedule(in delay: TimeAmount) {
         guard !exchange(&self.isScheduled, with: true) else { return }
@@ -187,13 +229,17 @@ final class RetainedCatchUp {
                 wills[name] = topic.winner
             }
             self.topics[name]?.isRepaired = false
-            for client in owed { self.topics[name]?.subscribers[client] = .winner }
+            for client in owed {
+                self.topics[name]?.subscribers[client] = .winner
+                self.removeOutdated(name, of: client)
+            }
             guard topic.due + Self.memoryTime <= now, let old: Topic = self.topics[name], old.due <= now,
                 !old.subscribers.contains(where: { $1 != .winner && self.shard.sessions[$0]?.connection != nil })
             else { continue }
             self.topics[name] = nil
-            self.deliveryCount -= old.subscribers.count
+            self.forgetSubscribers(of: old, named: name)
         }
+        self.shard.flushOverdue()
         if !wills.isEmpty { self.shard.wills.disconnectOwners(ofRetained: wills) }
         if !self.topics.isEmpty { self.schedule(in: self.ready.isEmpty ? .milliseconds(500) : .milliseconds(20)) }
     }
@@ -202,8 +248,10 @@ final class RetainedCatchUp {
         var owed: Set<ClientID> = []
         for (client, progress) in topic.subscribers where progress != .winner {
             guard let session: Session = self.shard.sessions[client], session.phase == .present else { continue }
+            guard progress == .olderValue || Self.isConnected(session) else { continue }
             let hasOutlasted: Bool = session.connection != nil && topic.due + Self.queueTimeMax <= self.shard.now
-            if progress == .missedRepair || !session.state.log.hasUnsent || hasOutlasted { owed.insert(client) }
+            // Without a ledger, messages are recorded when they are queued, so the queue cannot change the outcome.
+            if session.state.ledger == nil || !session.state.log.hasUnsent || hasOutlasted { owed.insert(client) }
         }
         return owed
     }
@@ -230,13 +278,16 @@ final class RetainedCatchUp {
             let isWill: Bool = PublicationTime.of(value) != nil
             value.expiry = entry.expiryMilliseconds ?? 0
             value.origin = UnsafeRawBufferPointer(start: nil, count: 0)
-            value.stamp = 0
             self.send(value, topic, to: clients)
             return isWill
         }
     }
 
     private func send(_ value: MessageView, _ topic: Topic, to clients: Set<ClientID>) {
+        var value: MessageView = value
+        value.stamp = topic.winner
+        let payload: UInt64 = StableHash.hash(value.payload)
+        let clients: Set<ClientID> = clients.filter { topic.lastPayloads[$0] != payload }
         let delivery: Delivery = self.shard.delivery
         delivery.nodeAtHand = Crossing.ownOrigin
         delivery.publishSerial &+= 1
@@ -254,7 +305,6 @@ final class RetainedCatchUp {
             delivery.join(Outbox.Receiver(route, message: value), session: session)
         }
         delivery.deliverJoined(value)
-        self.shard.flushOverdue()
         delivery.stallRequest = nil
     }
 }

@@ -10,12 +10,18 @@ extension Shard {
     /// - Parameter isOwnWill: the message is published here, but `WillOrdering` has chosen its stamp.
     /// - Returns: false if the store is full.
     func storeRetained(_ message: inout MessageView, isOwnWill: Bool = false) -> Bool {
+        let isFromPeer: Bool = message.stamp != 0 && !isOwnWill
         let outcome =
             message.stamp == 0
             ? self.storeOwn(&message, in: self.shared.retained)
             : self.store(message, in: self.shared.retained, origin: isOwnWill ? .client : .peer)
         switch outcome {
-        case .stored: return true
+        case .stored:
+            // Some subscribers get such a message only through another node, and none at QoS 0.
+            if isFromPeer, message.isSentAgain || self.delivery.stragglerAtHand != nil {
+                self.retainedCatchUp.onRepaired(message)
+            }
+            return true
         case .superseded:
             self.retainedCatchUp.onLateMessage()
             return true

@@ -295,6 +295,7 @@ extension Shard {
         }
         session.delayedWill = nil
         self.forgetWill(of: session)
+        if !ends { self.retainedCatchUp.onDeparting(session) }
         self.giveUp(session, request, ends: ends)
     }
 
