@@ -157,7 +157,8 @@ def settings_shown(done):
 
 def test_config_shows_the_settings_of_the_service_unless_others_are_given(machine):
     machine.run(documented_steps()[0])
-    machine.run("cat >/etc/dunlin/dunlin.env", "# DUNLIN_SHARDS=3\nDUNLIN_USERS = 'true'\nDUNLIN_ZONE=hall1\n")
+    variables = "DUNLIN_USERS = 'true'\nDUNLIN_ZONE=hall1\nDUNLIN_CLUSTER_SECRET=a-secret-for-this-test\n"
+    machine.run("cat >/etc/dunlin/dunlin.env", variables)
     drop_in = "[Service]\nEnvironment=DUNLIN_ZONE=unused DUNLIN_NAME=mine\nExecStart=\n"
     drop_in += "ExecStart=/usr/local/bin/node \\\n  --mqtt-port 1900\n"
     machine.run("install -D -m 644 /dev/stdin /etc/systemd/system/dunlin.service.d/override.conf", drop_in)
