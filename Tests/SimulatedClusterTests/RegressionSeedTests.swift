@@ -41,11 +41,11 @@ struct RegressionSeedTests {
         // A session migrates after it has queued an older retained value behind the newest one.
         (14, .pauses),
         // A late retained value is withheld from a subscriber at QoS 0.
-        (84, .pauses), (282, .outages),
+        (84, .pauses),
         // A retained value is repaired on a node with an offline copy of a subscriber's session.
         (97, .all), (17, .sites),
         // A retained value reaches a subscriber before its node's store, or an older one is routed but not sent.
-        (98, .outages), (95, .pauses), (127, .sites),
+        (98, .outages), (95, .pauses),
         // A client begins a new session on a restarted node while the old one is on an absent node.
         (8, .sites),
     ]
@@ -57,6 +57,10 @@ struct RegressionSeedTests {
         (104, .outages),
         // An isolated node restarts with an old replica, and publishes the will of a device's earlier connection.
         (75, .sites),
+        // A subscriber at QoS 0 ends on an older retained value after a long partition.
+        (282, .outages),
+        // A subscriber gets the winning retained value again after a merge, although it has had no other since.
+        (127, .sites),
     ]
 
     @Test(arguments: Self.fixed)
