@@ -54,7 +54,7 @@ require_packages() {
     # Brokers and agents come as peers of the tests: the service that a package starts would hold the ports of one.
     for package in "${missing[@]}"; do
         case $package in
-        mosquitto | serf | prometheus | nginx)
+        haproxy | mosquitto | serf | prometheus | nginx)
             if [ -d /run/systemd/system ]; then
                 as_root systemctl disable --quiet --now "$package"
             elif [ -x "/etc/init.d/$package" ]; then

@@ -12,7 +12,8 @@ of_unit() { sed -n "s/^$1=//p" $unit; }
 # start [VARIABLE=VALUE...]
 start() {
     install -d -o dunlin -g dunlin -m 700 "/run/$(of_unit RuntimeDirectory)" "/var/log/$(of_unit LogsDirectory)"
-    env "$(of_unit Environment)" "$@" setpriv --reuid "$(of_unit User)" --regid "$(of_unit Group)" --init-groups \
+    mapfile -t variables < <(of_unit Environment)
+    env "${variables[@]}" "$@" setpriv --reuid "$(of_unit User)" --regid "$(of_unit Group)" --init-groups \
         "$(of_unit ExecStart)" >/ready &
     read -r -t 30 word _ </ready
     [ "$word" = ready ]
@@ -23,7 +24,7 @@ stop() {
     wait $!
 }
 
-apt-get install -qq -y ./dunlin.deb
+apt-get install -qq -y --no-install-recommends ./dunlin.deb
 [ -L $enabled ]
 start
 dunlin pub -h 127.0.0.1 -t plant/state -m kept -r -q 1
@@ -43,7 +44,7 @@ dpkg-deb --raw-extract dunlin.deb next
 sed -i 's/^Version: .*/&.1/' next/DEBIAN/control
 dpkg-deb -Znone --build next
 sed -i 's#/usr/bin/dunlin#/usr/local/bin/node#' /etc/keepalived/keepalived.conf
-apt-get install -qq -y ./next.deb 2>&1 | tee /upgrade.log
+apt-get install -qq -y --no-install-recommends ./next.deb 2>&1 | tee /upgrade.log
 grep -q 'warning: keepalived does not check' /upgrade.log
 stop
 log=/var/log/dunlin/dunlin.log
