@@ -244,6 +244,11 @@ def test_limits_of_queues(site, line):
 def test_queue_qos0_messages(site):
     site.open("queue_qos0_messages true")
     come_back = go_away(site, "#")
+    # A QoS 0 message is queued only once the broker has read the DISCONNECT, which mosquitto_sub does not wait for.
+    with Raw(site.address) as client:
+        client.connect("away", version=4, flags=0, keep_alive=10)
+        client.send(b"\xe0\x00")
+        client.expect_end()
     with Raw(site.address) as client:
         client.connect("sensor", keep_alive=10)
         client.send(publish("a", b"x"))
