@@ -73,6 +73,7 @@ struct PubCommand: AsyncParsableCommand {
             }
             for number in 1...self.repeat {
                 try await client.publish(message)
+                // The pause that --repeat-delay asks for.
                 if number < self.repeat, self.repeatDelay > 0 { try await Task.sleep(for: .seconds(self.repeatDelay)) }
             }
         }

@@ -44,7 +44,7 @@ extension ClusterSimulation {
         }
     }
 
-    /// Each subscriber has ended on the retained value, unless it was offline at QoS 0 or a fault excuses a loss.
+    /// Each subscriber ends on the retained value, if it was connected when that was published or has received it.
     private func checkLastValues() {
         for subscription in self.ledger.subscriptions where subscription.group == nil && !subscription.isUnsubscribed {
             let (client, record) = (self.clients[subscription.client], self.ledger.clients[subscription.client])

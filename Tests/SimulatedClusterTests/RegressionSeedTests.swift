@@ -71,6 +71,7 @@ struct RegressionSeedTests {
     @Test(arguments: Self.unfixed)
     func knownFailure(seed: UInt64, weather: ClusterSimulation.Weather) throws {
         let failure = try ClusterSimulation(seed: seed, weather: weather).run()
+        // These are unfixed faults of the broker. A seed that passes fails this test, and then belongs in `fixed`.
         withKnownIssue { #expect(failure == nil) }
     }
 }

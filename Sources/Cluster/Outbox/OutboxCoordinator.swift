@@ -98,8 +98,8 @@ final class OutboxCoordinator {
     }
 
     func onReport(_ report: OutboxReport, from peer: LinkPeer) {
-        // An outbox relies on message identities, even without replication.
         if report.isDurable { self.hasDurablePeer = true }
+        // An outbox relies on message identities, even without replication.
         if report.isDurable || self.isDurable { self.failover.broker?.enableReconciliation() }
         self.members.onReport(report, from: peer)
         self.members.update()

@@ -272,7 +272,7 @@ final class Session {
     var isHistoryDirty: Bool = false
     /// Nothing is sent until `JobDispatcher` has moved the jobs that the client may no longer read.
     @exclusivity(unchecked) var pausesForJobs: Bool = false
-    /// Set while jobs that are still in its queue are on their way to other members: the calls to make afterwards.
+    /// The calls to make when other members have the jobs that are being transferred; nil if there is no transfer.
     var jobsInTransit: [() -> Void]?
     /// The tail is being read.
     var isReadingTail = false
