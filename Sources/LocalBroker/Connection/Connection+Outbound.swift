@@ -150,6 +150,7 @@ extension Connection {
             if session.mayBeReplaying { self.advanceWillGate(by: 1, of: session) }
         }
         if self.queueFilter != nil, !session.state.log.hasUnsent { self.queueFilter = nil }
+        if session.state.carriedIdentifiers.count > 0 { self.releaseCarriedIdentifiers(of: session) }
         self.shard.storeChanges(of: session)
         self.shard.readTail(of: session)
         if session.mayBeReplaying { self.pumpRetained() }
@@ -165,6 +166,14 @@ extension Connection {
                 self.freePacketID(packetID)
             }
         }
+    }
+
+    /// Frees the packet identifiers of merged messages that were dropped or moved instead of being sent.
+    private func releaseCarriedIdentifiers(of session: Session) {
+        guard !session.state.log.hasUnsent, session.sink == nil else { return }
+        let remaining: PacketIDSet = exchange(&session.state.carriedIdentifiers, with: PacketIDSet())
+        session.state.owedReleases.formUnion(remaining)
+        self.sendOwedReleases()
     }
 
     /// Sends PUBREL for an identifier that the client may hold, although no message in flight has it.
@@ -240,10 +249,12 @@ extension Connection {
             return false
         }
         guard self.passesLedger(message, entry, isDuplicate: isDuplicate) else { return false }
+        let isCarried: Bool =
+            entry.qos == .exactlyOnce && self.session?.state.carriedIdentifiers.contains(entry.packetID) == true
         let header = PublishHeader(
             version: self.version,
             qos: entry.qos,
-            dup: isDuplicate,
+            dup: isDuplicate || isCarried,
             retain: entry.retain,
             packetID: entry.packetID,
             messageExpiryInterval: expiry,
@@ -258,6 +269,7 @@ extension Connection {
             self.session?.drops?.acknowledgedTooLarge += 1
             return false
         }
+        if isCarried { _ = self.session?.state.carriedIdentifiers.remove(entry.packetID) }
         if message.stamp != 0, entry.share == 0, let session {
             self.shard.retainedCatchUp.onSent(message, to: session.clientID, hasLedger: session.state.ledger != nil)
         }

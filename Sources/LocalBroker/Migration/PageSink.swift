@@ -117,6 +117,7 @@ final class PageSink {
             merge.add(remainder, isLast: true) { _ in
                 body(reply, reply.states.count > 1 ? merge.known : NumberRuns())
                 self.session.sink = nil
+                if self.session.state.carriedIdentifiers.count > 0 { self.session.connection?.pump() }
             }
         }
     }

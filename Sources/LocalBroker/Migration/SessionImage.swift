@@ -16,7 +16,7 @@ import Protocol
 ///                                length u32, record
 ///                 former u8, if 1: boot epoch u64, batch u64,                if its node has died: `FormerNode`
 ///                          count u32, { packet identifier u16, batch u64, copied u8 }
-///                 count u32, { packet identifier u16 }                     PUBREL is owed, without a message
+///                 count u32, { packet identifier u16 }                     PUBREL is owed; twice if it is carried
 ///                 merge epoch u64
 ///                 ledger u8, if 1: `SessionLedger`; provisional u8, if 1: `ProvisionalSession`
 ///                 `NumberRuns`                                             the history, which may be empty
@@ -73,7 +73,9 @@ enum SessionImage {
         self.encode(state.log, into: &buffer)
         self.encode(state.absence, nowMilliseconds, into: &buffer)
         self.encode(state.former, into: &buffer)
-        buffer.writePacketIDs(state.owedReleases.all)
+        // Release 0.3.0 ignores the repetition, and releases these too.
+        let carried: [UInt16] = state.carriedIdentifiers.all.filter { !state.owedReleases.contains($0) }
+        buffer.writePacketIDs(state.owedReleases.all + carried + carried)
         buffer.writeInteger(state.mergeEpoch)
         buffer.writeInteger(state.ledger == nil ? 0 : 1 as UInt8)
         state.ledger?.encode(into: &buffer)
@@ -185,13 +187,14 @@ enum SessionImage {
         state.userName = subscribed.userName
         guard let version = bytes.readInteger(as: UInt8.self), (2...self.version).contains(version),
             let expiry = bytes.readInteger(as: UInt32.self),
-            let lastPacketID = bytes.readInteger(as: UInt16.self), bytes.readPacketIDs(into: &state.received)
+            let lastPacketID = bytes.readInteger(as: UInt16.self),
+            bytes.readPacketIDs({ _ = state.received.insert($0) })
         else { return nil }
         state.expirySeconds = expiry
         guard self.decodeRetained(&bytes, into: &state), let shares = self.decodeShares(&bytes, into: &state),
             self.decodeLog(&bytes, shares, shift, into: &state),
             self.decodeAbsence(&bytes, nowMilliseconds, into: &state),
-            self.decodeFormer(&bytes, into: &state), bytes.readPacketIDs(into: &state.owedReleases),
+            self.decodeFormer(&bytes, into: &state), self.decodeReleases(&bytes, into: &state),
             version < 3 || self.decodeReconciliation(&bytes, into: &state)
         else { return nil }
         state.log.lastPacketID = lastPacketID
@@ -220,6 +223,14 @@ enum SessionImage {
             state.fingerprints = fingerprints
         }
         return isProvisional == (state.provisional != nil)
+    }
+
+    private static func decodeReleases(_ bytes: inout ByteBuffer, into state: inout SessionState) -> Bool {
+        bytes.readPacketIDs { packetID in
+            guard !state.owedReleases.insert(packetID) else { return }
+            _ = state.owedReleases.remove(packetID)
+            _ = state.carriedIdentifiers.insert(packetID)
+        }
     }
 
     private static func decodeFormer(_ bytes: inout ByteBuffer, into state: inout SessionState) -> Bool {
@@ -343,11 +354,11 @@ extension ByteBuffer {
         for packetID in packetIDs { self.writeInteger(packetID) }
     }
 
-    fileprivate mutating func readPacketIDs(into set: inout PacketIDSet) -> Bool {
+    fileprivate mutating func readPacketIDs(_ add: (UInt16) -> Void) -> Bool {
         guard let count = self.readInteger(as: UInt32.self), Int(count) <= self.readableBytes / 2 else { return false }
         for _ in 0..<count {
             guard let packetID = self.readInteger(as: UInt16.self), packetID > 0 else { return false }
-            _ = set.insert(packetID)
+            add(packetID)
         }
         return true
     }

@@ -242,7 +242,7 @@ extension SessionMigration {
     /// Merges the same client's state from another node into a session.
     private func unite(_ state: SessionState, into session: Session, tail: NumberRuns = NumberRuns()) {
         self.shard.reconciler.histories.willMerge(state, into: session)
-        let missing: OutboundLog = session.state.unite(state, tail: tail)
+        let missing: OutboundLog = session.state.unite(state, tail: tail, isBridge: session.isBridge)
         let messages: OutboundLog = self.shard.wills.withoutSuperseded(missing)
         self.shard.retainedCatchUp.onMerged(messages, into: session)
         // No client has read from a provisional copy, or from one that arrived without its state.

@@ -35,12 +35,17 @@ final class PagedMerge {
             ?? (shard.shared.configuration.queueFullPolicy == .dropOldest || shard.limits.queuesAtMostOnce)
         self.shard = shard
         self.session = session
-        self.merge = QueueMerge(of: other, into: session.state, extent: .pages(mayHaveShrunk: mayShrink))
+        self.merge = QueueMerge(
+            of: other,
+            into: session.state,
+            extent: .pages(mayHaveShrunk: mayShrink),
+            isBridge: session.isBridge
+        )
         // Merged messages get new packet identifiers, so those without identities could be mistaken for later ones.
         let comparable: UInt64 = other.provisional == nil ? 0 : session.state.log.lastMessage
         let isScanned: Bool = session.state.ledger != nil && session.state.storedNumber != 0
         self.scan = isScanned ? TailScan(session, shard: shard, unidentifiedThrough: comparable) : nil
-        for packetID in other.owedReleases.all { _ = session.state.owedReleases.insert(packetID) }
+        session.state.addHeldIdentifiers(of: other)
         // A restored copy of a bridge's session does not know which of its messages are in flight.
         if session.isBridge, other.ledger?.isRestored == true, session.connection != nil {
             session.state.ledger?.releasesFirst = true

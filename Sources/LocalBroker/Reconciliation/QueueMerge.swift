@@ -23,6 +23,10 @@ struct QueueMerge {
     private var history: NumberRuns
     /// The newer copy's deliveries in memory when the merge began, with their packet identifiers.
     private let queued: [MessageID: UInt16]
+    /// The packet identifiers that the other copy has carried over from an earlier merge.
+    private let carried: PacketIDSet
+    /// The packet identifiers that the newer copy's queue uses; nil if its ranges do not separate it from the other copy.
+    private var taken: PacketIDSet?
     /// Its acknowledged deliveries without identities at that time. Later ones may stem from this merge.
     private let unidentified: NumberRuns
     /// The selected deliveries that have identities.
@@ -30,10 +34,14 @@ struct QueueMerge {
     private var position: Int = 0
     private var inFlight: Int = 0
 
-    /// - Parameter other: must have only the subscriptions that the merge adds.
-    init(of other: SessionState, into own: SessionState, extent: Extent) {
+    /// - Parameters:
+    ///   - other: must have only the subscriptions that the merge adds.
+    ///   - isBridge: a bridge's session uses all packet identifiers.
+    init(of other: SessionState, into own: SessionState, extent: Extent, isBridge: Bool = false) {
         var queued: [MessageID: UInt16] = [:]
+        var taken = PacketIDSet()
         own.log.forEachUnfinished { entry, record in
+            _ = taken.insert(entry.packetID)
             guard let message = MessageRecord.read(record) else { return }
             queued[MessageID(of: message, entry, shares: own.shares)] = entry.packetID
         }
@@ -44,6 +52,9 @@ struct QueueMerge {
         self.ledger = other.ledger ?? SessionLedger()
         self.history = other.history?.all ?? NumberRuns()
         self.queued = queued
+        self.carried = other.carriedIdentifiers
+        let usesAll: Bool = isBridge || own.ledger?.releasesFirst == true || other.ledger?.releasesFirst == true
+        self.taken = usesAll || own.expirySeconds == 0 || !own.subscribesExactlyOnce ? nil : taken
         self.unidentified = own.ledger?.unidentified ?? NumberRuns()
     }
 
@@ -65,9 +76,8 @@ struct QueueMerge {
             let isQueued: Bool = self.queued[id] != nil || tail.contains(id) || self.added.contains(id)
             let isKnown: Bool = (hasIdentity || self.provisional != nil) && (isDelivered || isQueued)
             let isFinished: Bool = isDelivered && own.ledger?.completed.contains(entry.packetID) == true
-            if !isFinished, self.needsRelease(entry, id: id, isKnown: isKnown) {
-                _ = own.owedReleases.insert(entry.packetID)
-            }
+            var needsRelease: Bool = !isFinished && self.mayBeHeld(entry, id: id, isKnown: isKnown)
+            defer { if needsRelease { _ = own.owedReleases.insert(entry.packetID) } }
             guard entry.state != .awaitingComplete else {
                 if hasIdentity { self.history.insert(id) } else { self.ledger.unidentified.insert(id) }
                 return
@@ -77,7 +87,7 @@ struct QueueMerge {
             if hasIdentity, self.added.weight < TailScan.weightMax { self.added.insert(id) }
             var copy: OutboundLog.Entry = entry
             copy.state = .waiting
-            copy.packetID = 0
+            if needsRelease, self.carry(entry.packetID, into: &own) { needsRelease = false } else { copy.packetID = 0 }
             copy.message = 0
             copy.share = 0
             if let group = self.shares.filter(entry.share) { copy.share = own.shares.assign(group) ?? 0 }
@@ -108,10 +118,23 @@ struct QueueMerge {
         return gaps >= 0 && gaps <= (mayHaveShrunk ? 0 : Self.gapsMax)
     }
 
-    private func needsRelease(_ entry: OutboundLog.Entry, id: MessageID, isKnown: Bool) -> Bool {
-        guard entry.qos == .exactlyOnce, entry.packetID != 0, self.position <= self.inFlight + Self.possiblySentMax
+    /// Lets a message keep its packet identifier, if that cannot collide. The client then recognizes a message that it has
+    /// received, and needs no PUBREL for one that it has not.
+    private mutating func carry(_ packetID: UInt16, into own: inout SessionState) -> Bool {
+        guard IdentifierRange(containing: packetID) != IdentifierRange(containing: own.log.lastPacketID),
+            !own.owedReleases.contains(packetID), self.taken?.insert(packetID) == true
         else { return false }
-        guard entry.state != .waiting || self.ledger.mayHaveSent(entry.packetID) else { return false }
+        own.log.staysInRange = true
+        _ = own.carriedIdentifiers.insert(packetID)
+        return true
+    }
+
+    /// Whether the client may hold the message's packet identifier, with nothing in the newer copy to release it.
+    private func mayBeHeld(_ entry: OutboundLog.Entry, id: MessageID, isKnown: Bool) -> Bool {
+        guard entry.qos == .exactlyOnce, entry.packetID != 0 else { return false }
+        let isAtHead: Bool = self.position <= self.inFlight + Self.possiblySentMax
+        let mayHaveBeenSent: Bool = isAtHead && (entry.state != .waiting || self.ledger.mayHaveSent(entry.packetID))
+        guard mayHaveBeenSent || self.carried.contains(entry.packetID) else { return false }
         guard self.provisional == nil else { return !isKnown }
         // A release of an identifier that the same message still has here would let the client accept it twice.
         return !isKnown || self.queued[id] != entry.packetID

@@ -7,10 +7,10 @@ extension SessionState {
     ///
     /// - Parameter tail: the deliveries of this session that are only in storage.
     /// - Returns: the other copy's messages that are neither queued here nor acknowledged. They belong after this queue.
-    mutating func unite(_ other: SessionState, tail: NumberRuns = NumberRuns()) -> OutboundLog {
+    mutating func unite(_ other: SessionState, tail: NumberRuns = NumberRuns(), isBridge: Bool = false) -> OutboundLog {
         self.addSubscriptions(of: other)
-        for packetID in other.owedReleases.all { _ = self.owedReleases.insert(packetID) }
-        var merge: QueueMerge = QueueMerge(of: other, into: self, extent: .whole)
+        self.addHeldIdentifiers(of: other)
+        var merge = QueueMerge(of: other, into: self, extent: .whole, isBridge: isBridge)
         let messages: OutboundLog = merge.filter(other.log, into: &self, tail: tail)
         for (_, filter) in other.shares.all where self.subscriptions[FilterKey(filter)] != nil {
             _ = self.shares.assign(filter)
@@ -20,6 +20,12 @@ extension SessionState {
         self.updateLedger { $0.merge(other.ledger ?? SessionLedger()) }
         merge.addHistory(to: &self)
         return messages
+    }
+
+    /// Takes over the packet identifiers that the client may hold although the other copy has no message in flight with them.
+    mutating func addHeldIdentifiers(of other: SessionState) {
+        self.owedReleases.formUnion(other.owedReleases)
+        self.carriedIdentifiers.formUnion(other.carriedIdentifiers)
     }
 
     /// Exchanges queues with the original of this provisional session, whose messages may be in flight. Only the original's
@@ -32,6 +38,7 @@ extension SessionState {
         }
         original.shares = self.shares
         swap(&self.log, &original.log)
+        swap(&self.carriedIdentifiers, &original.carriedIdentifiers)
         swap(&self.storedNumber, &original.storedNumber)
         swap(&self.provisional, &original.provisional)
         swap(&self.ledger, &original.ledger)

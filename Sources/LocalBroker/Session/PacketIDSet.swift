@@ -27,6 +27,10 @@ struct PacketIDSet: Sendable {
         return true
     }
 
+    mutating func formUnion(_ other: PacketIDSet) {
+        for packetID in other.all { _ = self.insert(packetID) }
+    }
+
     /// All identifiers in the set, in rising order.
     var all: [UInt16] {
         guard self.count > 0 else { return [] }

@@ -144,6 +144,9 @@ struct SessionState: Sendable {
     /// Packet identifiers of another session of the client that was united with this one. Until the client has PUBREL for one, it
     /// would drop a new message with it as a duplicate.
     var owedReleases = PacketIDSet()
+    /// Packet identifiers that queued QoS 2 messages have kept from another copy of the session, which may have sent them.
+    /// Any that remain when the queue is empty become `owedReleases`.
+    var carriedIdentifiers = PacketIDSet()
     /// The peers' confirmations that were missing when the client went away; nil if there are none.
     var openReceipts: OpenReceipts?
     /// The storage knows that the peers have the messages of all `received`.

@@ -114,6 +114,51 @@ struct SessionMergeTests {
         #expect(own.owedReleases.all == [2, 3])
     }
 
+    private func subscriber(after packetID: UInt16) -> SessionState {
+        var state = SessionState()
+        state.expirySeconds = 60
+        state.log.lastPacketID = packetID
+        state.subscriptions[self.filter] = HeldSubscription(options: SubscriptionOptions(rawValue: 2), identifier: 0)
+        return state
+    }
+
+    private func packetIDs(_ log: OutboundLog) -> [UInt16] { log.entries.map(\.packetID) }
+
+    @Test(
+        "an unfinished QoS 2 delivery keeps its identifier, unless the merged session could use that too",
+        arguments: [(UInt16(5_000), false, true), (100, false, false), (5_000, true, false)]
+    )
+    func carriedIdentifiers(last: UInt16, isBridge: Bool, isCarried: Bool) {
+        var own = self.subscriber(after: last)
+        var other = self.state([1, 2, 3, 4], qos: .exactlyOnce)
+        for _ in 0..<3 { other.log.sendNext { _, _ in true } }
+        _ = other.log.onReceived(1, isError: false)
+        let added = own.unite(other, isBridge: isBridge)
+        #expect(self.sequences(added) == [2, 3, 4])
+        #expect(self.packetIDs(added) == (isCarried ? [2, 3, 0] : [0, 0, 0]))
+        #expect(own.carriedIdentifiers.all == (isCarried ? [2, 3] : []))
+        #expect(own.owedReleases.all == (isCarried ? [1] : [1, 2, 3]))
+    }
+
+    @Test("a carried identifier survives a second merge, and one of two messages that share it is renumbered")
+    func carriedTwice() {
+        var sent = self.state([1], qos: .exactlyOnce)
+        var rival = self.state([2], qos: .exactlyOnce)
+        sent.log.sendNext { _, _ in true }
+        rival.log.sendNext { _, _ in true }
+        var first = self.subscriber(after: 5_000)
+        var second = self.subscriber(after: 9_000)
+        let once = first.unite(sent)
+        first.log.appendWaiting(of: once)
+        let twice = second.unite(first)
+        second.log.appendWaiting(of: twice)
+        #expect(self.packetIDs(twice) == [1])
+        #expect(second.carriedIdentifiers.all == [1] && second.owedReleases.all == [])
+        let renumbered = second.unite(rival)
+        #expect(self.packetIDs(renumbered) == [0])
+        #expect(second.owedReleases.all == [1])
+    }
+
     @Test("messages for a removed subscription are not merged")
     func unsubscribed() {
         var own = SessionState()

@@ -184,9 +184,11 @@ struct SessionImageTests {
     func owedReleases() throws {
         var state = self.state()
         for packetID: UInt16 in [9, 40_000] { _ = state.owedReleases.insert(packetID) }
+        for packetID: UInt16 in [7, 9] { _ = state.carriedIdentifiers.insert(packetID) }
         let image = SessionImage.encode(state, nowMilliseconds: 5)
         let decoded = SessionImage.decode(image, subscribed: try self.subscribed(state), nowMilliseconds: 5)
         #expect(decoded?.owedReleases.all == [9, 40_000])
+        #expect(decoded?.carriedIdentifiers.all == [7])
     }
 
     @Test("messages of QoS 0 that wait stay behind, and the others go")
