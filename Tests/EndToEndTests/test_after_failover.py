@@ -173,3 +173,36 @@ def test_a_client_without_unfinished_exchanges_gets_no_unsolicited_pubrel(cluste
             wait_for_merge(nodes, offline=0)
             send(primary, "healed", range(20))
             consumer.expect(nodes, healed=range(20))
+
+
+def test_a_merge_continues_the_other_copys_unfinished_deliveries_exactly_once(cluster, network, tmp_path):
+    hosts = Hosts(cluster, network, tmp_path)
+    primary, other = nodes = hosts.start(2)
+    with Consumer(primary, "worker", is_new=True) as consumer:
+        partition(hosts, primary, other)
+        send(primary, "isolated", range(5))
+        # The node cannot know that the client has read these two, and none of the others.
+        held = {consumer.message(*consumer.packet()).identifier for _ in range(2)}
+    with Consumer(other, "worker") as consumer:
+        consumer.unreleased = held
+        hosts.heal()
+        wait_for_merge(nodes, offline=0)
+        consumer.expect(nodes, isolated=range(2, 5))
+        assert not consumer.unreleased
+
+
+@pytest.mark.full
+def test_subscribers_get_more_repaired_values_than_a_shard_records(cluster, network, tmp_path):
+    hosts = Hosts(cluster, network, tmp_path, ["--shards", "1"])
+    primary, other = nodes = hosts.start(2)
+    names = [str(number) for number in range(1100)]
+    with contextlib.ExitStack() as stack:
+        watchers = [stack.enter_context(Watcher(other)) for _ in range(100)]
+        partition(hosts, primary, other)
+        with Flow(primary, "publisher", clean=True) as publisher:
+            publisher.send(b"".join(publish(f"state/{name}", b"on", retain=True, version=4) for name in names))
+            publisher.publish("barrier", b"")
+        hosts.heal()
+        wait_for_links(*nodes)
+        for watcher in watchers:
+            assert [watcher.wait_for(name, 1) for name in names] == [["on"]] * len(names)

@@ -48,19 +48,19 @@ struct RegressionSeedTests {
         (98, .outages), (95, .pauses),
         // A client begins a new session on a restarted node while the old one is on an absent node.
         (8, .sites),
+        // A client resumes a remnant while its session is migrating, with an unfinished QoS 2 delivery.
+        (104, .outages),
+        // A retained value is repaired while a peer keeps messages in its outbox.
+        (282, .outages),
+        // Older retained values are redirected to a copy of a session during its merge, which then discards them.
+        (127, .sites),
     ]
 
     static let unfixed: [(UInt64, ClusterSimulation.Weather)] = [
         // A node without a disk or replica dies as it delivers a QoS 2 message to a share group. Another member gets it too.
         (166, .all), (253, .all),
-        // A client resumes a remnant while its session is migrating. The merge renumbers an unfinished QoS 2 delivery.
-        (104, .outages),
         // An isolated node restarts with an old replica, and publishes the will of a device's earlier connection.
         (75, .sites),
-        // A subscriber at QoS 0 ends on an older retained value after a long partition.
-        (282, .outages),
-        // A subscriber gets the winning retained value again after a merge, although it has had no other since.
-        (127, .sites),
     ]
 
     @Test(arguments: Self.fixed)

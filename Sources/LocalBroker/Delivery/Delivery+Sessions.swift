@@ -27,7 +27,7 @@ extension Delivery {
             if self.hasHad(message, session) { return }
         }
         if let hook, !hook.allows(message, to: session, nowMilliseconds: self.shard.nowMilliseconds) { return }
-        if message.stamp != 0, receiver.share == 0, receiver.qos == .atMostOnce {
+        if message.stamp != 0, receiver.share == 0, receiver.qos == .atMostOnce, !session.hasBeenSent(message.id) {
             self.shard.retainedCatchUp.onDelivery(message, to: session, qos: receiver.qos)
         }
         let retain = receiver.retainAsPublished && message.retain

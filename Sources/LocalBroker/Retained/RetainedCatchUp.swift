@@ -42,6 +42,8 @@ final class RetainedCatchUp {
     private static let memoryTime: TimeAmount = .seconds(10)
     /// How long a queue that never empties may delay the winner.
     private static let queueTimeMax: TimeAmount = .seconds(60)
+    /// How long a peer's outbox may delay it. The peer may be keeping those messages for another node.
+    private static let backlogTimeMax: TimeAmount = .seconds(3)
     private static let deliveriesMax: Int = 100_000
     /// How many values a session's ledger records, so that their messages are skipped if they still arrive.
     private static let restatedMax: Int = 4_096
@@ -93,6 +95,14 @@ final class RetainedCatchUp {
                 if Self.isConnected(session) { clients.append(session.clientID) }
             }
         }
+        if self.deliveryCount >= Self.deliveriesMax, self.topics[name] == nil {
+            // There is no room to wait for a backlog. The pointer does not leave the closure.
+            let topic = Topic(winner: stamp, isRepaired: true)
+            let isWill: Bool = name.withUnsafeBytes { self.send($0, topic, to: Set(clients)) }
+            self.shard.flushOverdue()
+            guard isWill else { return }
+            clients = []
+        }
         self.update(name, winner: stamp) { topic in
             guard topic.winner == stamp else { return }
             topic.isRepaired = true
@@ -104,9 +114,17 @@ final class RetainedCatchUp {
     @inline(never)
     func onDelivery(_ message: MessageView, to session: Session, qos: QoS) {
         let watchedUntil: UInt64 = self.shard.shared.retainedConflicts.watchedUntil.load(ordering: .relaxed)
-        guard self.shard.nowMilliseconds < watchedUntil || !self.topics.isEmpty || message.isRedirected else { return }
-        // A ledger may still remove the message as a duplicate.
-        self.record(message, for: session.clientID, isCertain: session.state.ledger == nil || qos == .atMostOnce)
+        if self.shard.nowMilliseconds >= watchedUntil, !message.isRedirected {
+            guard !self.topics.isEmpty else { return }
+            let name = [UInt8](message.topic)
+            guard let winner: UInt64 = self.topics[name]?.winner else { return }
+            // A new value ends the topic's conflict.
+            guard message.stamp <= winner else { return self.forget(name) }
+        }
+        // A ledger may still remove the message as a duplicate. An arriving session gets its ledger later.
+        let awaitsLedger: Bool = session.phase == .arriving && self.shard.reconciler.isEnabled
+        let isCertain: Bool = !awaitsLedger && (session.state.ledger == nil || qos == .atMostOnce)
+        self.record(message, for: session.clientID, isCertain: isCertain)
     }
 
     /// A session sends a queued message with a timestamp. Without a ledger, it was recorded when it was queued.
@@ -149,6 +167,10 @@ final class RetainedCatchUp {
     private func removeOutdated(_ name: [UInt8], of client: ClientID) {
         guard self.outdated[client]?.remove(name) != nil, self.outdated[client]?.isEmpty == true else { return }
         self.outdated[client] = nil
+    }
+
+    private func forget(_ name: [UInt8]) {
+        if let topic: Topic = self.topics.removeValue(forKey: name) { self.forgetSubscribers(of: topic, named: name) }
     }
 
     private func forgetSubscribers(of topic: Topic, named name: [UInt8]) {
@@ -214,8 +236,9 @@ final class RetainedCatchUp {
         self.shard.beginTick()
         let now: NIODeadline = self.shard.now
         let isWaiting: Bool = self.shard.shared.retainedConflicts.expectsBacklog.load(ordering: .relaxed)
-        if self.ready.isEmpty, !isWaiting {
-            self.ready = self.topics.filter { $0.value.due <= now }.keys.sorted { $1.lexicographicallyPrecedes($0) }
+        if self.ready.isEmpty {
+            let limit: NIODeadline = isWaiting ? now - Self.backlogTimeMax : now
+            self.ready = self.topics.filter { $0.value.due <= limit }.keys.sorted { $1.lexicographicallyPrecedes($0) }
         }
         var wills: [[UInt8]: UInt64] = [:]
         for _ in 0..<Self.topicsPerTurn {
@@ -236,8 +259,7 @@ final class RetainedCatchUp {
             guard topic.due + Self.memoryTime <= now, let old: Topic = self.topics[name], old.due <= now,
                 !old.subscribers.contains(where: { $1 != .winner && self.shard.sessions[$0]?.connection != nil })
             else { continue }
-            self.topics[name] = nil
-            self.forgetSubscribers(of: old, named: name)
+            self.forget(name)
         }
         self.shard.flushOverdue()
         if !wills.isEmpty { self.shard.wills.disconnectOwners(ofRetained: wills) }
