@@ -23,6 +23,8 @@ final class OutboxCoordinator {
     private var lanes: [OutboxLane] = []
     private var isStarted: Bool = false
     private var hasDurablePeer: Bool = false
+    /// Messages beyond `unassignedBytesMax` since the last review.
+    private var unassignedLost: Int = 0
     private var nextReview: (due: NIODeadline, task: Scheduled<Void>)?
 
     init(_ failover: FailoverCoordinator, broker: Broker) {
@@ -172,8 +174,11 @@ final class OutboxCoordinator {
     private func keep(unassigned shares: ByteBuffer) -> Bool {
         let missed: Set<SegmentProgress.Gap>? = self.isStarted ? self.members.gaps : nil
         // A node that has restarted without a disk gets the stored backlog for its former members.
-        let hasRoom: Bool = self.isDurable || self.hasDurablePeer && self.queue.bytes < Self.unassignedBytesMax
-        guard hasRoom, missed?.isEmpty != true else { return false }
+        guard self.isDurable || self.hasDurablePeer, missed?.isEmpty != true else { return false }
+        guard self.isDurable || self.queue.bytes < Self.unassignedBytesMax else {
+            self.unassignedLost += OutboxRecords.sequenced(shares).1
+            return false
+        }
         let nobody = NodeID(name: "", epoch: 0)
         self.queue.append(shares, SegmentProgress(for: nobody, .abandoned, missed: missed, reassignsShares: true))
         return true
@@ -211,6 +216,11 @@ final class OutboxCoordinator {
     /// Brings lanes and segments in line with the cluster. Call it at every heartbeat.
     func review() {
         guard self.isStarted, !self.hub.isStopping else { return }
+        self.count(
+            lost: exchange(&self.unassignedLost, with: 0),
+            for: self.hub.configuration.name,
+            "this node has no data directory, and no more memory for share groups whose members are unreachable"
+        )
         self.members.update()
         let gaps: Set<SegmentProgress.Gap> = self.members.gaps
         self.reviewLanes(isComplete: gaps.isEmpty)
