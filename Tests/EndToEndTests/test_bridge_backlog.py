@@ -9,6 +9,7 @@ import pytest
 from bridges import (
     Inbox,
     Uplink,
+    bridge,
     configure,
     expect_numbers,
     remote_broker,
@@ -16,7 +17,7 @@ from bridges import (
     wait_for_bridge,
     wait_for_subscription,
 )
-from dunlin import scaled
+from dunlin import scaled, until
 from outage import Hosts
 from power import Disk
 from test_failover_rounds import wait_for_copies
@@ -43,6 +44,12 @@ def budget(generator):
     """A number of bytes that cannot carry the whole backlog, even if it is granted before every kill."""
     share = len(NUMBERS) * SIZE // KILLS
     return generator.randrange(share // 2, share)
+
+
+def wait_until_drained(gateway, **expected):
+    """Only a queue that stops shrinking runs into the deadline, so a busy machine does not fail the test."""
+    while queued := wait_for_bridge(gateway, state="connected", **expected)["queued_messages"]:
+        until(lambda: bridge(gateway, "hq").get("queued_messages", queued) < queued, "the backlog shrinks")
 
 
 @pytest.mark.parametrize("direction", TOPICS)
@@ -75,7 +82,7 @@ def test_backlog_survives_kills_and_power_losses(cluster, tmp_path, seed, kind, 
         uplink.restore()
         gateway.start()
         expect_numbers(inbox.collect(source, destination, qos), NUMBERS, qos)
-        wait_for_bridge(gateway, state="connected", queued_messages=0, rejected=0, dropped=0)
+        wait_until_drained(gateway, rejected=0, dropped=0)
 
 
 @pytest.mark.parametrize("network", [2], indirect=True)
@@ -126,5 +133,5 @@ def test_backlog_survives_the_destruction_of_the_active_gateway(
         shutil.rmtree(hosts.data[active])
         uplinks[partner.name].restore()
 
-        wait_for_bridge(partner, node=partner.name, state="connected", queued_messages=0)
+        wait_until_drained(partner, node=partner.name)
         expect_numbers(inbox.collect(*ends(direction, partner, remote), 2), NUMBERS, 2)
