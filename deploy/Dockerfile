@@ -14,7 +14,8 @@ COPY LICENSE /out/doc/copyright
 RUN --mount=type=cache,target=/src/.build \
     bash -c '. scripts/common.sh && build_program .' \
     && install -D --strip .build/release/node /out/node \
-    && scripts/licenses .build/release/node >/out/doc/third-party-licenses
+    && scripts/licenses .build/release/node >/out/doc/third-party-licenses \
+    && scripts/dependencies .build/release/node >/out/doc/dependencies
 
 FROM debian:bookworm-slim
 RUN apt-get update \

@@ -100,12 +100,18 @@ precompile_headers() {
     fi
 }
 
-# build_program PACKAGE OPTION...: builds PACKAGE/.build/release/node for production. Debug information would take a
-# quarter of the time, and a table of all symbols 4 MB.
+# Debug information would take a quarter of the time, and a table of all symbols 4 MB.
+production_options=(--configuration release --product node --static-swift-stdlib -debug-info-format none
+    -Xlinker --no-export-dynamic)
+
+# The verifiers check the compiler, not the program.
+no_verifiers=(-Xswiftc -Xfrontend -Xswiftc -disable-llvm-verify -Xswiftc -Xfrontend -Xswiftc -sil-verify-none
+    -Xswiftc -Xfrontend -Xswiftc -disable-ast-verifier)
+
+# build_program PACKAGE OPTION...: builds PACKAGE/.build/release/node for production.
 build_program() {
     precompile_headers "$1/.build" -O2
-    swift build --package-path "$1" --configuration release --product node --static-swift-stdlib -debug-info-format none \
-        -Xlinker --no-export-dynamic "${header_options[@]}" "${@:2}"
+    swift build --package-path "$1" "${production_options[@]}" "${header_options[@]}" "${@:2}"
 }
 
 # require_static_runtime BINARY: fails unless the binary runs on a host without Swift.
@@ -125,9 +131,8 @@ use_unoptimized_build() {
     precompile_headers "$1" -O0
     build_options=(--configuration release -debug-info-format none -Xswiftc -enable-testing --scratch-path "$1" -Xcc -O0
         "${header_options[@]}")
-    # The verifiers check the compiler, not the program.
-    for flag in -Onone -no-whole-module-optimization -incremental -enable-batch-mode -num-threads 0 \
-        -Xfrontend -disable-llvm-verify -Xfrontend -sil-verify-none -Xfrontend -disable-ast-verifier; do
+    for flag in -Onone -no-whole-module-optimization -incremental -enable-batch-mode -num-threads 0; do
         build_options+=(-Xswiftc "$flag")
     done
+    build_options+=("${no_verifiers[@]}")
 }

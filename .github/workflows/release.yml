@@ -49,7 +49,9 @@ jobs:
       - uses: actions/upload-artifact@v4
         with:
           name: package-${{ matrix.architecture }}
-          path: .build/package/*.deb
+          path: |
+            .build/package/*.deb
+            .build/package/*.tar.gz
           include-hidden-files: true
           if-no-files-found: error
 
@@ -116,5 +118,6 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
-          sha256sum -- *.deb >SHA256SUMS
-          gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --verify-tag --generate-notes ./*.deb SHA256SUMS
+          sha256sum -- *.deb *.tar.gz >SHA256SUMS
+          gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --verify-tag --generate-notes \
+            ./*.deb ./*.tar.gz SHA256SUMS

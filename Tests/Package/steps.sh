@@ -35,11 +35,15 @@ zgrep -c 'mqtt\\-port' /usr/share/man/man8/dunlin.8.gz
 for component in 'Swift runtime' swift-nio/NOTICE CNIOLLHTTP BoringSSL jwt-kit libsqlite3 libyaml libzstd; do
     grep -q "^======== .*$component" /usr/share/doc/dunlin/third-party-licenses
 done
+grep -q '^swift-nio 2\.' /usr/share/doc/dunlin/dependencies
 
 apt-get install -qq -y --no-install-recommends keepalived logrotate >/dev/null
 bash /gateway.sh $!
 
 echo DUNLIN_NAME=mine >>/etc/dunlin/dunlin.env
+# The running node's ports and data are no conflict.
+dunlin config --check >/settings
+grep -qE '^name +mine ' /settings
 dpkg-deb --raw-extract dunlin.deb next
 sed -i 's/^Version: .*/&.1/' next/DEBIAN/control
 dpkg-deb -Znone --build next
