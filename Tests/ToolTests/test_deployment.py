@@ -1,4 +1,4 @@
-"""The files for Kubernetes are what Kubernetes takes."""
+"""The files for Kubernetes and Docker are valid and consistent."""
 
 import re
 from pathlib import Path
@@ -56,3 +56,10 @@ def test_every_compose_service_requires_the_secret(optional_lines):
     for service in yaml.safe_load(text)["services"].values():
         assert service["environment"]["DUNLIN_CLUSTER_SECRET"].startswith("${DUNLIN_CLUSTER_SECRET:?")
         assert service["environment"]["DUNLIN_USERS"] == "${DUNLIN_USERS:-}"
+
+
+def test_the_build_context_has_every_script_that_the_dockerfile_runs():
+    root = MANIFEST.parents[2]
+    used = set(re.findall(r"scripts/[\w.-]+", (root / "deploy/Dockerfile").read_text()))
+    included = set(re.findall(r"^!(.+)$", (root / ".dockerignore").read_text(), re.MULTILINE))
+    assert used and used <= included
