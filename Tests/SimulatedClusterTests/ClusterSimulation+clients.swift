@@ -15,8 +15,8 @@ extension ClusterSimulation {
         self.ledger.clients[client.index].visits.append(.init(node: node.index, epoch: epoch, time: self.time.now))
     }
 
-    /// Whether one of the client's nodes has taken another one for dead, now or since then. The session at that one may
-    /// be out of reach.
+    /// Whether one of the client's nodes has declared another one dead, now or since then. The session at that one may
+    /// be unreachable.
     private func isOutOfReach(_ client: VirtualClient, since: UInt64) -> Bool {
         let nodes = Set(self.ledger.clients[client.index].visits.map(\.node)).sorted()
         return nodes.contains { one in
@@ -60,7 +60,7 @@ extension ClusterSimulation {
         if client.reportsPresence { self.planBirth(of: client) }
         if isPresent, client.expectsNewSession { self.breaks("\(client.name) finds an ended session at \(from)") }
         if !isPresent {
-            // A kept session may be lost only with its node.
+            // A persistent session may be lost only with its node.
             if client.isKept, ledgerClient.generation > 0, !client.expectsNewSession {
                 if self.ledger.isScripted || self.weather == .outages {
                     self.breaks("\(client.name) does not find its session at \(from)")
@@ -102,15 +102,15 @@ extension ClusterSimulation {
         if holders > 1 { self.split(client) }
     }
 
-    /// Several nodes have a session of the client at the same time. That may happen only if one was out of reach or
-    /// taken for dead.
+    /// Several nodes have a session of the client at the same time. That may happen only if one was unreachable or
+    /// declared dead.
     func split(_ client: VirtualClient) {
         guard !self.ledger.clients[client.index].isSplit else { return }
         self.tell("\(client.name) has two sessions")
         self.ledger.clients[client.index].isSplit = true
         // Drains also move sessions to nodes that their clients never visited, which the check below does not expect.
         guard !self.weather.isOperated else { return }
-        // Without a kept session, a client is connected though a node that may have an earlier one does not answer.
+        // A client without a persistent session is accepted even if a node that may have an earlier one is unresponsive.
         let hasGivenUp = !client.isKept && self.ledger.clients[client.index].hasWaited
         guard !hasGivenUp || self.weather == .links else { return }
         if !self.hasLostNode(client), !self.isOutOfReach(client, since: self.startedAt) {

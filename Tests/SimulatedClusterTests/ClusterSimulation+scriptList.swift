@@ -1,5 +1,5 @@
-/// Courses of events that chance brings about too rarely. Three nodes have one backup each; the seed decides whether they have
-/// disks, and how quick all is. All rules hold, and no death or cut excuses a lost message.
+/// Sequences that random faults rarely produce. Three nodes have one replica each, and the seed chooses their disks and timing.
+/// All checks apply, and no node failure or network partition excuses a lost message.
 extension ClusterSimulation {
     enum Script: String, CaseIterable {
         /// Copies begin by themselves when a second node joins, and the first one dies as soon as it has a backup.
@@ -31,7 +31,7 @@ extension ClusterSimulation {
         case lostAnswer
         /// A node dies just after a member of a share group has left it, with messages that its copy still has.
         case movedMember
-        /// Messages for share groups are on their way to a node that is killed.
+        /// Messages for share groups are in flight to a node that is killed.
         case groupsAtDeath
         /// The same, but the node is only cut off, and its copy is opened.
         case groupsInCut
