@@ -140,7 +140,9 @@ package actor BridgeService {
 
     /// The configured bridges and orphaned sessions of this node, in the order of their names.
     package func snapshots() async -> [BridgeSnapshot] {
-        let sessions: [BridgeSessionStatus] = await self.broker.bridgeSessions()
+        let sessions: [BridgeSessionStatus] = await self.broker.bridgeSessions().filter {
+            !$0.holdsDeadLetters || $0.queuedMessages > 0
+        }
         return Set(self.bridges.keys).union(sessions.map(\.name)).sorted().map { name -> BridgeSnapshot in
             let bridge: ManagedBridge? = self.bridges[name]
             return BridgeSnapshot(
@@ -148,9 +150,15 @@ package actor BridgeService {
                 plan: bridge?.plan,
                 counters: bridge?.counters,
                 runner: bridge?.runner?.status,
-                session: sessions.first { $0.name == name }
+                session: sessions.first { $0.name == name && !$0.holdsDeadLetters },
+                deadLetters: sessions.first { $0.name == name && $0.holdsDeadLetters }?.queuedMessages ?? 0
             )
         }
+    }
+
+    /// Has no effect unless this node runs the bridge.
+    package func retryDeadLetters(of name: String) {
+        self.bridges[name]?.runner?.retryDeadLetters()
     }
 
     private func isEligible(_ bridge: ManagedBridge) -> Bool {
@@ -158,7 +166,7 @@ package actor BridgeService {
     }
 
     private func report(of bridge: ManagedBridge, sessions: [BridgeSessionStatus]) -> PlacementReport {
-        let session: BridgeSessionStatus? = sessions.first { $0.name == bridge.name }
+        let session: BridgeSessionStatus? = sessions.first { $0.name == bridge.name && !$0.holdsDeadLetters }
         return bridge.report(isEligible: self.isEligible(bridge), session: session, now: .now())
     }
 
@@ -346,7 +354,8 @@ package actor BridgeService {
     }
 
     private func logOrphans() async {
-        for session in await self.broker.bridgeSessions() where self.bridges[session.name] == nil {
+        for session in await self.broker.bridgeSessions()
+        where self.bridges[session.name] == nil && !session.holdsDeadLetters {
             self.log(.notice, "bridge is not configured; its queue is kept until its session is ended", session.name)
         }
     }

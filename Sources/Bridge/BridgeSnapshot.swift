@@ -11,4 +11,6 @@ package struct BridgeSnapshot: Sendable {
     package var runner: BridgeRunnerStatus?
     /// Nil unless this node stores the session.
     package var session: BridgeSessionStatus?
+    /// The dead letters that this node stores.
+    package var deadLetters: Int
 }

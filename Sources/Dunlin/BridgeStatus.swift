@@ -32,10 +32,12 @@ public struct BridgeStatus: Hashable, Sendable {
     public var sent: UInt64
     /// Messages received from the remote broker.
     public var received: UInt64
-    /// Messages that were discarded because their destination does not accept them.
+    /// Messages that their destination does not accept. Queued ones become dead letters, and others are discarded.
     public var rejected: UInt64
     /// Messages that were discarded because of the queue's limits.
     public var dropped: UInt64
+    /// Rejected messages that are kept until they are retried or purged.
+    public var deadLetters: Int
 }
 
 extension BridgeStatus {
@@ -56,5 +58,6 @@ extension BridgeStatus {
         self.received = item.received
         self.rejected = item.rejected
         self.dropped = item.dropped
+        self.deadLetters = item.deadLetters ?? 0
     }
 }

@@ -13,6 +13,9 @@ extension ClusterNode {
         let directory: DirectoryService = self.directoryService
         answers.add(DirectoryChangeQuestion.self) { [broker] in await $0.answer(by: directory, of: broker) }
         answers.add(DirectoryListQuestion.self) { directory.answer($0) }
+        answers.add(DeadLettersQuestion.self) { [status = self.statusCollector, handler = self.deadLetterHandler] in
+            try await $0.answer(on: status, answerLocally: handler)
+        }
         let handler: ForgetQuestionHandler? = self.forgetHandler
         answers.add(ForgetQuestion.self) { question in
             guard let handler else { throw ControlFailure.isAlone }
@@ -147,13 +150,17 @@ extension ClusterNode {
         self.answerOtherNodes()
     }
 
-    private static func refuseActions(in answers: inout ControlAnswers, of name: String) {
-        let refusal = ControlFailure(
+    private static func refusal(by name: String) -> ControlFailure {
+        ControlFailure(
             """
             \(name) does not accept commands from other nodes because the cluster has no --cluster-key-file or \
             --cluster-secret; send the command directly to \(name)
             """
         )
+    }
+
+    private static func refuseActions(in answers: inout ControlAnswers, of name: String) {
+        let refusal: ControlFailure = Self.refusal(by: name)
         answers.add(DisconnectQuestion.self) { _ in throw refusal }
         answers.add(DrainQuestion.self) { _ in throw refusal }
     }
@@ -173,6 +180,10 @@ extension ClusterNode {
         // a key any peer can announce by gossip that a member has left.
         if let handler: ForgetQuestionHandler = self.forgetHandler {
             answers.add(ForgetLocallyQuestion.self) { await handler.answerLocally($0) }
+        }
+        answers.add(LocalDeadLettersQuestion.self) { [name = self.name, handler = self.deadLetterHandler] question in
+            guard isProven || question.request.action == .list else { throw Self.refusal(by: name) }
+            return await handler(question)
         }
         if self.hasAuthenticatedLinks, let add = self.state.withLock({ $0.consoleAnswers }) { add(&answers) }
         self.addBridgePlacement(to: &answers)

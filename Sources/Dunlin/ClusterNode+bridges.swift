@@ -2,6 +2,8 @@ import DunlinBridge
 public import DunlinBridgeCore
 package import DunlinControl
 import LocalBroker
+import Logging
+import Support
 
 /// Bridges to other brokers.
 extension ClusterNode {
@@ -28,6 +30,25 @@ extension ClusterNode {
     /// This node's bridges, including standbys and orphaned sessions.
     package func bridgeItems() async -> [BridgesQuestion.Item] {
         await self.bridgeService.snapshots().map { BridgesQuestion.Item($0, node: self.name) }
+    }
+
+    /// This node's part of a request for dead letters.
+    var deadLetterHandler: @Sendable (LocalDeadLettersQuestion) async -> LocalDeadLettersQuestion.Answer {
+        { [broker = self.broker, service = self.bridgeService, logger = self.logger] question in
+            let name: String = question.request.bridge
+            switch question.request.action {
+            case .list:
+                let limit: Int = min(question.request.limit, DeadLettersQuestion.limits.upperBound)
+                return LocalDeadLettersQuestion.Answer(await broker.deadLetters(ofBridge: name, limit: limit))
+            case .retry:
+                logger.notice("retrying the bridge's dead letters on request", metadata: ["bridge": "\(name.logged)"])
+                await service.retryDeadLetters(of: name)
+            case .purge:
+                logger.notice("deleting the bridge's dead letters on request", metadata: ["bridge": "\(name.logged)"])
+                await broker.purgeDeadLetters(ofBridge: name)
+            }
+            return LocalDeadLettersQuestion.Answer([])
+        }
     }
 
     func addBridgePlacement(to answers: inout ControlAnswers) {
@@ -58,6 +79,7 @@ extension BridgesQuestion.Item {
             received: UInt64(clamping: bridge.counters?.received ?? 0),
             rejected: UInt64(clamping: bridge.counters?.rejected ?? 0),
             dropped: UInt64(clamping: bridge.session?.dropped ?? 0),
+            deadLetters: bridge.deadLetters,
             fingerprint: bridge.plan?.fingerprint,
             holdsSession: bridge.session != nil
         )

@@ -44,6 +44,11 @@ extension ClusterNodeConfiguration {
                 maximumAgeSeconds: bridge.queueAgeSeconds,
                 upgradesQoS: bridge.upgradesQoS
             )
+            let rules: [BridgeRule] = bridge.outgoing + bridge.both
+            guard rules.contains(where: { !$0.except.isEmpty }) else { continue }
+            policies[bridge.name]?.rules = rules.map {
+                BridgeSessionPolicy.Rule(filter: $0.topics, exceptions: $0.except, qos: $0.qos)
+            }
         }
         return policies
     }

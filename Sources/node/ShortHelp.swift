@@ -44,7 +44,7 @@ enum ShortHelp {
         var lines: [String] = []
         for command in Node.configuration.subcommands {
             let name: String = command.configuration.commandName ?? ""
-            let padding: String = String(repeating: " ", count: max(2, 10 - name.count))
+            let padding: String = String(repeating: " ", count: max(2, 14 - name.count))
             lines.append("  \(name)\(padding)\(command.configuration.abstract)")
         }
         return lines

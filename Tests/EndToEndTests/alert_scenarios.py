@@ -245,6 +245,13 @@ def bridge_message_rejected(cluster: Any, directory: Path) -> Iterator[Expected]
         yield Expected(node, "bridge_dropped", "critical", "rejected", "hq")
 
 
+def bridge_dead_letters(cluster: Any, directory: Path) -> Iterator[Expected]:
+    with gateway(cluster, directory, {"max-packet-size": "2K"}) as (node, _):
+        send_numbers(node, "plant/a", range(2), 1, 5000)
+        wait_for_bridge(node, dead_letters=2)
+        yield Expected(node, "bridge_dead_letters", "warning", "2 dead letters", "hq")
+
+
 def bridge_removed(cluster: Any, directory: Path) -> Iterator[Expected]:
     with gateway(cluster, directory) as (node, uplink):
         uplink.fail()
@@ -302,6 +309,7 @@ SLOW = [
     bridge_subscription_refused,
     bridge_queue_full,
     bridge_message_rejected,
+    bridge_dead_letters,
     bridge_removed,
     expiring_certificate,
     expiring_link_certificate,

@@ -6,6 +6,7 @@ import contextlib
 import json
 import math
 import pathlib
+import signal
 import socket
 import subprocess
 import threading
@@ -56,6 +57,10 @@ class Mosquitto:
 
     def connection(self) -> socket.socket:
         return socket.create_connection(self.mqtt, timeout=PATIENCE)
+
+    def reload(self) -> None:
+        """Reads the ACL file again."""
+        self.process.send_signal(signal.SIGHUP)
 
     def terminate(self) -> int:
         """Saves the sessions and exits."""

@@ -45,8 +45,8 @@ def test_answers_are_as_the_document_says(three):
         client.publish("known/1", "x", qos=1, retain=True)
         until(lambda: found(three[0], "retained")["items"], "the message is everywhere")
         for path, operations in PATHS.items():
-            # test_api_directory.py covers these, because they need a data directory.
-            if path.removesuffix("s") in ["/user", "/role", "/ban"]:
+            # These need a data directory. See test_api_directory.py and test_bridge_dead_letters.py.
+            if path.removesuffix("s") in ["/user", "/role", "/ban", "/dead-letter"]:
                 continue
             answers = operations["get"]["responses"]["200"]["content"]
             if "application/json" not in answers:

@@ -269,12 +269,9 @@ def test_refused_and_oversize_messages_are_rejected(gateway, remote, qos):
     send(node, "plant/a", END)
     connection = remote.accept(ReceiveMaximum=1, MaximumPacketSize=1_000)
     assert [connection.take(code).payload for code in [0x87, 0x90, 0x99]] == [b"0", b"1", b"2"]
-    last = connection.take()
-    assert last.payload == END
-    if qos == 2:
-        connection.expect(PUBREL, last.identifier)
-        connection.reply(PUBCOMP, last.identifier)
-    wait_for_bridge(node, state="connected", queued_messages=0, sent=1, rejected=4)
+    assert connection.take().payload == END
+    assert [connection.take(code).payload for code in [0x87, 0x90, 0x99]] == [b"0", b"1", b"2"]
+    wait_for_bridge(node, state="connected", queued_messages=0, sent=1, rejected=4, dead_letters=4)
     line = node.wait_for_log(".*plant/large.*")[0]
     assert "5019" in line and "too large" in line
 
@@ -284,6 +281,7 @@ def test_refused_and_oversize_messages_are_rejected(gateway, remote, qos):
     ("kind", "limit", "version"),
     [
         ("mosquitto", "acl_file {acl}", "5"),
+        full_only("mosquitto", "acl_file {acl}\nmax_queued_messages 1000", "5"),
         full_only("mosquitto", "message_size_limit 1000", "5"),
         full_only("mosquitto", "max_packet_size 1000", "5"),
         full_only("mosquitto", "acl_file {acl}", "3.1.1"),
@@ -321,13 +319,15 @@ def test_exceeded_limit_halves_the_window_and_keeps_the_message(gateway, remote,
     connection.expect_idle()
     if disconnects:
         connection.disconnect(code)
+        connection = remote.accept(present=True, ReceiveMaximum=8)
     else:
-        connection.reply(PUBACK, window[0].identifier, code)
-        connection.remaining()
-    connection = remote.accept(present=True, ReceiveMaximum=8)
-    for start in range(0, 12, 4):
-        window = [connection.receive() for _ in range(4)]
-        assert [int(message.payload) for message in window] == list(range(start, start + 4))
+        for message in window:
+            connection.reply(PUBACK, message.identifier, code)
+        assert connection.take().payload == b"0"
+    for start in range(0 if disconnects else 1, 12, 4):
+        numbers = list(range(start, min(start + 4, 12)))
+        window = [connection.receive() for _ in numbers]
+        assert [int(message.payload) for message in window] == numbers
         connection.expect_idle()
         for message in window:
             connection.acknowledge(message)
@@ -346,10 +346,8 @@ def test_window_is_limited_without_a_receive_maximum(gateway, remote, values, si
 def test_other_errors_reject_a_message_the_third_time(gateway, remote, qos):
     node = gateway(remote.url, max_inflight=1, out=[rule("plant/#", qos=qos)])
     send(node, "plant/a", b"bad", b"good")
-    for attempt in range(3):
-        connection = remote.accept(present=attempt > 0)
-        assert connection.take(0x80).payload == b"bad"
-    assert connection.take().payload == b"good"
+    connection = remote.accept()
+    assert [connection.take(code).payload for code in [0x80, 0x80, 0, 0x80]] == [b"bad", b"bad", b"good", b"bad"]
     wait_for_bridge(node, sent=1, rejected=1)
 
 
@@ -364,11 +362,13 @@ def test_message_that_closes_the_connection_is_isolated_and_rejected(gateway, re
         with remote.accept(present=True) as connection:
             if attempt == 0:
                 assert connection.take().payload == b"before"
+            if attempt == 2:
+                assert connection.take().payload == b"after"
             pings = connection.pings
             assert connection.receive().payload == b"poison"
             assert connection.pings > pings
             connection.expect_idle()
-    assert remote.accept(present=True).take().payload == b"after"
+    remote.accept(present=True)
     wait_for_bridge(node, queued_messages=0, sent=2, rejected=1)
 
 
@@ -395,8 +395,8 @@ def test_retained_qos_0_message_that_closes_every_connection_is_rejected(gateway
 def test_request_that_closes_every_connection_blocks_no_message(gateway, remote, values):
     node = gateway(remote.url, version="3.1.1", retry_max=60, **values)
     send(node, "plant/a", b"1")
-    for attempt in range(10):
-        connection = remote.accept(present=attempt > 0)
+    for _ in range(10):
+        connection = remote.accept()
         kind, body = connection.read()
         if b"denied" not in body:
             break
@@ -480,6 +480,7 @@ def test_qos_and_retain_flag_are_lowered_for_the_remote(gateway, remote, maximum
         assert (message.payload, message.qos, message.retain) == (payload, maximum, False)
         connection.acknowledge(message)
     wait_for_bridge(node, queued_messages=0, sent=3)
+    wait_for_error(node, f"supports only qos {maximum}")
 
 
 @pytest.mark.parametrize("version", ["5", full_only("3.1.1")])

@@ -29,7 +29,7 @@ from test_api_actions import do, token_of
 from test_console import ask, metrics
 from test_members import command
 from tiers import full_only
-from wire import PUBACK, PUBLISH, UNSUBACK, UNSUBSCRIBE, packet, text
+from wire import PINGREQ, PINGRESP, PUBACK, PUBLISH, UNSUBACK, UNSUBSCRIBE, packet, text
 
 LOCAL_STATE = "$SYS/broker/connection/gateway-hq/state"
 
@@ -126,8 +126,8 @@ def test_uplink_flags_set_credentials_certificates_and_prefix(cluster, tmp_path,
         assert (connection.client_id, connection.user, connection.password) == ("gateway-7", b"seven", b"secret")
         assert (connection.level, connection.clean, connection.keep_alive, connection.will) == (5, False, 60, None)
         assert connection.properties["SessionExpiryInterval"] == 604_800
-        # Retain Handling 1, Retain As Published, No Local and QoS 1.
-        assert connection.grant() == {"site7/commands/#": 0b01_1_1_01}
+        # Retain Handling 0, Retain As Published, No Local and QoS 1.
+        assert connection.grant() == {"site7/commands/#": 0b00_1_1_01}
         send(node, "plant/a", b"1")
         assert connection.take().topic == "site7/plant/a"
         with Client(node) as client:
@@ -267,16 +267,20 @@ def test_retained_messages_are_sent_for_a_new_rule_and_a_lost_session(gateway, r
 
 @pytest.mark.parametrize(
     "values",
-    [{"out": [rule("plant/#", qos=0)]}, full_only({"upgrade_qos": False}), full_only({"queue_size": 0})],
-    ids=["qos", "upgrade-qos", "queue-size"],
+    [{"out": [rule("plant/#", qos=0)]}, full_only({"upgrade_qos": False})],
+    ids=["qos", "upgrade-qos"],
 )
-def test_rules_that_miss_messages_resend_retained_ones_on_every_connection(gateway, remote, values):
+def test_retained_message_at_qos_0_is_resent_until_a_ping_confirms_it(gateway, remote, values):
     node = gateway(remote.url, **values)
     send(node, "plant/mode", b"auto", qos=0, retain=True)
-    for present in [False, True]:
-        with remote.accept(present) as connection:
-            assert connection.take().payload == b"auto"
-            assert payloads_so_far(node, connection) == []
+    with remote.accept() as connection:
+        assert connection.decode(*connection.packet()).payload == b"auto"
+    with remote.accept(present=True) as connection:
+        assert connection.decode(*connection.packet()).payload == b"auto"
+        assert connection.packet()[0] == PINGREQ
+        connection.send(packet(PINGRESP))
+        connection.expect_idle()
+    assert payloads_so_far(node, remote.accept(present=True)) == []
 
 
 @pytest.mark.parametrize("retain", [True, False])
@@ -495,8 +499,9 @@ def test_commands_api_and_metrics_agree(gateway, remote):
     send_numbers(node, "plant/a", range(4), 1)
     expect(0, 4, sent=0, received=0, rejected=0, dropped=0)
     connection = remote.accept()
-    for code in [0, 0x87, 0x10, 0]:
+    for code in [0, 0x10, 0x87, 0]:
         connection.take(code)
+    assert connection.take(0x87).payload == b"2"
     for qos in [0, 1]:
         connection.deliver("commands/a", b"x", qos)
     expect(1, 0, sent=3, received=2, rejected=1, dropped=0)

@@ -28,6 +28,7 @@ class Limits:
     inflight: float = math.inf
     inflight_bytes: float = math.inf
     packet_size: float = math.inf
+    payload_size: float = math.inf
     topic_levels: float = math.inf
     filters_per_subscribe: float = math.inf
 
@@ -39,7 +40,7 @@ SERVICES = {
         message_rate=100,
         byte_rate=512 * KIB,
         inflight=100,
-        packet_size=128 * KIB,
+        payload_size=128 * KIB,
         topic_levels=8,
         filters_per_subscribe=8,
     ),
@@ -49,10 +50,11 @@ SERVICES = {
         message_rate=1_000,
         byte_rate=1_000_000,
         inflight_bytes=64 * KIB,
-        packet_size=512 * KIB,
-        topic_levels=8,
+        packet_size=1_000_000,
+        topic_levels=15,
+        filters_per_subscribe=10,
     ),
-    "iot-hub": Limits(protocol_levels=(4,)),
+    "iot-hub": Limits(protocol_levels=(4,), keep_alive=range(1, 1_178), packet_size=256 * KIB),
 }
 
 
@@ -100,7 +102,8 @@ class Service:
     def _check(self, message, inflight, count, total):
         assert message.qos == 1
         assert message.size <= self.limits.packet_size
-        assert message.topic.count("/") < self.limits.topic_levels
+        assert len(message.payload) <= self.limits.payload_size
+        assert message.topic.removeprefix("$aws/rules/name/").count("/") < self.limits.topic_levels
         assert len(inflight) <= self.limits.inflight
         assert len(inflight) == 1 or sum(other.size for other in inflight) <= self.limits.inflight_bytes
         # The allowance accumulates, so that a stalled mock does not mistake buffered messages for a burst.
@@ -127,7 +130,7 @@ def remote():
         full_only("aws", {"keep_alive": 5_000, "version": "3.1.1"}),
         ("event-grid", {"keep_alive": 5_000}),
         full_only("event-grid", {"keep_alive": 0, "version": "3.1.1"}),
-        ("iot-hub", {}),
+        ("iot-hub", {"keep_alive": 5_000}),
     ],
 )
 def test_preset_overrides_settings_that_the_service_refuses(gateway, remote, name, values):
@@ -164,17 +167,35 @@ def test_backlog_drains_within_the_limits(gateway, remote, name, count, size, si
     wait_for_bridge(node, queued_messages=0, rejected=0, dropped=0)
 
 
-@pytest.mark.parametrize("name", ["aws", "event-grid"])
-def test_messages_that_are_too_large_or_too_deep_are_rejected(gateway, remote, name):
-    limits = SERVICES[name]
-    node = gateway(remote.url, service=name, out=[rule("plant/#", "site/plant/#")])
-    send(node, "plant/too-large", b"x" * (limits.packet_size + 1))
-    send(node, "plant/3/4/5/6/7/8/9", b"x")
-    send(node, "plant/large", b"x" * (limits.packet_size - 100))
-    send(node, "plant/3/4/5/6/7/8", b"x", END)
-    messages = Service(remote, limits).collect()
-    assert [message.topic for message in messages] == ["site/plant/large", "site/plant/3/4/5/6/7/8"]
+@pytest.mark.parametrize(
+    ("name", "largest"), [("aws", 128 * KIB), ("event-grid", 999_900), ("iot-hub", 256 * KIB - 100)]
+)
+def test_messages_that_are_too_large_are_rejected(gateway, remote, name, largest):
+    node = gateway(remote.url, service=name)
+    send(node, "plant/a", bytes(largest + 100), bytes(largest), END)
+    assert [len(message.payload) for message in Service(remote, SERVICES[name]).collect()] == [largest]
+    wait_for_bridge(node, queued_messages=0, sent=2, rejected=1)
+
+
+@pytest.mark.parametrize(("name", "prefix"), [("aws", ""), ("aws", "$aws/rules/name/"), ("event-grid", "")])
+def test_topics_that_are_too_deep_or_too_long_are_rejected(gateway, remote, name, prefix):
+    deepest, longest = "a/" * (SERVICES[name].topic_levels - 1) + "a", "a" * 256
+    node = gateway(remote.url, service=name, out=[rule("#", f"{prefix}#")])
+    for topic in [f"{deepest}/a", f"{longest}a", deepest, longest]:
+        send(node, topic, b"x", retain=True)
+    send(node, "a", END)
+    messages = Service(remote, SERVICES[name]).collect()
+    assert [(message.topic, message.retain) for message in messages] == [
+        (prefix + topic, not prefix) for topic in [deepest, longest]
+    ]
     wait_for_bridge(node, queued_messages=0, sent=3, rejected=2)
+
+
+def test_aws_gets_no_retained_will_without_the_permission(gateway, remote):
+    gateway(remote.url, service="aws", retain=False, state_topic="state")
+    connection = remote.accept()
+    assert connection.will == ("state", b"0", 1, False)
+    assert not connection.take().retain
 
 
 @pytest.mark.full

@@ -57,7 +57,7 @@ def test_version_and_help_go_to_standard_output():
 
 @functools.cache
 def commands(*outer):
-    return re.findall(r"^  ([a-z]+) {2,}", run(*outer, "--help").stdout.partition("SUBCOMMANDS:")[2], re.MULTILINE)
+    return re.findall(r"^  ([a-z][a-z-]+) {2,}", run(*outer, "--help").stdout.partition("SUBCOMMANDS:")[2], re.MULTILINE)
 
 
 def all_flags():
@@ -83,8 +83,8 @@ def test_every_flag_is_documented_and_every_documented_flag_exists():
 def test_every_command_is_documented():
     clients = documented(r"\*\*`([a-z]+)", "client-commands.md")
     assert clients == {"pub", "sub", "rr"}
-    assert set(commands()) == documented(r"`node ([a-z]+)") - {"help"} | clients
-    for group in ("key", "user", "role", "ban"):
+    assert set(commands()) == documented(r"`node ([a-z][a-z-]+)") - {"help"} | clients
+    for group in ("key", "user", "role", "ban", "dead-letters"):
         assert set(commands(group)) == documented(rf"`node {group} ([a-z]+)")
 
 

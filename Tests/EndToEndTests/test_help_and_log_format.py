@@ -40,7 +40,7 @@ def test_help_lists_every_command_before_the_common_options():
     commands, _, options = output("--help").partition("COMMON OPTIONS:")
     declared = json.loads(output("--experimental-dump-help"))["command"]["subcommands"]
     names = {command["commandName"] for command in declared} - {"help"}
-    assert set(re.findall(r"^  ([a-z]+) {2,}\S", commands, re.MULTILINE)) == names
+    assert set(re.findall(r"^  ([a-z][a-z-]+) {2,}\S", commands, re.MULTILINE)) == names
     for flag in ("--config", "--join", "--data", "--cluster-key-file", "--log-format", "--version", "--help-hidden"):
         assert f"\n  {flag} " in options
     assert "(default: 1883)" in " ".join(options.split())

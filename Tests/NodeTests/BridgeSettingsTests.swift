@@ -32,7 +32,7 @@ struct BridgeSettingsTests {
                 in:
                   - {topics: a/+, as: b/+, qos: 2}
                 both:
-                  - {topics: "#", qos: 0}
+                  - {topics: "#", except: [c, d/#], qos: 0}
                 upgrade-qos: false
                 retain: false
                 user: ann
@@ -43,6 +43,10 @@ struct BridgeSettingsTests {
                 tls-key: key
                 tls-name: name
                 alpn: [mqtt]
+                proxy: "http://proxy"
+                proxy-user: bob
+                proxy-password: other
+                proxy-password-file: ppw
                 version: 3.1.1
                 try-private: false
                 keep-alive: 1
@@ -64,7 +68,9 @@ struct BridgeSettingsTests {
             """
         var bridge = BridgeConfiguration(name: "hq", to: ["a", "mqtts://b"], clientID: "g7", outgoing: ["plant/#"])
         bridge.incoming = [BridgeRule("a/+", as: "b/+", qos: .exactlyOnce)]
-        bridge.both = [BridgeRule("#", qos: .atMostOnce)]
+        bridge.both = [BridgeRule("#", except: ["c", "d/#"], qos: .atMostOnce)]
+        (bridge.proxy, bridge.proxyUserName) = ("http://proxy", "bob")
+        (bridge.proxyPassword, bridge.proxyPasswordFile) = ("other", "ppw")
         (bridge.upgradesQoS, bridge.forwardsRetain, bridge.triesBridgeProtocol) = (false, false, false)
         (bridge.userName, bridge.password, bridge.passwordFile) = ("ann", "secret", "pw")
         (bridge.authorityFile, bridge.certificateFile, bridge.privateKeyFile) = ("ca", "cert", "key")

@@ -62,7 +62,7 @@ struct MosquittoBridgeTranslationTests {
         }
         try expect("bridge_protocol_version mqttv31", "bridge_max_packet_size 0") { $0.version = .v31 }
         try expect("bridge_protocol_version mqttv50", "bridge_session_expiry_interval 9") {
-            ($0.version, $0.sessionExpirySeconds) = (.v5, 9)
+            ($0.version, $0.sessionExpirySeconds) = (.automatic, 9)
         }
         try expect("bridge_max_packet_size 2000", "bridge_bind_address ::1") {
             ($0.maximumPacketSize, $0.bindAddress) = (2000, "::1")

@@ -9,12 +9,17 @@ struct BridgeCredentials: Sendable {
     /// Allows for a few retransmissions on a cellular or satellite link.
     private static let timeoutSeconds: Int = 15
 
-    let transport: ClientTransport
+    private(set) var transport: ClientTransport
     let password: [UInt8]?
 
     /// Reads files, and so must not run on an event loop.
     init(_ configuration: BridgeConfiguration, for servers: [ServerAddress]) throws(BridgeConfigurationError) {
-        self.password = try Self.password(configuration)
+        self.password = try Self.password(
+            configuration.password,
+            orIn: configuration.passwordFile,
+            "password-file",
+            configuration
+        )
         var tls: ClientTLS = ClientTLS()
         tls.trustFile = configuration.authorityFile
         tls.certificateFile = configuration.certificateFile
@@ -36,13 +41,27 @@ struct BridgeCredentials: Sendable {
             let problem: String = "\(error); check that the key belongs to the first certificate in tls-cert"
             throw BridgeConfigurationError(bridge: configuration.name, key: "tls-key", problem: problem)
         }
+        guard let proxy: ServerAddress = try configuration.proxyAddress() else { return }
+        self.transport.proxy = HTTPProxy(
+            address: proxy,
+            userName: configuration.proxyUserName,
+            password: try Self.password(
+                configuration.proxyPassword,
+                orIn: configuration.proxyPasswordFile,
+                "proxy-password-file",
+                configuration
+            )
+        )
     }
 
-    private static func password(_ configuration: BridgeConfiguration) throws(BridgeConfigurationError) -> [UInt8]? {
-        guard let path: String = configuration.passwordFile else {
-            return configuration.password.map { Array($0.utf8) }
-        }
-        return try Self.load(path, "password-file", "the password on one line", of: configuration) {
+    private static func password(
+        _ literal: String?,
+        orIn path: String?,
+        _ key: String,
+        _ configuration: BridgeConfiguration
+    ) throws(BridgeConfigurationError) -> [UInt8]? {
+        guard let path else { return literal.map { Array($0.utf8) } }
+        return try Self.load(path, key, "the password on one line", of: configuration) {
             var text: String = try FileContents.readText(path, bytesMax: Int(UInt16.max))
             while text.last?.isNewline == true { text.removeLast() }
             guard !text.isEmpty else { throw AccessFileError("the file is empty") }

@@ -28,6 +28,7 @@ final class BridgeEndpoint: ChannelInboundHandler {
     private var isReading: Bool = true
     private var discardsInput: Bool = false
 
+    var socket: RemoteSocket? { self.context.map { RemoteSocket(channel: $0.channel) } }
     var isWritable: Bool { self.context?.channel.isWritable ?? true }
 
     func takeBytes() -> ByteBuffer? { self.unread.take() }

@@ -51,6 +51,11 @@ package final class BridgeRunner: Sendable {
         self.context.eventLoop.execute { self.shell().retryNow() }
     }
 
+    /// Moves the dead letters to the end of the queue, in the background.
+    package func retryDeadLetters() {
+        self.context.eventLoop.execute { self.shell().retryDeadLetters() }
+    }
+
     /// Reports the result of a poll, on which the QoS of a running connection depends.
     package func onPeers(_ peers: PeerActivity) {
         guard self.context.plan.sendsExactlyOnce else { return }

@@ -31,13 +31,18 @@ final class LocalConnection {
         self.onEvent = onEvent
         self.endpoint = BridgeEndpoint()
         self.link = try broker.connectBridge(name: name, window: 0, handler: self.endpoint)
-        var connect: Connect = Connect(version: .v5, cleanStart: false, clientIdentifier: "$bridge/\(name)")
-        connect.properties.sessionExpiryInterval = .max
-        try self.endpoint.send(.connect(connect), version: .v5)
+        try self.endpoint.send(.connect(Self.connect(name: name)), version: .v5)
         self.endpoint.onEvent = { event in
             if event == .read { self.readPackets() }
             if event == .closed { self.end(nil) }
         }
+    }
+
+    /// The link determines the session, so the client identifier is only informative.
+    static func connect(name: String) -> Connect {
+        var connect: Connect = Connect(version: .v5, cleanStart: false, clientIdentifier: "$bridge/\(name)")
+        connect.properties.sessionExpiryInterval = .max
+        return connect
     }
 
     /// Changes the session's state and sends the resulting packets.

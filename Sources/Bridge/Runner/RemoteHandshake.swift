@@ -48,7 +48,8 @@ final class RemoteHandshake: TransportDelegate {
                 try BridgeCredentials(configuration, for: [server])
             }
             let permanentLoop: any EventLoop = MultiThreadedEventLoopGroup.singleton.any()
-            return (credentials, try await ResolvedAddresses.resolve(server, on: permanentLoop))
+            let firstHop: ServerAddress = credentials.transport.proxy?.address ?? server
+            return (credentials, try await ResolvedAddresses.resolve(firstHop, on: permanentLoop))
         }
         self.preparation = preparation
         preparation.result.assumeIsolated().whenComplete { result in
@@ -77,6 +78,7 @@ final class RemoteHandshake: TransportDelegate {
         let endpoint: BridgeEndpoint = BridgeEndpoint()
         try channel.pipeline.syncOperations.addHandler(endpoint)
         self.endpoint = endpoint
+        endpoint.socket?.limitUnsentBytes()
         endpoint.onEvent = { self.onEvent($0) }
         if let connect { return try endpoint.send(.connect(connect), version: connect.version) }
         self.eventLoop.assumeIsolated().scheduleTask(in: Self.probeDuration) {

@@ -14,6 +14,12 @@ final class RunnerReporter: Sendable {
         /// Why packets are withheld from the remote. This outlasts connections.
         var refusal: String?
         var doubt: SessionRecovery.Doubt?
+        /// Why the remote broker accepts no queued message. This outlasts connections too.
+        var stall: String?
+        var hasAttemptFailed: Bool = false
+        var loop: (problem: String, until: NIODeadline)?
+        /// The remote broker of this connection supports a lower QoS than a rule has.
+        var lowerQoS: String?
         /// When each recent warning may be logged again.
         var muted: [String: NIODeadline] = [:]
         var published: Bool?
@@ -41,7 +47,13 @@ final class RunnerReporter: Sendable {
         self.state.withLock { state in
             var status: BridgeRunnerStatus = state.status
             let fallback: String? = state.doubt.map { "forwarding at QoS 1 instead of 2: \($0)" }
-            status.error = status.error ?? state.localProblem ?? state.refusal ?? fallback
+            let loop: String? = state.loop.flatMap { $0.until > .now() ? $0.problem : nil }
+            // A stall explains the disconnections that it causes.
+            let stall: String? = state.hasAttemptFailed ? nil : state.stall
+            let problems: [String?] = [
+                stall, status.error, state.localProblem, loop, state.refusal, fallback, state.lowerQoS,
+            ]
+            status.error = problems.lazy.compactMap { $0 }.first
             return status
         }
     }
@@ -59,6 +71,24 @@ final class RunnerReporter: Sendable {
         if let problem { self.warn("bridge continues without a refused packet; retrying it later", reason: problem) }
     }
 
+    func setStall(_ problem: String?) {
+        self.state.withLock { $0.stall = problem }
+        if let problem { self.warn("bridge cannot forward its queue; retrying", reason: problem) }
+    }
+
+    func onLoop(topic: String, until deadline: NIODeadline) {
+        let problem: String =
+            "messages on \(topic) return through other bridges; connect each pair of brokers from one side only, or use except"
+        self.state.withLock { $0.loop = (problem, deadline) }
+        self.warn("bridge is part of a loop; discarding the messages that return", reason: problem)
+    }
+
+    func onLowerQoS(_ qos: QoS) {
+        let problem: String = "the remote broker supports only QoS \(qos.rawValue); lower the qos of the rules"
+        self.state.withLock { $0.lowerQoS = problem }
+        self.warn("bridge forwards messages at a lower QoS than its rules have", reason: problem)
+    }
+
     func setDoubt(_ doubt: SessionRecovery.Doubt?) {
         guard self.state.withLock({ exchange(&$0.doubt, with: doubt) }) != doubt else { return }
         guard let doubt else { return self.logger.notice("bridge forwards at QoS 2 again") }
@@ -69,7 +99,7 @@ final class RunnerReporter: Sendable {
     }
 
     func onConnected(_ attempt: RemoteAttempt) {
-        self.update { $0.isConnected = true }
+        self.state.withLock { ($0.status.isConnected, $0.hasAttemptFailed) = (true, false) }
         let version: String =
             switch attempt.dialect.version {
             case .v31: "3.1"
@@ -81,12 +111,12 @@ final class RunnerReporter: Sendable {
     }
 
     func onFailed(_ error: String, at address: String) {
-        self.update { ($0.error, $0.address) = (error, address) }
+        self.state.withLock { ($0.status.error, $0.status.address, $0.hasAttemptFailed) = (error, address, true) }
         self.warn("bridge cannot connect; retrying", reason: "\(address): \(error)")
     }
 
     func onDisconnected(_ error: String) {
-        self.update { ($0.error, $0.isConnected) = (error, false) }
+        self.state.withLock { ($0.status.error, $0.status.isConnected, $0.lowerQoS) = (error, false, nil) }
         self.logger.warning("bridge disconnected; reconnecting", metadata: ["reason": "\(error)"])
         self.publishState(isConnected: false)
     }

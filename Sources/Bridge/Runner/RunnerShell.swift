@@ -45,11 +45,14 @@ final class RunnerShell {
     private var schedule: RetrySchedule
     private var remoteSession: RemoteSession
     private var recovery: SessionRecovery
-    private var memory: SpliceMemory = SpliceMemory()
+    private var offers: RetainedOffers
+    private var memory: SpliceMemory = SpliceMemory(salt: .random(in: 0...UInt64.max))
+    private let deadLetters: DeadLetterConnection
     private var generator: SystemRandomNumberGenerator = SystemRandomNumberGenerator()
     private var retryTimer: Scheduled<Void>?
     private var localTimer: Scheduled<Void>?
     private var contestTimer: Scheduled<Void>?
+    private var refreshTimer: Scheduled<Void>?
     /// The result of the latest poll.
     private var peers: PeerActivity?
     private var peerRequest: BackgroundWork<PeerActivity>?
@@ -61,6 +64,13 @@ final class RunnerShell {
 
     init(_ context: Context) {
         self.context = context
+        self.deadLetters = DeadLetterConnection(
+            name: context.plan.configuration.name,
+            broker: context.broker,
+            logger: context.reporter.logger,
+            counters: context.counters
+        )
+        self.offers = RetainedOffers(rules: context.plan.rules)
         self.schedule = RetrySchedule(context.plan)
         self.remoteSession = RemoteSession(context.plan.configuration)
         self.recovery = SessionRecovery(sendsExactlyOnce: context.plan.sendsExactlyOnce)
@@ -93,6 +103,11 @@ final class RunnerShell {
         self.endPause()
     }
 
+    func retryDeadLetters() {
+        if case .ended = self.phase { return }
+        self.deadLetters.retry()
+    }
+
     func onPeers(_ peers: PeerActivity) {
         guard exchange(&self.peers, with: peers) != peers, case .spliced(let shell) = self.phase else { return }
         self.recordDoubt()
@@ -106,6 +121,7 @@ final class RunnerShell {
         self.reporter.setLocalProblem(nil)
         do {
             self.local = try LocalConnection(self.plan, broker: self.context.broker) { self.onLocal($0) }
+            self.deadLetters.setOutgoing(self.local)
         } catch {
             self.onLocalClosed(nil)
         }
@@ -113,6 +129,8 @@ final class RunnerShell {
 
     private func closeLocal() {
         self.localTimer.take()?.cancel()
+        self.refreshTimer.take()?.cancel()
+        self.deadLetters.setOutgoing(nil)
         let local: LocalConnection? = self.local.take()
         local?.close()
     }
@@ -248,12 +266,13 @@ final class RunnerShell {
         )
         setup.fallback = self.recovery.fallback
         if let latest = self.peers { setup.fallback.isWanted = self.recovery.doubt(peers: latest) != nil }
+        self.offers.onConnected(doubt: self.remoteSession.takeDoubt(), local)
         let splice: Splice = Splice(plan: self.plan, setup: setup, memory: self.memory, now: now)
         let shell: SpliceShell = SpliceShell(splice, local: local, remote: remote, counters: self.context.counters)
         self.phase = .spliced(shell)
         shell.start { event in
             switch event {
-            case .sending: self.onSending(local)
+            case .sending: self.onSending()
             case .notice(let notice): self.onNotice(notice, local)
             case .ended(let ending): self.onSpliceEnded(ending, shell, remote, duration: .now() - now)
             }
@@ -271,16 +290,23 @@ final class RunnerShell {
         if isContested { self.contestTimer = self.after(Self.contestInterval) { self.recordDoubt() } }
     }
 
-    private func onSending(_ local: LocalConnection) {
+    private func onSending() {
         self.recordDoubt()
-        let isLost: Bool = self.remoteSession.takeLoss()
-        local.update { local.link.resendRetained(filters: $0.onSending(isRemoteSessionLost: isLost)) }
         self.reporter.onConnected(self.schedule.attempt)
         guard self.plan.rules.mayEcho, self.schedule.attempt.echoes else { return }
         self.reporter.warn(
             "the remote broker echoes messages that match both incoming and outgoing rules",
             reason: "the connection uses MQTT 3 without the bridge bit; use separate topics to avoid echoes"
         )
+    }
+
+    /// The remote broker's values for the outgoing topics were ignored, so they are read again after the backlog.
+    private func refreshAfterBacklog(_ local: LocalConnection) {
+        self.refreshTimer?.cancel()
+        self.refreshTimer = self.after(.seconds(1)) {
+            guard case .spliced(let shell) = self.phase else { return }
+            if local.link.canCompareRetained { shell.refreshRetained() } else { self.refreshAfterBacklog(local) }
+        }
     }
 
     private func onNotice(_ notice: SpliceNotice, _ local: LocalConnection) {
@@ -300,6 +326,24 @@ final class RunnerShell {
                 "bridge rejected a message; it is not forwarded",
                 metadata: ["topic": "\(topic)", "size": "\(size)", "reason": "\(reason)"]
             )
+        case .deadLetter(let ack, let reason):
+            self.deadLetters.add(ack, reason: reason)
+        case .stalled(let problem):
+            self.reporter.setStall(problem)
+        case .loop(let topic, let deadline):
+            self.reporter.onLoop(topic: topic, until: deadline)
+        case .lowerQoS(let qos):
+            self.reporter.onLowerQoS(qos)
+        case .retainedRequested:
+            local.link.expectRemoteRetained()
+            if self.plan.rules.mayEcho, !local.link.canCompareRetained { self.refreshAfterBacklog(local) }
+        case .retainedReceived:
+            self.offers.onRemoteRetainedReceived(local)
+        case .retainedConfirmed(let count):
+            local.link.confirmRetained(count: count)
+        case .retry:
+            // `SpliceShell` answers it.
+            break
         case .localPacket(let packet):
             local.onPacket(packet)
         }
@@ -327,6 +371,7 @@ final class RunnerShell {
         outcome.isClosedByRemote = ending == .remoteClosed && shell.isClosedByPeer
         outcome.hasProgress = shell.hasProgress && !self.memory.suspectsRemote
         outcome.suspectsMessage = self.memory.suspectsMessage && !self.memory.suspectsRemote
+        outcome.seeksWitness = self.memory.seeksWitness
         var text: String = ending.description
         switch ending {
         case .remoteDisconnected(let disconnect):
@@ -353,11 +398,12 @@ final class RunnerShell {
 
     private func take(_ step: RetrySchedule.Step, peers: PeerActivity) {
         self.phase = .pausing
+        let shortest: TimeAmount = .seconds(Int64(self.plan.limits.attemptSeconds))
         switch step {
         case .fallBack, .nextAddress:
-            self.endPause()
+            if shortest == .zero { self.endPause() } else { self.take(.pause(shortest), peers: peers) }
         case .pause(let pause):
-            self.retryTimer = self.after(pause) { self.endPause() }
+            self.retryTimer = self.after(max(pause, shortest)) { self.endPause() }
         case .yield(let pause):
             self.reporter.logger.warning(
                 "another client or node appears to use the bridge's client-id; delaying the next attempt",
@@ -413,6 +459,7 @@ final class RunnerShell {
         self.peerRequest?.cancel()
         self.retryTimer.take()?.cancel()
         self.closeLocal()
+        self.deadLetters.close()
         self.reporter.update { $0.isConnected = false }
         self.started?.succeed()
         // The broker sees the close of the local connection in a task that is already scheduled.

@@ -83,6 +83,11 @@ final class SpliceShell {
         self.apply()
     }
 
+    func refreshRetained() {
+        self.splice.refreshRetained(now: .now())
+        self.apply()
+    }
+
     func stop() {
         self.splice.stop(now: .now())
         self.apply()
@@ -123,7 +128,14 @@ final class SpliceShell {
         guard !self.isApplying, let onEvent else { return }
         self.isApplying = true
         while exchange(&self.needsAnotherPass, with: false) {
-            for notice in self.splice.takeNotices() { onEvent(.notice(notice)) }
+            for notice in self.splice.takeNotices() {
+                guard case .retry(let packetIDs) = notice else {
+                    onEvent(.notice(notice))
+                    continue
+                }
+                self.splice.onRetry(self.local.link.encodeInFlight(packetIDs), now: .now())
+                self.needsAnotherPass = true
+            }
             self.updateWindow(onEvent)
             self.writeOutputs()
             let demand: Demand = Demand(&self.splice)
@@ -134,7 +146,11 @@ final class SpliceShell {
         let counts: SpliceCounts = self.splice.takeCounts()
         if counts.sent + counts.received + counts.rejected > 0 {
             self.hasProgress = true
-            self.counters.add(sent: counts.sent, received: counts.received, rejected: counts.rejected)
+            self.counters.add(
+                sent: counts.sent,
+                received: counts.received,
+                rejected: counts.rejected - counts.deadLetters
+            )
         }
         guard Demand(&self.splice).hasEnded || self.local.endpoint.isClosed else { return self.armTimer() }
         self.onEvent = nil
@@ -161,7 +177,7 @@ final class SpliceShell {
         while let bytes: ByteBuffer = self.splice.takeRemoteOutput() {
             needsFlush = true
             self.remote.write(bytes) {
-                self.splice.onRemoteWritten(now: .now())
+                if self.splice.onRemoteWritten(now: .now()) { return self.apply() }
                 if !self.isApplying { self.armTimer() }
             }
         }
@@ -178,7 +194,7 @@ final class SpliceShell {
         self.timer = self.eventLoop.assumeIsolated().scheduleTask(deadline: deadline) {
             self.timer = nil
             self.timerDeadline = .distantFuture
-            self.splice.onDeadline(now: .now())
+            self.splice.onDeadline(now: .now()) { self.remote.socket?.state }
             self.apply()
         }
     }

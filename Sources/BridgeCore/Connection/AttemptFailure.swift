@@ -37,6 +37,13 @@ package enum AttemptFailure: Equatable, Sendable {
         switch self {
         case .file(let error):
             return "\(error.key): \(error.problem)"
+        case .transport(let text, .socket) where configuration.proxy != nil:
+            return "\(text); check the address in proxy and the network"
+        case .transport(let text, .proxy):
+            let advice: String =
+                text.hasSuffix("407") || text.hasSuffix("401")
+                ? "proxy-user and its password" : "proxy, and that it allows the address in 'to'"
+            return "\(text); check \(advice)"
         case .transport(let text, .socket):
             return
                 "\(text); check the address in 'to'\(configuration.bindAddress == nil ? "" : ", bind") and the network"

@@ -18,7 +18,9 @@ struct AttemptRound: Sendable {
     init(_ servers: [ServerAddress], _ configuration: BridgeConfiguration) {
         self.dialects = RemoteAttempt.Dialect.all(for: configuration)
         self.hasWill = configuration.stateTopic != nil
-        self.initial = RemoteAttempt(server: servers[0], dialect: self.dialects[0], retainsState: true)
+        // AWS requires the same permission for a retained will as for other retained messages.
+        let retainsState: Bool = configuration.forwardsRetain || configuration.service != .aws
+        self.initial = RemoteAttempt(server: servers[0], dialect: self.dialects[0], retainsState: retainsState)
         self.attempt = self.initial
         self.remaining = Array(servers.dropFirst())
     }

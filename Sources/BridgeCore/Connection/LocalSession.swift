@@ -15,7 +15,7 @@ package struct LocalSession: Sendable {
     private struct Rule {
         let filter: String
         let qos: QoS
-        /// The rule misses messages while the bridge is disconnected.
+        /// The rule sends messages that it does not queue, so a crash can lose retained changes without a trace.
         let isVolatile: Bool
         let marker: String
     }
@@ -72,8 +72,6 @@ package struct LocalSession: Sendable {
 
         var wanted: [Subscription] = self.rules.map { Self.subscription($0) }
         wanted += plan.rules.incoming.filters.map { Self.marker(Self.incomingPrefix + $0.filter) }
-        // If such a rule is later changed to queue messages, this marker shows that its retained ones are not queued.
-        wanted += self.rules.filter(\.isVolatile).map { Self.marker($0.marker) }
         // Subscribing first leaves no gap when a filter is replaced by one that overlaps it.
         self.subscribe(wanted.filter { existing[Array($0.filter.utf8)] != $0.maximumQoS })
         self.unsubscribe(obsolete)
@@ -119,19 +117,24 @@ package struct LocalSession: Sendable {
         self.unsubscribe(filters.map { Self.incomingPrefix + $0 })
     }
 
-    /// The connection begins to send. Returns the filters whose retained messages must be sent again.
-    package mutating func onSending(isRemoteSessionLost: Bool) -> [String] {
-        var resent: [String] = []
+    /// Records that the retained messages are offered to the remote broker.
+    ///
+    /// - Returns: the filters whose rules have changed, and the others whose retained messages it may lack.
+    package mutating func offerRetained(doubt: RemoteSession.Doubt) -> (changed: [String], doubtful: [String]) {
+        var resent: (changed: [String], doubtful: [String]) = ([], [])
         var added: [Subscription] = []
         var obsolete: [String] = []
         for rule in self.rules {
             let markers: [String] = self.offered.updateValue([rule.marker], forKey: Array(rule.filter.utf8)) ?? []
             let outdated: [String] = markers.filter { $0 != rule.marker }
-            // A rule without a marker is new, and its retained messages are in the queue already.
-            if rule.isVolatile || !outdated.isEmpty || (isRemoteSessionLost && !markers.isEmpty) {
-                resent.append(rule.filter)
+            let mayLack: Bool = doubt == .lostSession || (doubt == .newRunner && rule.isVolatile)
+            // A rule without a marker is new, and its retained messages are on their way already.
+            if !outdated.isEmpty {
+                resent.changed.append(rule.filter)
+            } else if mayLack && !markers.isEmpty {
+                resent.doubtful.append(rule.filter)
             }
-            if !rule.isVolatile, !markers.contains(rule.marker) { added.append(Self.marker(rule.marker)) }
+            if !markers.contains(rule.marker) { added.append(Self.marker(rule.marker)) }
             obsolete += outdated
         }
         self.subscribe(added)
@@ -157,10 +160,11 @@ package struct LocalSession: Sendable {
         return self.lastPacketID
     }
 
-    private static func rule(_ filter: String, _ qos: QoS, _ configuration: BridgeConfiguration) -> Rule {
-        let isVolatile: Bool = qos == .atMostOnce || !configuration.upgradesQoS || configuration.queueBytes == 0
-        let first: BridgeRule? = (configuration.outgoing + configuration.both).first { $0.topics == filter }
-        let tag: String = isVolatile ? "always" : String(CRC32.checksum((first?.destination ?? filter).utf8), radix: 16)
+    private static func rule(_ filter: String, _ qos: QoS, _ settings: BridgeConfiguration) -> Rule {
+        let isVolatile: Bool = qos == .atMostOnce || !settings.upgradesQoS || settings.queueBytes == 0
+        let same: [BridgeRule] = (settings.outgoing + settings.both).filter { $0.topics == filter }
+        let mapping: String = ([same.first?.destination ?? filter] + same.flatMap(\.except)).joined(separator: "\0")
+        let tag: String = isVolatile ? "always" : String(CRC32.checksum(mapping.utf8), radix: 16)
         return Rule(filter: filter, qos: qos, isVolatile: isVolatile, marker: "\(Self.outgoingPrefix)\(tag)/\(filter)")
     }
 
@@ -170,7 +174,7 @@ package struct LocalSession: Sendable {
             maximumQoS: rule.qos,
             noLocal: true,
             retainAsPublished: true,
-            retainHandling: rule.isVolatile ? .doNotSend : .sendIfNew
+            retainHandling: .sendIfNew
         )
     }
 

@@ -12,11 +12,18 @@ package struct RemoteSession: Sendable {
         case reconnect
     }
 
+    /// Why the remote broker may lack retained messages that the queue does not know of.
+    package enum Doubt: Sendable {
+        case none
+        case newRunner
+        case lostSession
+    }
+
     package private(set) var needsSubscriptions: Bool = true
     /// The old session was discarded, and the next connection must not discard the new one.
     package private(set) var isDiscarded: Bool = false
     private let isPersistent: Bool
-    private var isLost: Bool = false
+    private var doubt: Doubt = .newRunner
     private var server: ServerAddress?
 
     package init(_ configuration: BridgeConfiguration) {
@@ -29,7 +36,7 @@ package struct RemoteSession: Sendable {
     }
 
     package mutating func onAccepted(_ connect: Connect, _ answer: ConnAck, by server: ServerAddress) -> Action {
-        if !answer.sessionPresent { self.isLost = true }
+        if !answer.sessionPresent { self.doubt = .lostSession }
         if !answer.sessionPresent || server != self.server { self.needsSubscriptions = true }
         self.server = server
         if connect.cleanStart, self.isPersistent, connect.version != .v5 {
@@ -45,6 +52,5 @@ package struct RemoteSession: Sendable {
         self.needsSubscriptions = false
     }
 
-    /// Whether the session may have been lost since the last call, and with it the retained messages.
-    package mutating func takeLoss() -> Bool { exchange(&self.isLost, with: false) }
+    package mutating func takeDoubt() -> Doubt { exchange(&self.doubt, with: .none) }
 }

@@ -24,6 +24,9 @@ package struct RetrySchedule: Sendable {
         package var hasProgress: Bool = false
         /// A message may have caused the end. Identifying it takes several connections.
         package var suspectsMessage: Bool = false
+        /// The next connection tries a later message. It follows at once, so that a recovery of the remote broker
+        /// is likely to be noticed with the oldest message, which keeps the order.
+        package var seeksWitness: Bool = false
 
         package init(duration: TimeAmount) {
             self.duration = duration
@@ -35,6 +38,8 @@ package struct RetrySchedule: Sendable {
     private static let shortConnectionsMax: Int = 3
     /// Enough to identify a message on which the remote closes the connection.
     private static let suspectConnectionsMax: Int = 10
+    /// After this many rounds of closed connections, a server may have been replaced by an older one.
+    private static let closedRoundsMax: Int = 10
 
     /// The start of the first of the latest rounds in which no address was reached.
     package private(set) var networkFailingSince: NIODeadline?
@@ -48,6 +53,7 @@ package struct RetrySchedule: Sendable {
     private var pause: TimeAmount = RetrySchedule.firstPause
     private var lastAccepted: RemoteAttempt?
     private var hasRoundRepeated: Bool = false
+    private var closedRounds: Int = 0
     /// These three count short connections since the last stable one.
     private var closedConnections: Int = 0
     private var idleConnections: Int = 0
@@ -76,12 +82,14 @@ package struct RetrySchedule: Sendable {
             self.hasRoundReachedRemote = true
             self.networkFailingSince = nil
         }
-        // One lost connection must not downgrade the protocol with a server that is known to support it.
-        if failure == .closed, self.attempt == self.lastAccepted, !self.hasRoundRepeated {
-            self.hasRoundRepeated = true
-            return .fallBack
+        // Lost connections must not downgrade the protocol with a server that is known to support it.
+        var mayFallBack: Bool = true
+        if failure == .closed, self.attempt == self.lastAccepted {
+            guard exchange(&self.hasRoundRepeated, with: true) else { return .fallBack }
+            self.closedRounds += 1
+            mayFallBack = self.closedRounds > Self.closedRoundsMax
         }
-        if self.round.fallBack(after: failure) { return .fallBack }
+        if mayFallBack, self.round.fallBack(after: failure) { return .fallBack }
         if self.round.useNextServer() { return .nextAddress }
         if !self.hasRoundReachedRemote { self.networkFailingSince = self.networkFailingSince ?? self.roundStart }
         self.beginRound(self.servers)
@@ -91,6 +99,7 @@ package struct RetrySchedule: Sendable {
     package mutating func onAccepted() {
         self.networkFailingSince = nil
         self.lastAccepted = self.attempt
+        self.closedRounds = 0
     }
 
     package mutating func onEnded(
@@ -118,7 +127,9 @@ package struct RetrySchedule: Sendable {
         self.beginRound(servers)
 
         if outcome.disconnect?.reason == .sessionTakenOver { self.takeovers += 1 }
-        guard self.isConflict(outcome, peers) else { return .pause(self.takePause(using: &generator)) }
+        guard self.isConflict(outcome, peers) else {
+            return .pause(outcome.seeksWitness && !isSearching ? Self.firstPause : self.takePause(using: &generator))
+        }
         let shortest: Int64 = self.longestPause.nanoseconds
         return .yield(.nanoseconds(Int64.random(in: shortest...(5 * shortest), using: &generator)))
     }

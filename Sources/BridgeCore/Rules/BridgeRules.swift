@@ -11,15 +11,17 @@ package struct BridgeRules: Sendable {
 
     /// The configuration must be valid.
     package init(_ configuration: BridgeConfiguration, maximumQoS: QoS = .exactlyOnce) {
-        let reversed: [BridgeRule] = configuration.both.map {
-            BridgeRule($0.destination ?? $0.topics, as: $0.topics, qos: $0.qos)
-        }
         let outgoing: [BridgeRule] = configuration.outgoing + configuration.both
-        let incoming: [BridgeRule] = configuration.incoming + reversed
+        let incoming: [BridgeRule] = configuration.incoming + configuration.both.map(\.reversed)
         self.outgoing = TopicMap(outgoing, maximumQoS: maximumQoS)
         self.incoming = TopicMap(incoming, maximumQoS: maximumQoS)
-        let published: [TopicPattern] = outgoing.map { TopicPattern($0.destination ?? $0.topics) }
-        let subscribed: [TopicPattern] = incoming.map { TopicPattern($0.topics) }
-        self.mayEcho = published.contains { subscribed.contains(where: $0.overlaps) }
+        let subscribed: [TopicPattern] = self.incoming.sources
+        self.mayEcho = self.outgoing.destinations.contains { subscribed.contains(where: $0.overlaps) }
+    }
+
+    /// Whether the incoming rules cover all local topics of an outgoing filter.
+    package func isTwoWay(_ filter: String) -> Bool {
+        let outgoing: TopicPattern = TopicPattern(filter)
+        return self.mayEcho && self.incoming.destinations.contains { $0.intersection(outgoing) == outgoing }
     }
 }

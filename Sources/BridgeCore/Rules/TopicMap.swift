@@ -6,7 +6,8 @@ package struct TopicMap: Sendable {
         let source: TopicPattern
         /// Nil if topics are unchanged.
         let destination: TopicPattern?
-        var qos: QoS
+        let exceptions: [TopicPattern]
+        let qos: QoS
     }
 
     /// The distinct filters to subscribe to at the source, in rule order, each with its highest QoS.
@@ -17,22 +18,40 @@ package struct TopicMap: Sendable {
     /// The rules must be valid.
     package init(_ rules: [BridgeRule], maximumQoS: QoS = .exactlyOnce) {
         var entries: [Entry] = []
+        var filters: [(filter: String, qos: QoS)] = []
         // Keyed by bytes, because strings compare equal after Unicode normalization and topics do not.
         var positions: [[UInt8]: Int] = [:]
         for rule in rules {
             let source: TopicPattern = TopicPattern(rule.topics)
             let destination: TopicPattern = TopicPattern(rule.destination ?? rule.topics)
             let qos: QoS = min(rule.qos, maximumQoS)
+            entries.append(
+                Entry(
+                    source: source,
+                    destination: destination == source ? nil : destination,
+                    exceptions: rule.except.map { TopicPattern($0) },
+                    qos: qos
+                )
+            )
             if let position: Int = positions[source.bytes] {
-                entries[position].qos = max(entries[position].qos, qos)
+                filters[position].qos = max(filters[position].qos, qos)
             } else {
-                positions[source.bytes] = entries.count
-                entries.append(Entry(source: source, destination: destination == source ? nil : destination, qos: qos))
+                positions[source.bytes] = filters.count
+                filters.append((rule.topics, qos))
             }
         }
         self.entries = entries
-        self.filters = entries.map { (String(decoding: $0.source.bytes, as: UTF8.self), $0.qos) }
+        self.filters = filters
         self.highestQoS = entries.map(\.qos).max() ?? .atMostOnce
+    }
+
+    var sources: [TopicPattern] { self.entries.map(\.source) }
+    var destinations: [TopicPattern] { self.entries.map { $0.destination ?? $0.source } }
+
+    /// The destination topic; nil if the topic is not forwarded.
+    func map(_ topic: [UInt8]) -> [UInt8]? {
+        var result: [UInt8] = []
+        return self.map(topic.span.bytes, into: &result) == nil || result.isEmpty ? nil : result
     }
 
     /// Replaces the contents of `result` with the destination topic of the first matching rule.
@@ -46,10 +65,9 @@ package struct TopicMap: Sendable {
             var best: QoS?
             for index in self.entries.indices {
                 if let best, self.entries[index].qos.rawValue <= best.rawValue { continue }
-                let matches: Bool = self.entries[index].source.bytes.withUnsafeBytes {
-                    TopicFilter.matches(filter: $0, topic: topic)
-                }
-                guard matches else { continue }
+                guard self.entries[index].source.matches(topic),
+                    !self.entries[index].exceptions.contains(where: { $0.matches(topic) })
+                else { continue }
                 if best == nil {
                     if let destination: TopicPattern = self.entries[index].destination {
                         destination.expand(topic, matching: self.entries[index].source, into: &result)

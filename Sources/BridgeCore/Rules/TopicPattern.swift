@@ -17,6 +17,33 @@ struct TopicPattern: Equatable, Sendable {
         }
     }
 
+    private init(bytes: [UInt8]) {
+        self.init(String(decoding: bytes, as: UTF8.self))
+    }
+
+    var text: String { String(decoding: self.bytes, as: UTF8.self) }
+    /// The length of the text before the first wildcard.
+    var prefixLength: Int { self.literals[0].count }
+    /// A matching topic that no other filter is likely to name.
+    var sample: [UInt8] { self.bytes.map { Self.isWildcard($0) ? 1 : $0 } }
+
+    func matches(_ topic: UnsafeRawBufferPointer) -> Bool {
+        // `TopicFilter.matches` takes buffers, and keeps no pointer.
+        self.bytes.withUnsafeBytes { TopicFilter.matches(filter: $0, topic: topic) }
+    }
+
+    func intersection(_ filter: TopicPattern) -> TopicPattern? {
+        FilterRelation.intersection(self.bytes, filter.bytes).map(TopicPattern.init(bytes:))
+    }
+
+    /// The filter for what a rule from this pattern to `destination` makes of the topics that match `filter`.
+    func rename(_ filter: TopicPattern, to destination: TopicPattern) -> TopicPattern? {
+        var result: [UInt8] = []
+        // The intersection has this pattern's levels, so its wildcards are copied like any other level.
+        self.intersection(filter)?.bytes.withUnsafeBytes { destination.expand($0, matching: self, into: &result) }
+        return result.isEmpty ? nil : TopicPattern(bytes: result)
+    }
+
     static func isWildcard(_ byte: UInt8) -> Bool { byte == Self.plus || byte == Self.hash }
 
     /// Appends this pattern with each wildcard replaced by what the same wildcard of `source` matches in `topic`.

@@ -4,7 +4,9 @@ extension BridgeConfiguration.Service {
     /// Recognizes a cloud service by its host name.
     init(host: String) {
         let labels: [Substring] = host.lowercased().split(separator: ".")
-        if labels.suffix(2) == ["amazonaws", "com"], labels.dropLast(3).last == "iot" {
+        // The China regions add ".cn".
+        let global: ArraySlice<Substring> = labels.dropLast(labels.last == "cn" ? 1 : 0)
+        if global.suffix(2) == ["amazonaws", "com"], global.dropLast(3).last == "iot" {
             self = .aws
         } else if labels.suffix(3) == ["eventgrid", "azure", "net"] {
             self = .eventGrid
@@ -37,6 +39,7 @@ extension BridgeConfiguration {
             result.keepAliveSeconds = min(keepAlive, 1160)
             result.sessionExpirySeconds = min(self.sessionExpirySeconds, 8 * 3600)
         case .iotHub:
+            result.keepAliveSeconds = min(keepAlive, 1177)
             result.version = .v311
         }
         result.triesBridgeProtocol = false

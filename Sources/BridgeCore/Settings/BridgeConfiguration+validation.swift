@@ -21,6 +21,7 @@ extension BridgeConfiguration {
         try self.validateRules()
         try self.validateTexts()
         try self.validateCredentials()
+        try self.validateProxy()
         try self.validateTLS(servers)
         try self.validateNumbers()
         try self.validateStateTopics()
@@ -32,7 +33,8 @@ extension BridgeConfiguration {
         }
     }
 
-    /// Checks each bridge, and that no two have the same name or would share a session at a remote broker.
+    /// Checks each bridge, and that no two have the same name or would share a session at a remote broker,
+    /// and that no message would circulate between them.
     public static func validate(_ all: [BridgeConfiguration]) throws(BridgeConfigurationError) {
         guard all.count <= Self.countMax else {
             throw all[Self.countMax].invalid("name", "a node supports up to \(Self.countMax) bridges; remove some")
@@ -57,6 +59,7 @@ extension BridgeConfiguration {
                 }
             }
         }
+        try SettingsLoop.refuse(in: all)
     }
 
     package static func isAllowedInName(_ character: Character) -> Bool {
@@ -98,7 +101,7 @@ extension BridgeConfiguration {
         return error.description.escaped
     }
 
-    private func invalid(_ key: String, _ problem: String) -> BridgeConfigurationError {
+    func invalid(_ key: String, _ problem: String) -> BridgeConfigurationError {
         BridgeConfigurationError(bridge: self.name, key: key, problem: problem)
     }
 
@@ -151,6 +154,7 @@ extension BridgeConfiguration {
         let texts: [(key: String, text: String?)] = [
             ("user", self.userName), ("password-file", self.passwordFile), ("tls-ca", self.authorityFile),
             ("tls-cert", self.certificateFile), ("tls-key", self.privateKeyFile), ("tls-name", self.serverName),
+            ("proxy-user", self.proxyUserName), ("proxy-password-file", self.proxyPasswordFile),
         ]
         for case (let key, let text?) in texts {
             guard !text.isEmpty else { throw self.invalid(key, "the value is empty; set it or remove the setting") }
@@ -190,8 +194,8 @@ extension BridgeConfiguration {
         if self.privateKeyFile != nil, self.certificateFile == nil {
             throw self.invalid("tls-key", "the private key needs its certificate; set tls-cert")
         }
-        if let name: String = self.serverName, name.utf8.count > UInt8.max || !HostName.isOne(name[...]) {
-            throw self.invalid("tls-name", "\"\(name.logged)\" is not a host name; use the name in the certificate")
+        if let name: String = self.serverName, name.utf8.count > UInt8.max {
+            throw self.invalid("tls-name", "the name is too long; use the name in the certificate")
         }
         guard !servers.contains(where: \.isEncrypted) else { return }
         let settings: [(key: String, value: String?)] = [

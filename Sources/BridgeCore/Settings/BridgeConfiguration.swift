@@ -54,6 +54,12 @@ public struct BridgeConfiguration: Hashable, Sendable {
     public var serverName: String?
     /// Protocols offered through ALPN.
     public var applicationProtocols: [String] = []
+    /// The `http` URL of a proxy that tunnels the connection with the CONNECT method.
+    public var proxy: String?
+    public var proxyUserName: String?
+    public var proxyPassword: String?
+    /// A file that contains the proxy's password. It is read before each connection attempt.
+    public var proxyPasswordFile: String?
 
     public var version: Version = .automatic
     /// Whether MQTT 3 connections first try the bridge bit, which prevents echoes and preserves retain flags.

@@ -9,7 +9,7 @@ package struct BridgePlan: Sendable {
     package let servers: [ServerAddress]
     /// The rules, with their QoS lowered to `limits.maximumQoS`.
     package let rules: BridgeRules
-    package let limits: BridgeLimits
+    package var limits: BridgeLimits
     /// Settings that are valid but may not do what was intended.
     package let warnings: [String]
     /// Equal on nodes with equivalent settings. It excludes the password, file paths and the source address.
@@ -48,6 +48,12 @@ package struct BridgePlan: Sendable {
         var warnings: [String] = []
         for case (let key, let wanted?, let used?) in values where wanted != used {
             warnings.append("service \(service.rawValue) does not allow \(key) \(wanted); using \(used)")
+        }
+        let filters: Int = Set((wanted.incoming + wanted.both.map(\.reversed)).map(\.topics)).count
+        if let limit: Int = limits.subscriptions, filters > limit {
+            warnings.append(
+                "service \(service.rawValue) allows \(limit) subscriptions; combine the \(filters) incoming rules with wildcards"
+            )
         }
         return warnings
     }
@@ -98,7 +104,9 @@ package struct BridgePlan: Sendable {
         // The query of a WebSocket URL may contain a token.
         groups.append(servers.map { String($0.description.prefix { $0 != "?" }) })
         for rules in [settings.outgoing, settings.incoming, settings.both] {
-            groups.append(rules.flatMap { [$0.topics, $0.destination ?? $0.topics, $0.qos.rawValue.description] })
+            groups.append(
+                rules.flatMap { [$0.topics, $0.destination ?? $0.topics, $0.qos.rawValue.description] + $0.except }
+            )
         }
         let text: String = groups.map { $0.map { "\($0.utf8.count):\($0)" }.joined() }.joined(separator: ";")
         return String(CRC32.checksum(text.utf8), radix: 16)

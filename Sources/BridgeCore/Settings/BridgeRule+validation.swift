@@ -10,6 +10,7 @@ extension BridgeRule {
     }
 
     private static let filterBytesMax: Int = 4096
+    private static let exceptionsMax: Int = 100
 
     /// What is wrong with the rule and how to fix it, or nil if it is valid.
     package func problem(_ direction: Direction) -> String? {
@@ -34,6 +35,24 @@ extension BridgeRule {
         guard localRoot != "$bridge" else { return "local topics under $bridge are reserved; choose other topics" }
         guard localRoot != "$SYS" || direction == .outgoing else {
             return "only the node publishes under $SYS; use an incoming rule such as {topics: $SYS/#, as: remote/sys/#}"
+        }
+        return self.exceptionProblem
+    }
+
+    private var exceptionProblem: String? {
+        guard self.except.count <= Self.exceptionsMax else {
+            return "list at most \(Self.exceptionsMax) filters in except"
+        }
+        for filter in self.except {
+            guard filter.utf8.count <= Self.filterBytesMax, TopicFilter.isValid(filter, shared: false) else {
+                return Self.invalidFilter(filter)
+            }
+            guard TopicPattern(filter).overlaps(TopicPattern(self.topics)) else {
+                return """
+                    except "\(filter.logged)" matches none of "\(self.topics.logged)"; write the whole filter, as in \
+                    {topics: plant/#, except: plant/debug/#}
+                    """
+            }
         }
         return nil
     }

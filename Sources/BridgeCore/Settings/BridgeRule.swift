@@ -7,11 +7,27 @@ public struct BridgeRule: Hashable, Sendable, ExpressibleByStringLiteral {
     /// The topics at the destination, with the same wildcards in the same order; nil to keep them unchanged.
     public var destination: String?
     public var qos: QoS
+    /// Filters for those of `topics` that the rule does not forward.
+    public var except: [String] = []
 
     public init(_ topics: String, as destination: String? = nil, qos: QoS = .atLeastOnce) {
         self.topics = topics
         self.destination = destination
         self.qos = qos
+    }
+
+    /// Creates a rule with exceptions.
+    public init(_ topics: String, except: [String], as destination: String? = nil, qos: QoS = .atLeastOnce) {
+        self.init(topics, as: destination, qos: qos)
+        self.except = except
+    }
+
+    /// The rule for the opposite direction.
+    var reversed: BridgeRule {
+        let source: TopicPattern = TopicPattern(self.topics)
+        let destination: TopicPattern = TopicPattern(self.destination ?? self.topics)
+        let exceptions: [String] = self.except.compactMap { source.rename(TopicPattern($0), to: destination)?.text }
+        return BridgeRule(destination.text, except: exceptions, as: self.topics, qos: self.qos)
     }
 
     /// Creates a rule that forwards the matching topics unchanged at QoS 1.

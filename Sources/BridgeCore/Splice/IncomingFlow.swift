@@ -12,7 +12,8 @@ struct IncomingFlow {
     private let map: TopicMap
     private let packetSize: Int
     private let allowsRetain: Bool
-    private var rewriter: PublishRewriter = PublishRewriter()
+    private var rewriter: PublishRewriter
+    var refresh: RetainedRefresh = RetainedRefresh()
     /// One queue for QoS 1 and one for QoS 2, which the local broker may answer at different speeds.
     private var queues: [InflightQueue] = [InflightQueue(), InflightQueue()]
     private var completions: CompletionOrder = CompletionOrder()
@@ -22,6 +23,7 @@ struct IncomingFlow {
     init(plan: BridgePlan, setup: SpliceSetup) {
         let announced: Properties = setup.local.properties
         self.map = plan.rules.incoming
+        self.rewriter = PublishRewriter(responses: ResponseTopics(returning: plan.rules.outgoing))
         self.packetSize = min(Int(clamping: announced.maximumPacketSize ?? .max), FrameScanner.packetSizeMax)
         self.allowsRetain = announced.retainAvailable ?? true
     }
@@ -43,16 +45,30 @@ struct IncomingFlow {
         }
         guard view.topicAlias == 0 else { return effects.end(.remoteProtocolError("unexpected topic alias")) }
         if view.qos == .exactlyOnce { self.completions.onPublish(view.packetID) }
+        let isStored: Bool = self.refresh.onPublish(view, in: bytes, now: effects.now) && self.allowsRetain
         guard self.map.map(bytes.extracting(view.topic), into: &self.rewriter.topic) != nil else {
             return self.drop(view.packetID, view.qos, &effects)
         }
+        let hash: UInt64 = LoopDetector.hash(of: view, in: bytes)
+        if !isStored, effects.memory.incomingLoops.hasReturned(view, in: bytes, hash: hash, now: effects.now) {
+            effects.discardLooping(topic: bytes.extracting(view.topic))
+            return self.drop(view.packetID, view.qos, &effects)
+        }
+        self.rewriter.setProperties(
+            of: view,
+            in: bytes,
+            adding: effects.memory.incomingLoops.mark(for: hash, now: effects.now)
+        )
+        if !view.dup, !isStored { effects.memory.incomingLoops.onForwarded(hash, now: effects.now) }
         let header: PublishHeader = PublishHeader(
             version: .v5,
             qos: view.qos,
             dup: view.dup,
             retain: view.retain && self.allowsRetain,
             packetID: view.packetID,
-            messageExpiryInterval: view.messageExpiryInterval
+            messageExpiryInterval: view.messageExpiryInterval,
+            // The local broker takes any alias to mean that it must compare the message with its own retained one.
+            topicAlias: isStored ? 1 : 0
         )
         let size: Int = self.rewriter.size(of: view, with: header)
         guard self.rewriter.hasValidTopic, size <= self.packetSize else {

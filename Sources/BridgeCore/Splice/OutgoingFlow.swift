@@ -3,7 +3,8 @@ import Protocol
 
 /// Sends local messages to the remote broker in order and within its limits.
 ///
-/// A message that must wait is held here, so that the acknowledgements behind it can still be read.
+/// A message that must wait is held here, so that the acknowledgements behind it can still be read. QoS 0
+/// messages are held separately, and overtake the others.
 struct OutgoingFlow {
     /// The ping that precedes a message that is sent singly. Its answer shows that no earlier packet causes a close.
     enum Probe: Equatable {
@@ -26,6 +27,7 @@ struct OutgoingFlow {
     /// The ping that follows a QoS 0 packet on trial, in place of an acknowledgement.
     var trialProbe: Probe = .unsent
     var fallback: QoSFallback = QoSFallback()
+    var confirmation: RetainedConfirmation = RetainedConfirmation()
     /// Identifiers of the splice's own packets. A message with one of them waits.
     var reservedIDs: [UInt16] = []
     /// The part of the window that the state topic occupies.
@@ -35,27 +37,38 @@ struct OutgoingFlow {
     private(set) var deadline: NIODeadline = .distantFuture
     private let map: TopicMap
     private let forwardsRetain: Bool
-    private var rewriter: PublishRewriter = PublishRewriter()
-    private var held: ByteBuffer = ByteBuffer()
+    private var rewriter: PublishRewriter
+    private var queued: HeldMessages = HeldMessages()
+    private var live: HeldMessages = HeldMessages()
 
-    init(plan: BridgePlan, limits: RemoteLimits, throttle: SpliceThrottle) {
+    init(plan: BridgePlan, limits: RemoteLimits, memory: SpliceMemory) {
         self.limits = limits
         self.map = plan.rules.outgoing
-        self.forwardsRetain = plan.configuration.forwardsRetain && limits.allowsRetain
+        self.forwardsRetain = plan.configuration.forwardsRetain
+        self.rewriter = PublishRewriter(responses: ResponseTopics(returning: plan.rules.incoming))
         self.handshakes = OutgoingHandshakes(
             remoteQoS: limits.maximumQoS,
-            timeout: .seconds(Int64(plan.configuration.acknowledgementTimeoutSeconds))
+            timeout: .seconds(Int64(plan.configuration.acknowledgementTimeoutSeconds * memory.patience)),
+            longestPause: .seconds(Int64(plan.configuration.maximumRetrySeconds))
         )
-        self.apply(throttle)
+        self.apply(memory.throttle)
     }
 
-    var holdsMessages: Bool { self.held.readableBytes > 0 }
+    var holdsMessages: Bool { !self.queued.isEmpty || !self.live.isEmpty }
+    var isSending: Bool { self.holdsMessages || self.handshakes.count > 0 }
     var isIdle: Bool { self.handshakes.count == 0 && self.reservedIDs.isEmpty }
-    var isFull: Bool { self.held.readableBytes > Self.heldBytesHigh }
+    /// The window limits the other messages.
+    var isFull: Bool { self.live.byteCount > Self.heldBytesHigh }
     var hasFreeSlot: Bool { self.handshakes.count + self.reservedSlots < self.window && self.handshakes.hasRoom }
 
     /// Held messages do not expire, so a rate-limited bridge takes only a few seconds' worth from the queue.
-    var localWindow: Int { self.isFull ? 1 : min(self.window, 5 * (self.pacer.messageRate ?? self.window)) }
+    var localWindow: Int {
+        if self.queued.byteCount > Self.heldBytesHigh || self.handshakes.refused.isFull { return 1 }
+        guard self.handshakes.refused.isEmpty else {
+            return min(self.limits.window + self.handshakes.refused.count, RemoteLimits.windowMax)
+        }
+        return min(self.window, 5 * (self.pacer.messageRate ?? self.window))
+    }
 
     mutating func apply(_ throttle: SpliceThrottle) {
         self.window = throttle.scale(self.limits.window)
@@ -70,20 +83,36 @@ struct OutgoingFlow {
         isPaused: Bool,
         _ effects: inout SpliceEffects
     ) {
-        if !isPaused && !self.holdsMessages && self.send(view, in: bytes, &effects) { return }
-        if view.qos == .atMostOnce && self.held.readableBytes > Self.heldBytesMax {
-            let reason: String = "QoS 0 messages are published faster than the bridge can send them"
-            return effects.reject(topic: bytes.extracting(view.topic), size: frame.end - frame.start, reason: reason)
-        }
-        self.held.writeRange(frame.start..<frame.end, of: bytes)
+        let isLive: Bool = view.qos == .atMostOnce
+        let isFirst: Bool = isLive ? self.live.isEmpty : self.queued.isEmpty
+        if !isPaused && isFirst && self.send(view, in: bytes, &effects) { return }
+        guard isLive else { return self.queued.append(frame, in: bytes) }
+        guard self.live.byteCount > Self.heldBytesMax else { return self.live.append(frame, in: bytes) }
+        let reason: String = "QoS 0 messages are published faster than the bridge can send them"
+        effects.reject(topic: bytes.extracting(view.topic), size: frame.end - frame.start, reason: reason)
+        if view.retain { self.confirmation.onHandled(now: effects.now) }
+    }
+
+    /// Refused messages go before all that are held.
+    mutating func onRetry(_ packets: ByteBuffer) {
+        self.queued.prepend(packets)
+        self.handshakes.refused.awaitsRetry = false
+        self.probe = .unsent
     }
 
     mutating func sendHeld(isPaused: Bool, _ effects: inout SpliceEffects) throws(ProtocolError) {
         self.deadline = .distantFuture
         guard !isPaused && self.holdsMessages else { return }
-        let length: Int = try self.send(from: self.held, &effects)
-        self.held.moveReaderIndex(forwardBy: length)
-        self.held.reclaimReadBytes()
+        // QoS 0 messages must not stop the queue altogether.
+        if self.handshakes.count == 0 { try self.sendQueued(&effects) }
+        let length: Int = try self.send(from: self.live.packets, &effects)
+        self.live.removeFirst(bytes: length)
+        try self.sendQueued(&effects)
+    }
+
+    private mutating func sendQueued(_ effects: inout SpliceEffects) throws(ProtocolError) {
+        let length: Int = try self.send(from: self.queued.packets, &effects)
+        self.queued.removeFirst(bytes: length)
     }
 
     private mutating func send(from buffer: ByteBuffer, _ effects: inout SpliceEffects) throws(ProtocolError) -> Int {
@@ -100,6 +129,29 @@ struct OutgoingFlow {
     /// Sends or rejects a message. Returns false if it must wait.
     private mutating func send(_ view: PublishView, in bytes: RawSpan, _ effects: inout SpliceEffects) -> Bool {
         guard effects.memory.refusals.trial == nil else { return false }
+        let identity: PoisonSearch.Identity = .init(packetID: view.packetID, payloadBytes: view.payload.count)
+        if view.qos != .atMostOnce {
+            let inFlight: Int = self.handshakes.count
+            // Whatever has been written cannot be overtaken, so only a little is written ahead of the socket.
+            guard inFlight == 0 || effects.remote.unwritten < RemoteOutput.unwrittenMax,
+                self.handshakes.refused.admits(view.packetID, inFlight: inFlight, now: effects.now)
+            else { return false }
+            if !self.handshakes.refused.isFull, effects.memory.poison.skips(identity) {
+                self.handshakes.refused.skip(view.packetID, size: view.payload.count, now: effects.now)
+                return true
+            }
+        }
+        guard self.forward(view, identity, in: bytes, &effects) else { return false }
+        if view.retain && view.qos == .atMostOnce { self.confirmation.onHandled(now: effects.now) }
+        return true
+    }
+
+    private mutating func forward(
+        _ view: PublishView,
+        _ identity: PoisonSearch.Identity,
+        in bytes: RawSpan,
+        _ effects: inout SpliceEffects
+    ) -> Bool {
         var qos: QoS = min(view.qos, self.limits.maximumQoS)
         if qos == .exactlyOnce {
             guard let lowers = self.fallback.lowers(view.packetID, isIdle: self.handshakes.count == 0) else {
@@ -109,27 +161,35 @@ struct OutgoingFlow {
         }
         if qos != .atMostOnce && (!self.hasFreeSlot || self.reservedIDs.contains(view.packetID)) { return false }
         if self.handshakes.isReleasing(view.packetID) { return false }
+        let hash: UInt64 = LoopDetector.hash(of: view, in: bytes)
+        if effects.memory.outgoingLoops.hasReturned(view, in: bytes, hash: hash, now: effects.now) {
+            effects.discardLooping(topic: bytes.extracting(view.topic))
+            self.handshakes.refused.forget(view.packetID)
+            Self.acknowledge(view, &effects)
+            return true
+        }
+        let matches: Bool = self.map.map(bytes.extracting(view.topic), into: &self.rewriter.topic) != nil
+        self.rewriter.setProperties(
+            of: view,
+            in: bytes,
+            adding: effects.memory.outgoingLoops.mark(for: hash, now: effects.now)
+        )
         let header: PublishHeader = PublishHeader(
             version: effects.version,
             qos: qos,
             dup: view.dup && qos != .atMostOnce,
-            retain: view.retain && self.forwardsRetain,
+            retain: view.retain && self.forwardsRetain && self.limits.allowsRetain(on: self.rewriter.topic),
             packetID: view.packetID,
             messageExpiryInterval: view.messageExpiryInterval
         )
-        let matches: Bool = self.map.map(bytes.extracting(view.topic), into: &self.rewriter.topic) != nil
         let size: Int = self.rewriter.size(of: view, with: header)
-        let identity: PoisonSearch.Identity = .init(packetID: view.packetID, payloadBytes: view.payload.count)
-        let isPoison: Bool = effects.memory.poison.isPoison(identity)
         let isRepeated: Bool = view.retain && view.qos == .atMostOnce
         let trial: NIODeadline? =
             isRepeated ? effects.memory.refusals.trialTime(of: .retained(self.rewriter.topic)) : nil
         let isWithheld: Bool = trial.map { $0 > effects.now } ?? false
-        if let reason = self.rejection(matches: matches, size: size, isPoison: isPoison || isWithheld) {
-            effects.reject(topic: bytes.extracting(view.topic), size: size, reason: reason)
-            effects.memory.poison.onRejected(identity)
-            // QoS 2 continues with a PUBREL, because an earlier connection may have left the identifier at the remote.
-            Self.acknowledge(view, &effects)
+        let verdict: String? = isWithheld ? PoisonSearch.closesConnection : effects.memory.poison.verdict(on: identity)
+        if let reason: String = self.rejection(of: view, matches: matches, size: size) ?? verdict {
+            self.reject(view, identity, in: bytes, size: size, reason: reason, &effects)
             return true
         }
         if trial != nil && !self.isIdle { return false }
@@ -141,9 +201,10 @@ struct OutgoingFlow {
             effects.memory.refusals.onSentUnconfirmed(now: effects.now)
         }
         self.fallback.onSent(view.packetID)
+        if !view.dup { effects.memory.outgoingLoops.onForwarded(hash, now: effects.now) }
         self.rewriter.write(view, in: bytes, with: header, into: &effects.remote.buffer)
         self.pacer.onSent(size: size, now: effects.now)
-        self.probe = .unsent
+        if view.qos != .atMostOnce { self.probe = .unsent }
         if qos == .atMostOnce {
             effects.counts.sent += 1
             Self.acknowledge(view, &effects)
@@ -153,16 +214,27 @@ struct OutgoingFlow {
         return true
     }
 
-    private func rejection(matches: Bool, size: Int, isPoison: Bool) -> String? {
+    private func rejection(of view: PublishView, matches: Bool, size: Int) -> String? {
         if !matches { return "it no longer matches an outgoing rule" }
         if !self.rewriter.hasValidTopic { return "the remote topic is empty or too long" }
-        if size > self.limits.packetSize {
-            return "it is too large: the remote's maximum packet size is \(self.limits.packetSize) bytes"
-        }
-        if let levels = self.limits.topicLevels, self.rewriter.topicLevels > levels {
-            return "the remote topic has more than \(levels) levels"
-        }
-        return isPoison ? "the remote broker closes the connection on receiving it; check its ACL and size limit" : nil
+        return self.limits.violation(topic: self.rewriter.topic, payloadBytes: view.payload.count, packetBytes: size)
+    }
+
+    private mutating func reject(
+        _ view: PublishView,
+        _ identity: PoisonSearch.Identity,
+        in bytes: RawSpan,
+        size: Int,
+        reason: String,
+        _ effects: inout SpliceEffects
+    ) {
+        effects.reject(topic: bytes.extracting(view.topic), size: size, reason: reason)
+        guard view.qos != .atMostOnce else { return }
+        effects.memory.poison.onRejected(identity)
+        self.handshakes.refused.forget(view.packetID)
+        // QoS 2 continues with a PUBREL, because an earlier connection may have left the identifier at the remote.
+        let ack: Ack = Ack(view.qos == .atLeastOnce ? .pubAck : .pubRec, packetID: view.packetID)
+        effects.addDeadLetter(ack, reason: reason)
     }
 
     private mutating func admits(

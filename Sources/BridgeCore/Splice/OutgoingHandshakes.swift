@@ -9,7 +9,11 @@ struct OutgoingHandshakes {
     private var queue: InflightQueue = InflightQueue()
     /// Unanswered PUBREL packets that followed no PUBLISH on this connection.
     private var separateReleases: Set<UInt16> = []
-    private var hasAcceptedMessage: Bool = false
+    var refused: RefusedMessages
+    /// The latest answer refused this message. Some brokers close the connection after a refusal.
+    private var lastRefusal: (message: PoisonSearch.Identity, time: NIODeadline)?
+    /// The position in the output after the latest accepted message.
+    private var acceptedEnd: Int64 = 0
     /// The number and size of unfinished messages.
     private(set) var count: Int = 0
     private(set) var bytes: Int = 0
@@ -19,7 +23,8 @@ struct OutgoingHandshakes {
     /// may have silently discarded the oldest.
     private(set) var deadline: NIODeadline = .distantFuture
 
-    init(remoteQoS: QoS, timeout: TimeAmount) {
+    init(remoteQoS: QoS, timeout: TimeAmount, longestPause: TimeAmount) {
+        self.refused = RefusedMessages(longestPause: longestPause)
         self.remoteQoS = remoteQoS
         self.timeout = timeout
     }
@@ -27,7 +32,9 @@ struct OutgoingHandshakes {
     /// Finished entries stay behind an unanswered one until it times out, so the window alone does not bound them.
     var hasRoom: Bool { self.queue.entries.count < 1 << 14 }
 
-    func contains(_ packetID: UInt16) -> Bool { self.queue.index(of: packetID) != nil }
+    func contains(_ packetID: UInt16) -> Bool {
+        self.queue.index(of: packetID) != nil || self.refused.contains(packetID)
+    }
 
     /// The local broker may release an identifier and reuse it at once. The new message must wait for the PUBCOMP.
     func isReleasing(_ packetID: UInt16) -> Bool {
@@ -79,8 +86,12 @@ struct OutgoingHandshakes {
             self.onError(ack.reason, index, &effects)
         } else {
             effects.counts.sent += 1
-            effects.memory.poison.onAccepted()
-            self.hasAcceptedMessage = true
+            effects.memory.poison.onAccepted(entry.identity)
+            if effects.memory.stall != nil { effects.setStall(nil) }
+            effects.memory.patience = 1
+            self.lastRefusal = nil
+            self.acceptedEnd = max(self.acceptedEnd, entry.outputEnd)
+            self.refused.onAccepted(entry.packetID, &effects)
             self.acknowledge(index, &effects)
         }
         return true
@@ -88,12 +99,35 @@ struct OutgoingHandshakes {
 
     /// The remote broker closed the connection, possibly because of a message.
     func onSuspiciousClose(_ effects: inout SpliceEffects) {
-        let suspects: Deque<InflightQueue.Entry> = self.queue.entries.filter {
-            $0.awaits == .pubAck || $0.awaits == .pubRec
+        let suspects: Deque<InflightQueue.Entry> = self.unanswered
+        if let (message, time) = self.lastRefusal, effects.now < time + PoisonSearch.reactionTime {
+            effects.memory.poison.onClose(afterRefusalOf: message, now: effects.now)
+        } else if let oldest = suspects.first {
+            effects.memory.poison.onClose(oldest: oldest.identity, unacknowledged: suspects.count, now: effects.now)
+        } else {
+            return
         }
-        guard let oldest = suspects.first else { return }
-        effects.memory.poison.onClose(oldest: oldest.identity, unacknowledged: suspects.count, now: effects.now)
         effects.memory.suspectsMessage = true
+        guard effects.memory.poison.seeksWitness else { return }
+        let settings: String =
+            suspects.first?.awaits == .pubRec ? "quota, its ACL and that it supports QoS 2" : "quota and ACL"
+        effects.setStall("the remote broker closes the connection on messages; they stay queued; check its \(settings)")
+    }
+
+    /// The connection has timed out, possibly because the remote broker ignores a message.
+    func onTimeout(_ effects: inout SpliceEffects) {
+        for entry in self.unanswered {
+            effects.memory.poison.onTimeout(of: entry.identity, isOvertaken: entry.outputEnd < self.acceptedEnd)
+        }
+    }
+
+    private var unanswered: Deque<InflightQueue.Entry> {
+        self.queue.entries.filter { $0.awaits == .pubAck || $0.awaits == .pubRec }
+    }
+
+    /// The network has carried more of the output that follows this position.
+    mutating func onTransmitted(from position: Int64) {
+        if let oldest = self.queue.entries.first, oldest.outputEnd > position { self.resetTimeout() }
     }
 
     /// A large incoming packet delays acknowledgements, but does not explain one that later ones have overtaken.
@@ -114,29 +148,32 @@ struct OutgoingHandshakes {
 
     private mutating func onError(_ reason: ReasonCode, _ index: Int, _ effects: inout SpliceEffects) {
         let entry: InflightQueue.Entry = self.queue.entries[index]
-        if reason.requestsThrottling { return effects.end(.throttled(reason)) }
-        // If the remote accepts nothing, only its first error counts. Otherwise a brief fault would cost whole windows.
-        if !reason.refusesMessage && effects.ending != nil && !self.hasAcceptedMessage { return }
-        guard reason.refusesMessage || effects.memory.poison.onError(entry.packetID) else {
-            effects.memory.suspectsMessage = true
-            return effects.end(.messageFailed(reason))
+        self.lastRefusal = reason.strikesToBlame == nil ? nil : (entry.identity, effects.now)
+        if self.refused.onRefused(entry.packetID, size: entry.size, reason, &effects) {
+            self.lastRefusal = nil
+            let text: String = "the remote broker refused it: \(reason.spliceDescription)"
+            self.queue.reject(entry, reason: text, &effects)
+            effects.memory.poison.onRejected(entry.identity)
+            // An error code prevents the local PUBREL. An identifier that is in use needs one, or it would also block a
+            // later message.
+            let code: ReasonCode =
+                entry.qos == .atLeastOnce || reason == .packetIdentifierInUse ? .success : .unspecifiedError
+            let ack: Ack = Ack(entry.qos == .atLeastOnce ? .pubAck : .pubRec, packetID: entry.packetID, reason: code)
+            effects.addDeadLetter(ack, reason: text)
         }
-        self.queue.reject(entry, reason: "the remote broker refused it: \(reason.spliceDescription)", &effects)
-        // An identifier that is in use needs a PUBREL, or it would also block a later message.
-        self.acknowledge(index, endsHandshake: reason != .packetIdentifierInUse, &effects)
+        self.finish(index)
     }
 
-    private mutating func acknowledge(_ index: Int, endsHandshake: Bool = false, _ effects: inout SpliceEffects) {
+    private mutating func acknowledge(_ index: Int, _ effects: inout SpliceEffects) {
         let entry: InflightQueue.Entry = self.queue.entries[index]
-        effects.memory.poison.onAnswered(entry.identity)
         if entry.qos == .atLeastOnce {
             effects.sendLocal(.pubAck, entry.packetID)
         } else {
             // After a fallback to QoS 1 the remote has nothing to release. An error code prevents the local PUBREL.
             let isFallback: Bool = entry.awaits == .pubAck && self.remoteQoS == .exactlyOnce
-            effects.sendLocal(.pubRec, entry.packetID, endsHandshake || isFallback ? .unspecifiedError : .success)
+            effects.sendLocal(.pubRec, entry.packetID, isFallback ? .unspecifiedError : .success)
         }
-        if entry.awaits == .pubRec && !endsHandshake {
+        if entry.awaits == .pubRec {
             self.queue.advance(index, to: .pubRel)
             self.awaitedReleases += 1
         } else {

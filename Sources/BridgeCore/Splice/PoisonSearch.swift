@@ -1,53 +1,84 @@
 import NIOCore
 
-/// Identifies messages that repeatedly make the remote broker close the connection or report an error.
+/// Identifies messages that repeatedly make the remote broker close the connection, or that it never acknowledges.
 ///
 /// A close does not reveal its cause, and may discard acknowledgements of earlier messages. After three closes without
 /// progress, all messages that were in flight are therefore sent singly. Only such a message is ever blamed.
+///
+/// A service past its quota closes on every message. Before the last trial, the suspect is therefore skipped, and a
+/// later message, the witness, must be accepted.
 ///
 /// A poor link, or a second client with the same identifier, also closes connections. Before the last trial, the
 /// connection must therefore stay open without the message for much longer than the earlier trials lasted.
 struct PoisonSearch: Sendable {
     /// Recognizes a message on later connections. The size guards against a reused identifier.
-    struct Identity: Equatable, Sendable {
+    struct Identity: Hashable, Sendable {
         let packetID: UInt16
         let payloadBytes: Int
     }
 
+    static let closesConnection: String =
+        "the remote broker closes the connection on receiving it; check its ACL and size limit"
     private static let attempts: Int = 3
     /// Refused messages tend to come in groups, so this many are still sent singly after one is found.
     private static let singlesAfterRejection: Int = 16
-    private static let consecutiveRejectionsMax: Int = 32
+    private static let skipsMax: Int = 512
     private static let longestWait: TimeAmount = .minutes(10)
     /// A close within this time may be a reaction to the message, however short the earlier trials were.
-    private static let reactionTime: TimeAmount = .seconds(10)
+    static let reactionTime: TimeAmount = .seconds(10)
 
+    /// The next connection skips the suspect.
+    private(set) var seeksWitness: Bool = false
+    /// The remote broker has also closed the connection on a witness.
+    private(set) var blamesRemote: Bool = false
     private var suspect: Identity?
     private var closes: Int = 0
     private var singleCloses: Int = 0
     private var remainingSingles: Int = 0
-    private var errors: [UInt16: Int] = [:]
     private var trialStart: NIODeadline = .distantPast
     private var longestTrial: TimeAmount = .zero
     /// The wait before the suspect's last trial, once it has begun.
     private var wait: TimeAmount?
-    /// Messages blamed since the remote broker last accepted one.
-    private var consecutiveRejections: Int = 0
+    /// The number of messages before the next witness. It doubles, to get past a group of refused messages.
+    private var witnessDistance: Int = 1
+    private var remainingSkips: Int = 0
+    private var skipped: Set<Identity> = []
+    /// The messages that preceded the last accepted witness.
+    private var overtaken: Set<Identity> = []
+    /// The timeouts of messages that were overtaken without being acknowledged.
+    private var timeouts: [Identity: Int] = [:]
 
     var sendsSingly: Bool { self.remainingSingles > 0 }
-    var blamesRemote: Bool { self.consecutiveRejections >= Self.consecutiveRejectionsMax }
 
-    func isPoison(_ message: Identity) -> Bool { self.singleCloses >= Self.attempts && self.suspect == message }
+    /// Why a message is to blame, if it is.
+    func verdict(on message: Identity) -> String? {
+        if self.singleCloses >= Self.attempts && self.suspect == message { return Self.closesConnection }
+        guard !self.timeouts.isEmpty, self.timeouts[message, default: 0] >= Self.attempts else { return nil }
+        return "the remote broker acknowledges other messages but not this one; check its ACL and limits"
+    }
 
-    /// If the last trial ended without a verdict, the earlier closes prove nothing either.
     mutating func onConnected() {
+        // If the last trial ended without a verdict, the earlier closes prove nothing either.
         if self.wait != nil && self.singleCloses < Self.attempts { self.setSuspect(nil) }
+        self.remainingSkips = exchange(&self.seeksWitness, with: false) ? self.witnessDistance : 0
+        self.skipped = []
+    }
+
+    /// Whether to keep the next queued message back, because it precedes the witness.
+    mutating func skips(_ message: Identity) -> Bool {
+        guard self.remainingSkips > 0 else { return false }
+        guard self.skipped.insert(message).inserted else {
+            self.remainingSkips = 0
+            return false
+        }
+        self.remainingSkips -= 1
+        return true
     }
 
     /// A message is next to be sent singly. Returns when to send the ping that precedes it.
     mutating func beginTrial(of message: Identity, now: NIODeadline) -> NIODeadline {
         self.trialStart = now
-        if self.suspect == message && self.singleCloses == Self.attempts - 1 {
+        if self.suspect == message && self.singleCloses == Self.attempts - 1 && self.overtaken.contains(message) {
             let wait: TimeAmount = min(self.longestTrial * 4, Self.longestWait)
             self.wait = wait
             self.trialStart = now + wait
@@ -55,50 +86,65 @@ struct PoisonSearch: Sendable {
         return self.trialStart
     }
 
+    /// The remote broker has named the message, so only a witness is missing.
+    mutating func onClose(afterRefusalOf message: Identity, now: NIODeadline) {
+        if !self.isWitness(message) {
+            self.setSuspect(message)
+            (self.singleCloses, self.trialStart) = (Self.attempts - 1, now)
+            self.remainingSingles = max(self.remainingSingles, 1)
+        }
+        self.onClose(oldest: message, unacknowledged: 1, now: now)
+    }
+
+    private func isWitness(_ message: Identity) -> Bool { !self.skipped.isEmpty && self.suspect != message }
+
     mutating func onClose(oldest: Identity, unacknowledged: Int, now: NIODeadline) {
+        if self.isWitness(oldest) {
+            let isLast: Bool = self.skipped.contains(oldest) || self.witnessDistance >= Self.skipsMax
+            self.witnessDistance = isLast ? 1 : self.witnessDistance * 2
+            self.blamesRemote = true
+            return
+        }
         if self.suspect != oldest { self.setSuspect(oldest) }
-        if self.sendsSingly {
-            let duration: TimeAmount = now - self.trialStart
-            if let wait = self.wait, duration > max(wait, Self.reactionTime) { return }
-            self.longestTrial = max(self.longestTrial, duration)
-            self.singleCloses += 1
-        } else {
+        guard self.sendsSingly else {
             self.closes += 1
             if self.closes >= Self.attempts { self.remainingSingles = unacknowledged }
+            return
         }
+        let duration: TimeAmount = now - self.trialStart
+        if let wait = self.wait, duration > max(wait, Self.reactionTime) { return }
+        self.longestTrial = max(self.longestTrial, duration)
+        let hasWitness: Bool = self.overtaken.contains(oldest)
+        self.singleCloses = min(self.singleCloses + 1, hasWitness ? Self.attempts : Self.attempts - 1)
+        self.seeksWitness = !hasWitness && self.singleCloses == Self.attempts - 1
     }
 
-    /// Returns whether the message has failed often enough to be rejected.
-    mutating func onError(_ packetID: UInt16) -> Bool {
-        let count: Int = self.errors[packetID, default: 0] + 1
-        self.errors[packetID] = count
-        guard count >= Self.attempts else { return false }
-        self.consecutiveRejections += 1
-        return true
+    /// A message was still unacknowledged when the connection timed out.
+    mutating func onTimeout(of message: Identity, isOvertaken: Bool) {
+        if isOvertaken || self.timeouts[message] != nil { self.timeouts[message, default: 0] += 1 }
     }
 
-    mutating func onAccepted() {
-        self.consecutiveRejections = 0
-    }
-
-    /// The remote broker accepted or refused a message.
-    mutating func onAnswered(_ message: Identity) {
+    mutating func onAccepted(_ message: Identity) {
+        if !self.skipped.isEmpty {
+            self.overtaken = exchange(&self.skipped, with: [])
+            self.remainingSingles = max(self.remainingSingles, self.overtaken.count + 1)
+        }
+        (self.blamesRemote, self.witnessDistance, self.remainingSkips) = (false, 1, 0)
         if self.sendsSingly { self.remainingSingles -= 1 }
         self.forget(message)
     }
 
-    /// The splice rejected a message without sending it.
     mutating func onRejected(_ message: Identity) {
-        if self.isPoison(message) {
-            self.remainingSingles = Self.singlesAfterRejection
-            self.consecutiveRejections += 1
+        if self.singleCloses >= Self.attempts && self.suspect == message {
+            self.remainingSingles = max(self.overtaken.count, Self.singlesAfterRejection)
         }
         self.forget(message)
     }
 
     private mutating func forget(_ message: Identity) {
         if self.suspect?.packetID == message.packetID { self.setSuspect(nil) }
-        if !self.errors.isEmpty { self.errors[message.packetID] = nil }
+        if !self.overtaken.isEmpty { self.overtaken.remove(message) }
+        if !self.timeouts.isEmpty { self.timeouts[message] = nil }
     }
 
     private mutating func setSuspect(_ message: Identity?) {

@@ -6,16 +6,28 @@ extension ReasonCode {
         self == .receiveMaximumExceeded || self == .messageRateTooHigh || self == .quotaExceeded
     }
 
-    /// Whether an acknowledgement with this code means that resending the message cannot succeed.
+    /// Whether an acknowledgement with this code concerns the message or the ACL, and will not pass by itself.
     var refusesMessage: Bool {
         self == .notAuthorized || self == .topicNameInvalid || self == .payloadFormatInvalid || self == .packetTooLarge
+    }
+
+    /// In how many rounds a later message must be accepted before one with this code is blamed; nil if it never is.
+    var strikesToBlame: Int? {
+        if self.requestsThrottling { return self == .quotaExceeded ? 2 : nil }
+        return self.refusesMessage ? 0 : 1
+    }
+
+    /// What to check if the remote broker refuses all messages with this code.
+    var advice: String {
+        "they stay queued; check its \(self == .notAuthorized ? "ACL" : self.requestsThrottling ? "limits" : "log")"
     }
 
     /// Whether a message can be the cause of a DISCONNECT with this code.
     var mayBlameMessage: Bool {
         switch self {
         case .serverBusy, .serverShuttingDown, .keepAliveTimeout, .sessionTakenOver, .administrativeAction,
-            .useAnotherServer, .serverMoved, .connectionRateExceeded, .maximumConnectTime:
+            .useAnotherServer, .serverMoved, .connectionRateExceeded, .maximumConnectTime, .receiveMaximumExceeded,
+            .messageRateTooHigh:
             false
         default:
             true

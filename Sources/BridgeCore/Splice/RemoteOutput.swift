@@ -5,6 +5,8 @@ import NIOCore
 struct RemoteOutput {
     /// Output is split so that the progress of a large message on a slow link is visible.
     private static let pieceBytes: Int = 32 << 10
+    /// Queued messages wait while this much has not reached the socket. It takes a second at 128 kbit/s.
+    static let unwrittenMax: Int = 16 << 10
 
     var buffer: ByteBuffer = ByteBuffer()
     private(set) var written: Int64 = 0
@@ -13,6 +15,8 @@ struct RemoteOutput {
 
     /// The position after the last packet.
     var end: Int64 { self.taken + Int64(self.buffer.readableBytes) }
+
+    var unwritten: Int { Int(self.end - self.written) }
 
     mutating func take() -> ByteBuffer? {
         let length: Int = min(self.buffer.readableBytes, Self.pieceBytes)

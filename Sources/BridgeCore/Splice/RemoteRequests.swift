@@ -17,6 +17,7 @@ struct RemoteRequests {
     private let state: Publish?
     private let filtersPerPacket: Int
     private let retryPause: TimeAmount
+    private let subscriptions: [Subscription]
     private var unsentSubscriptions: [Subscription] = []
     private var unsentRemovals: [String]
     private var pending: [(packetID: UInt16, request: Request, expiry: NIODeadline)] = []
@@ -29,6 +30,8 @@ struct RemoteRequests {
     private var nextRetry: NIODeadline = .distantFuture
     private var ungranted: Int = 0
     private var hasSubscribed: Bool = false
+    /// The retained messages are fetched after the resumed session's backlog, instead of at once.
+    private let awaitsBacklog: Bool
 
     init(plan: BridgePlan, setup: SpliceSetup, limits: RemoteLimits) {
         self.state = plan.configuration.stateTopic.map {
@@ -36,33 +39,72 @@ struct RemoteRequests {
                 topic: $0,
                 payload: ByteBuffer(),
                 qos: min(setup.stateQoS, limits.maximumQoS, .atLeastOnce),
-                retain: setup.retainsState && limits.allowsRetain
+                retain: setup.retainsState && limits.allowsRetain(on: Array($0.utf8))
             )
         }
         self.filtersPerPacket = plan.limits.filtersPerSubscribe ?? 64
         self.retryPause = .seconds(Int64(plan.configuration.maximumRetrySeconds))
         self.unsentRemovals = setup.removedFilters
-        guard setup.subscribes || !setup.remote.sessionPresent else { return }
-        self.unsentSubscriptions = plan.rules.incoming.filters.map {
+        self.subscriptions = plan.rules.incoming.filters.map {
             Subscription(
                 filter: $0.filter,
                 maximumQoS: min($0.qos, limits.maximumQoS),
-                // [MQTT-3.8.3-4]
-                noLocal: !$0.filter.utf8.starts(with: "$share/".utf8),
+                noLocal: true,
                 retainAsPublished: true,
-                retainHandling: .sendIfNew
+                retainHandling: .send
             )
+        }
+        let hasRetained: Bool = plan.limits.hasRetained && limits.allowsRetain && !self.subscriptions.isEmpty
+        self.awaitsBacklog = setup.remote.sessionPresent && hasRetained
+        if self.awaitsBacklog {
+            // MQTT 3 cannot subscribe without fetching the retained messages.
+            guard setup.subscribes, setup.version == .v5 else { return }
+            self.unsentSubscriptions = self.subscriptions
+            for index in self.subscriptions.indices { self.unsentSubscriptions[index].retainHandling = .doNotSend }
+        } else if setup.subscribes || !setup.remote.sessionPresent {
+            self.unsentSubscriptions = self.subscriptions
         }
         self.ungranted = self.unsentSubscriptions.count
     }
 
     var deadline: NIODeadline { min(self.nextRetry, self.nextTrial, self.pending.first?.expiry ?? .distantFuture) }
     var hasPending: Bool { !self.pending.isEmpty }
+    var awaitsSubAck: Bool { self.pending.contains { if case .subscribe = $0.request { true } else { false } } }
 
-    mutating func subscribeOnce(_ flow: inout OutgoingFlow, _ effects: inout SpliceEffects) {
+    /// The filters whose retained messages follow a SUBACK.
+    func filtersWithRetained(grantedBy ack: SubAck) -> [String] {
+        guard case .subscribe(let sent)? = self.pending.first(where: { $0.packetID == ack.packetID })?.request else {
+            return []
+        }
+        return zip(sent, ack.reasons).filter { $0.retainHandling == .send && !$1.isError }.map(\.0.filter)
+    }
+
+    mutating func subscribeOnce(
+        _ flow: inout OutgoingFlow,
+        _ refresh: inout RetainedRefresh,
+        _ effects: inout SpliceEffects
+    ) {
         guard !self.hasSubscribed else { return }
         self.hasSubscribed = true
-        if self.ungranted == 0 { effects.notices.append(.subscribed) }
+        if self.awaitsBacklog {
+            refresh.request(now: effects.now)
+            // Filters are removed only after their replacements are subscribed to.
+            guard self.ungranted > 0 else { return }
+        } else if self.ungranted > 0 {
+            refresh.onSubscribing(now: effects.now)
+            effects.notices.append(.retainedRequested)
+        } else {
+            effects.notices += [.subscribed, .retainedReceived]
+        }
+        self.sendFilters(&flow, &effects)
+    }
+
+    /// Subscribes to all filters again, with their retained messages.
+    mutating func resubscribe(_ flow: inout OutgoingFlow, _ effects: inout SpliceEffects) {
+        self.deferred.removeAll { if case .subscribe = $0.request { true } else { false } }
+        self.unsentSubscriptions = self.subscriptions
+        self.ungranted = self.subscriptions.count
+        effects.notices.append(.retainedRequested)
         self.sendFilters(&flow, &effects)
     }
 
@@ -193,6 +235,9 @@ struct RemoteRequests {
                 problem = problem ?? "\(subscription.filter.logged): \(reason.spliceDescription)"
             } else {
                 self.ungranted -= 1
+                if let granted = QoS(rawValue: reason.rawValue), granted < subscription.maximumQoS {
+                    effects.notices.append(.lowerQoS(granted))
+                }
             }
         }
         if let problem {

@@ -25,6 +25,7 @@ package struct Splice {
     private static let phaseTimeout: TimeAmount = .seconds(1)
     /// How long sending continues after the local broker had no room for an incoming message.
     private static let blockedTimeout: TimeAmount = .seconds(10)
+    private static let patienceMax: Int = 16
 
     package private(set) var sweep: ReleaseSweep?
     private var phase: Phase = .sweeping
@@ -37,6 +38,7 @@ package struct Splice {
     private var keepAlive: RemoteKeepAlive
     private var strays: StrayReceipts
     private var coalescing: WriteCoalescing = WriteCoalescing()
+    private var progress: SocketProgress = SocketProgress()
     private var localInput: SpliceInput = SpliceInput()
     private var remoteInput: SpliceInput = SpliceInput()
     private var isLocalWritable: Bool = true
@@ -53,14 +55,17 @@ package struct Splice {
         let limits: RemoteLimits = RemoteLimits(plan: plan, setup: setup)
         self.sweep = setup.sweep
         self.effects = SpliceEffects(version: setup.version, memory: memory, now: now)
-        self.outgoing = OutgoingFlow(plan: plan, limits: limits, throttle: memory.throttle)
+        self.outgoing = OutgoingFlow(plan: plan, limits: limits, memory: memory)
         self.outgoing.fallback = setup.fallback
         self.incoming = IncomingFlow(plan: plan, setup: setup)
         self.requests = RemoteRequests(plan: plan, setup: setup, limits: limits)
-        self.keepAlive = RemoteKeepAlive(plan: plan, setup: setup, now: now)
+        self.keepAlive = RemoteKeepAlive(plan: plan, setup: setup, patience: memory.patience, now: now)
         self.strays = StrayReceipts(plan: plan, setup: setup)
         self.phaseDeadline = now + self.outgoing.handshakes.timeout
-        if self.isSweeping { self.requests.subscribeOnce(&self.outgoing, &self.effects) }
+        if (plan.rules.outgoing.filters + plan.rules.incoming.filters).contains(where: { $0.qos > limits.maximumQoS }) {
+            self.effects.notices.append(.lowerQoS(limits.maximumQoS))
+        }
+        if self.isSweeping { self.requests.subscribeOnce(&self.outgoing, &self.incoming.refresh, &self.effects) }
         self.finishEvent()
     }
 
@@ -98,6 +103,8 @@ package struct Splice {
         next = min(next, min(self.outgoing.deadline, self.outgoing.handshakes.deadline))
         next = min(next, min(self.requests.deadline, self.strays.deadline))
         next = min(next, min(self.blockedDeadline, self.effects.memory.throttle.nextRecovery))
+        next = min(next, min(self.outgoing.handshakes.refused.deadline, self.outgoing.confirmation.deadline))
+        next = min(next, min(self.incoming.refresh.deadline, self.progress.deadline))
         return next == .distantFuture ? nil : next
     }
 
@@ -142,15 +149,19 @@ package struct Splice {
         do throws(ProtocolError) {
             let length: Int = try self.readRemote(buffer.readableBytesSpan)
             self.remoteInput.keep(buffer, from: length)
-            if length == 0 && self.remoteInput.isInLargePacket { self.outgoing.handshakes.onLargePacket() }
+            if length == 0 && self.remoteInput.isInLargePacket {
+                self.outgoing.handshakes.onLargePacket()
+                self.incoming.refresh.onLargePacket(now: now)
+            }
         } catch {
             self.effects.end(.remoteProtocolError(error.message))
         }
-        if case .throttled(let reason) = self.effects.ending {
+        if let reason: ReasonCode = self.effects.throttling.take() {
             // The other codes need not concern the rate, and that of an idle bridge would be far too low a limit.
             let rate: Int? = reason == .messageRateTooHigh ? max(self.outgoing.pacer.measuredRate, 10) : nil
             self.effects.memory.throttle.halve(measuredRate: rate, now: now)
         }
+        self.outgoing.apply(self.effects.memory.throttle)
         self.finishEvent()
     }
 
@@ -162,17 +173,46 @@ package struct Splice {
         self.finishEvent()
     }
 
-    /// Produces no output, but may change the deadline.
-    package mutating func onRemoteWritten(now: NIODeadline) {
+    /// Returns whether there may be new output. The deadline can change in either case.
+    @discardableResult
+    package mutating func onRemoteWritten(now: NIODeadline) -> Bool {
         self.keepAlive.onWritten(from: self.effects.remote.written)
         self.effects.remote.onWritten()
-        self.startTimeouts(now: now)
+        guard self.outgoing.holdsMessages, self.beginEvent(at: now) else {
+            self.startTimeouts(now: now)
+            return false
+        }
+        self.finishEvent()
+        return true
     }
 
-    package mutating func onDeadline(now: NIODeadline) {
+    /// Answers `SpliceNotice.retry` with the PUBLISH packets.
+    package mutating func onRetry(_ packets: ByteBuffer, now: NIODeadline) {
         guard self.beginEvent(at: now) else { return }
-        if now >= self.outgoing.handshakes.deadline { return self.effects.end(.acknowledgementTimeout) }
-        if now >= self.keepAlive.expiry { return self.effects.end(.keepAliveTimeout) }
+        self.outgoing.onRetry(packets)
+        self.finishEvent()
+    }
+
+    /// Fetches the remote broker's retained messages again.
+    package mutating func refreshRetained(now: NIODeadline) {
+        self.incoming.refresh.request(now: now)
+    }
+
+    /// - Parameter socket: called only if the state of the socket matters; nil if it is unknown.
+    package mutating func onDeadline(now: NIODeadline, socket: () -> SocketState?) {
+        guard self.beginEvent(at: now) else { return }
+        if now >= self.progress.deadline {
+            let state: SocketState = socket() ?? SocketState(acknowledgedBytes: 0, queuedBytes: 0)
+            if let position: Int64 = self.progress.onSample(state, written: self.effects.remote.written) {
+                self.outgoing.handshakes.onTransmitted(from: position)
+                self.keepAlive.onWritten(from: position)
+            }
+        }
+        if now >= self.outgoing.handshakes.deadline {
+            self.outgoing.handshakes.onTimeout(&self.effects)
+            return self.timeOut(.acknowledgementTimeout)
+        }
+        if now >= self.keepAlive.expiry { return self.timeOut(.keepAliveTimeout) }
         if now >= self.phaseDeadline {
             if self.phase == .sweeping { return self.effects.end(.acknowledgementTimeout) }
             self.startIfNeeded()
@@ -180,7 +220,10 @@ package struct Splice {
         self.effects.memory.throttle.recover(now: now)
         self.outgoing.apply(self.effects.memory.throttle)
         self.requests.onDeadline(&self.outgoing, &self.effects)
-        let isSending: Bool = self.isPaused || self.outgoing.holdsMessages || self.outgoing.handshakes.count > 0
+        self.continueRefresh()
+        let inFlight: Int = self.outgoing.handshakes.count
+        self.outgoing.handshakes.refused.onDeadline(inFlight: inFlight, &self.effects)
+        let isSending: Bool = self.isPaused || self.outgoing.isSending || !self.outgoing.handshakes.refused.isEmpty
         self.strays.onDeadline(isSending: isSending, &self.effects)
         self.finishEvent()
     }
@@ -278,17 +321,24 @@ package struct Splice {
         case .disconnect:
             guard self.effects.ending == nil else { return }
             let packet: Disconnect = Self.disconnect(frame, in: bytes)
-            if packet.reason.requestsThrottling { return self.effects.end(.throttled(packet.reason)) }
             if packet.reason.mayBlameMessage { self.onSuspiciousClose() }
+            if packet.reason.requestsThrottling {
+                self.effects.throttling = packet.reason
+                return self.effects.end(.throttled(packet.reason))
+            }
             self.effects.end(.remoteDisconnected(packet))
         default:
             switch try PacketDecoder.decode(frame, in: bytes, version: self.effects.version, from: .server) {
             case .subAck(let ack):
+                for filter in self.requests.filtersWithRetained(grantedBy: ack) {
+                    self.incoming.refresh.onGranted(filter, now: self.effects.now)
+                }
                 self.requests.onAnswer(.subAck, ack.packetID, ack.reasons, &self.outgoing, &self.effects)
             case .unsubAck(let ack):
                 self.requests.onAnswer(.unsubAck, ack.packetID, ack.reasons, &self.outgoing, &self.effects)
             case .pingResp:
                 self.keepAlive.onPingResponse()
+                self.outgoing.confirmation.onPingResponse(self.keepAlive.answeredPings, &self.effects)
                 if self.outgoing.trialProbe == .sent(ping: self.keepAlive.answeredPings) {
                     self.outgoing.trialProbe = .unsent
                     self.effects.updateRefusals { $0.onTrialPassed() }
@@ -358,7 +408,7 @@ package struct Splice {
         self.effects.memory.refusals.onConnected(now: self.effects.now)
         self.phaseDeadline = .distantFuture
         // Subscribing first ensures that a command sent in response to the state is received.
-        self.requests.subscribeOnce(&self.outgoing, &self.effects)
+        self.requests.subscribeOnce(&self.outgoing, &self.incoming.refresh, &self.effects)
         self.requests.publishState("1", &self.outgoing, &self.effects)
         self.requests.continueTrials(isRunning: true, &self.outgoing, &self.effects)
     }
@@ -386,6 +436,7 @@ package struct Splice {
             self.keepAlive.ping(&self.effects)
             self.outgoing.trialProbe = .sent(ping: self.keepAlive.sentPings)
         }
+        self.outgoing.confirmation.pingIfDue(&self.keepAlive, &self.effects)
         self.keepAlive.pingIfDue(&self.effects)
         if self.isStopping { self.continueStopping() }
         if self.incoming.isBlocked { self.continueBlocked() }
@@ -405,6 +456,26 @@ package struct Splice {
         }
         self.outgoing.handshakes.startTimeout(written: self.effects.remote.written, now: now)
         self.keepAlive.startTimeout(written: self.effects.remote.written, now: now)
+        let isWaiting: Bool = min(self.outgoing.handshakes.deadline, self.keepAlive.expiry) != .distantFuture
+        self.progress.schedule(isWaiting: isWaiting, outputEnd: self.effects.remote.end, now: now)
+    }
+
+    private mutating func timeOut(_ ending: SpliceEnding) {
+        if self.outgoing.handshakes.bytes > RemoteOutput.unwrittenMax {
+            self.effects.memory.patience = min(self.effects.memory.patience * 2, Self.patienceMax)
+        }
+        self.effects.end(ending)
+    }
+
+    private mutating func continueRefresh() {
+        let now: NIODeadline = self.effects.now
+        if self.incoming.refresh.takeEnd(awaitsSubAck: self.requests.awaitsSubAck, now: now) {
+            self.effects.notices.append(.retainedReceived)
+        }
+        guard self.incoming.refresh.takeDueSubscription(now: now), self.isActive else { return }
+        guard !self.requests.awaitsSubAck else { return self.incoming.refresh.request(now: now) }
+        self.incoming.refresh.onSubscribing(now: now)
+        self.requests.resubscribe(&self.outgoing, &self.effects)
     }
 
     /// The outgoing queue may be what fills the disk. If every connection ended at the first incoming message, before
@@ -412,8 +483,7 @@ package struct Splice {
     private mutating func continueBlocked() {
         guard self.phase != .sweeping, self.phase != .starting else { return }
         if self.blockedDeadline == .distantFuture {
-            let isSending: Bool = self.outgoing.holdsMessages || self.outgoing.handshakes.count > 0
-            self.blockedDeadline = self.effects.now + (isSending ? Self.blockedTimeout : .zero)
+            self.blockedDeadline = self.effects.now + (self.outgoing.isSending ? Self.blockedTimeout : .zero)
         }
         if self.effects.now >= self.blockedDeadline { self.effects.end(.localQuotaExceeded) }
     }

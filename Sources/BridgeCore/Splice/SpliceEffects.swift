@@ -1,4 +1,4 @@
-import NIOCore
+package import NIOCore
 package import Protocol
 import Support
 
@@ -7,6 +7,8 @@ package struct SpliceCounts: Equatable, Sendable {
     package var sent: Int = 0
     package var received: Int = 0
     package var rejected: Int = 0
+    /// Those of `rejected` that the shell has yet to move to the dead-letter queue.
+    package var deadLetters: Int = 0
 }
 
 /// An event that the shell logs or records.
@@ -20,6 +22,21 @@ package enum SpliceNotice: Equatable, Sendable {
     case withholding(String?)
     /// Reported at most once a minute. The topic is escaped, and the size is that of the packet.
     case rejected(topic: String, size: Int, reason: String)
+    /// A queued message is rejected. Once it is in the dead-letter queue, the local broker gets this acknowledgement.
+    case deadLetter(Ack, reason: String)
+    /// The shell passes these messages in flight to `onRetry`.
+    case retry([UInt16])
+    /// Why the remote broker accepts no queued message; nil once it does.
+    case stalled(String?)
+    /// A message on this topic has returned through other bridges. Reported at most once a minute.
+    case loop(topic: String, until: NIODeadline)
+    /// The remote broker supports only this QoS, which is lower than a rule's.
+    case lowerQoS(QoS)
+    /// The remote broker's stored retained messages follow. They reach the local broker with a topic alias.
+    case retainedRequested
+    case retainedReceived
+    /// The remote broker has this many more of the retained QoS 0 messages.
+    case retainedConfirmed(Int)
     /// The local broker's answer to a packet that the shell wrote.
     case localPacket(Packet)
 }
@@ -35,6 +52,8 @@ struct SpliceEffects {
     var counts: SpliceCounts = SpliceCounts()
     var notices: [SpliceNotice] = []
     var ending: SpliceEnding?
+    /// The remote broker has reported an exceeded limit during the current event.
+    var throttling: ReasonCode?
 
     mutating func beginEvent(at now: NIODeadline) {
         self.now = now
@@ -69,8 +88,27 @@ struct SpliceEffects {
         self.counts.rejected += 1
         guard self.now >= self.memory.nextRejectionNotice else { return }
         self.memory.nextRejectionNotice = self.now + .minutes(1)
+        self.notices.append(.rejected(topic: Self.name(topic), size: size, reason: reason()))
+    }
+
+    mutating func addDeadLetter(_ ack: Ack, reason: String) {
+        self.counts.deadLetters += 1
+        self.notices.append(.deadLetter(ack, reason: reason))
+    }
+
+    mutating func discardLooping(topic: RawSpan) {
+        self.counts.rejected += 1
+        guard self.now >= self.memory.nextLoopNotice else { return }
+        self.memory.nextLoopNotice = self.now + .minutes(1)
+        self.notices.append(.loop(topic: Self.name(topic), until: self.now + LoopDetector.memory))
+    }
+
+    mutating func setStall(_ problem: String?) {
+        if exchange(&self.memory.stall, with: problem) != problem { self.notices.append(.stalled(problem)) }
+    }
+
+    private static func name(_ topic: RawSpan) -> String {
         // String cannot decode a span directly.
-        let name: String = topic.withUnsafeBytes { String(decoding: $0, as: UTF8.self) }
-        self.notices.append(.rejected(topic: name.logged, size: size, reason: reason()))
+        topic.withUnsafeBytes { String(decoding: $0, as: UTF8.self) }.logged
     }
 }

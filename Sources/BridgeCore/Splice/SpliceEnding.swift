@@ -9,8 +9,6 @@ package enum SpliceEnding: Equatable, Sendable, CustomStringConvertible {
     case localDisconnected(ReasonCode)
     /// The remote broker reported an exceeded limit. The next connection sends more slowly.
     case throttled(ReasonCode)
-    /// The remote broker reported an error that may be temporary. The next connection resends the message.
-    case messageFailed(ReasonCode)
     case localQuotaExceeded
     case acknowledgementTimeout
     case keepAliveTimeout
@@ -30,14 +28,12 @@ package enum SpliceEnding: Equatable, Sendable, CustomStringConvertible {
             return "this node disconnected the bridge's session (\(reason))"
         case .throttled(let reason):
             return "the remote broker reported \(reason.spliceDescription); check max-inflight and message-rate"
-        case .messageFailed(let reason):
-            return "the remote broker did not accept a message: \(reason.spliceDescription)"
         case .localQuotaExceeded:
             return "this node has no room for an incoming message, which remains at the remote broker"
         case .acknowledgementTimeout:
-            return "the remote broker did not acknowledge a message in time; on a slow link, raise ack-timeout"
+            return "the remote broker did not acknowledge a message within ack-timeout"
         case .keepAliveTimeout:
-            return "the remote broker stopped responding; on a slow link, raise keep-alive"
+            return "the remote broker did not respond within keep-alive"
         case .remoteProtocolError(let problem):
             return "the remote broker sent an invalid packet: \(problem)"
         case .localProtocolError(let problem):

@@ -5,16 +5,27 @@ package struct SpliceMemory: Sendable {
     var throttle: SpliceThrottle = SpliceThrottle()
     var poison: PoisonSearch = PoisonSearch()
     var refusals: RefusalSearch = RefusalSearch()
+    var outgoingLoops: LoopDetector
+    var incomingLoops: LoopDetector
     var nextRejectionNotice: NIODeadline = .distantPast
+    var nextLoopNotice: NIODeadline = .distantPast
+    /// Why the queue is not moving although the remote broker is reachable.
+    var stall: String?
+    /// Multiplies the timeouts after one has expired with much data in flight. A proxy can hide the progress of a slow link.
+    var patience: Int = 1
     /// Whether a refusal of the state topic has been reported.
     var hasReportedState: Bool = false
     /// Whether a message may have ended the last connection. Identifying it takes several more connections, so the
     /// shell reconnects soon.
     package internal(set) var suspectsMessage: Bool = false
 
-    /// So many messages in a row have failed that the remote is probably at fault. Reconnecting soon would only
-    /// discard the queue faster.
+    /// The remote broker closes the connection on other messages too, so the shell backs off.
     package var suspectsRemote: Bool { self.suspectsMessage && self.poison.blamesRemote }
+    package var seeksWitness: Bool { self.poison.seeksWitness }
 
-    package init() {}
+    /// - Parameter salt: a random number that distinguishes this bridge from others in a loop.
+    package init(salt: UInt64) {
+        self.outgoingLoops = LoopDetector(salt: salt)
+        self.incomingLoops = LoopDetector(salt: ~salt)
+    }
 }

@@ -21,7 +21,7 @@ export const texts = {
   rejected: "Rejected",
   dropped: "Dropped",
   share: (part, all) => `${part} of ${all}`,
-  counters: "Rejected messages could not be accepted by their destination. Dropped messages were discarded before they were sent. Counters reset when a node restarts.",
+  counters: "Rejected messages could not be accepted by their destination; queued ones are kept as dead letters. Dropped messages were discarded before they were sent. Counters reset when a node restarts.",
   none: "No bridges",
   noneText: "A bridge forwards topics to and from another broker, and queues messages during an outage. To add one, start a node with these flags:",
   example: "--uplink-to mqtts://hq.example.org \\\n--uplink-client-id gateway-7 \\\n--uplink-out 'plant/#'",

@@ -9,6 +9,8 @@ package struct ClientTransport: Sendable {
     let tlsContext: NIOSSLContext?
     /// Applies once to the TCP connection, and once to all handshakes on it.
     let timeout: TimeAmount
+    /// If set, sockets are opened to the proxy, and the caller resolves its address instead of the server's.
+    package var proxy: HTTPProxy?
     private let localAddress: String?
 
     /// Reads the TLS files, and so blocks, if one of the servers needs them.

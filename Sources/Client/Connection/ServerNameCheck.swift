@@ -8,15 +8,25 @@ import Support
 /// certificate for the address to which a name resolves, which would make the result depend on DNS.
 package struct ServerNameCheck {
     private let name: String
+    private let host: String
     private let settings: ClientTLS
 
     package init(_ server: ServerAddress, _ settings: ClientTLS) {
         self.name = settings.serverName ?? server.certificateName ?? server.host
+        self.host = server.certificateName ?? server.host
         self.settings = settings
     }
 
-    /// The name for Server Name Indication, which does not allow IP addresses.
-    var indicatedName: String? { Self.addressBytes(self.name) == nil ? self.name : nil }
+    /// The name for Server Name Indication, which allows only host names.
+    var indicatedName: String? {
+        let name: String = self.isHostName ? self.name : self.host
+        return Self.addressBytes(name) == nil ? name : nil
+    }
+
+    /// The configured name can also be a pattern, or a common name such as "MQTT Broker".
+    private var isHostName: Bool {
+        HostName.isOne(self.name[...]) && self.name.allSatisfy { $0.isASCII && $0 != "*" }
+    }
 
     package func verify(_ certificate: NIOSSLCertificate?, from peer: SocketAddress?) throws {
         guard self.settings.verification == .full else { return }
@@ -34,8 +44,10 @@ package struct ServerNameCheck {
         }
         // mosquitto uses the common name whenever there is no DNS name. Name constraints do not cover the common name
         // of a certificate with alternative names, so that case is limited to CAs that the user has chosen.
-        if alternatives.isEmpty || (names.isEmpty && self.settings.trustFile != nil) {
-            names = certificate.subjectName.filter { $0.type == .commonName }.map { $0.value }
+        let commonNames: [String] = certificate.subjectName.filter { $0.type == .commonName }.map { $0.value }
+        if alternatives.isEmpty || self.settings.trustFile != nil {
+            if names.isEmpty { names = commonNames }
+            if commonNames.contains(where: { $0 == self.settings.serverName }) { return true }
         }
         names.removeAll { name in name.utf8.contains { $0 == 0 || $0 >= 0x80 } }
         guard let address = Self.addressBytes(self.name) else { return names.contains { Self.matches($0, self.name) } }

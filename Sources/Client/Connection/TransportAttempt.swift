@@ -12,7 +12,7 @@ package protocol TransportDelegate: AnyObject {
     func onHandshakeDeadline()
 }
 
-/// Takes one socket through TCP, TLS and the WebSocket upgrade. Owned by the event loop on which it is started.
+/// Takes one socket through TCP, a proxy, TLS and the WebSocket upgrade. Owned by the event loop on which it is started.
 ///
 /// Each layer is added only when the one below it is ready, so nothing is sent to an unverified server. An error, a
 /// closed socket, the deadline or `cancel()` ends the attempt at any stage.
@@ -21,6 +21,7 @@ package final class TransportAttempt: ChannelInboundHandler {
 
     package enum Layer: Sendable {
         case socket
+        case proxy
         case tls
         case webSocket
     }
@@ -50,7 +51,8 @@ package final class TransportAttempt: ChannelInboundHandler {
     package func start(_ addresses: ResolvedAddresses, on eventLoop: any EventLoop, delegate: any TransportDelegate) {
         guard case .opening(.socket) = self.stage else { return }
         self.delegate = delegate
-        self.transport.openSocket(to: self.server, addresses, on: eventLoop).assumeIsolated().whenComplete { result in
+        let firstHop: ServerAddress = self.transport.proxy?.address ?? self.server
+        self.transport.openSocket(to: firstHop, addresses, on: eventLoop).assumeIsolated().whenComplete { result in
             do {
                 try self.onConnected(try result.get())
             } catch {
@@ -72,7 +74,8 @@ package final class TransportAttempt: ChannelInboundHandler {
             return context.fireUserInboundEventTriggered(event)
         }
         do {
-            try self.nameCheck.verify(try context.pipeline.syncOperations.nioSSL_peerCertificate(), from: self.address)
+            let peer: SocketAddress? = self.transport.proxy == nil ? self.address : nil
+            try self.nameCheck.verify(try context.pipeline.syncOperations.nioSSL_peerCertificate(), from: peer)
             try self.onStreamReady(context.channel)
         } catch {
             self.fail(error)
@@ -97,6 +100,21 @@ package final class TransportAttempt: ChannelInboundHandler {
             self.onClosed()
         }
         try channel.pipeline.syncOperations.addHandler(self)
+        guard let proxy: HTTPProxy = self.transport.proxy else { return try self.onServerReached(channel) }
+        self.stage = .opening(.proxy)
+        let tunnel: ProxyTunnel = ProxyTunnel(through: proxy, to: self.server) { refusal in
+            if let refusal { return self.fail(refusal) }
+            guard case .opening(.proxy) = self.stage else { return }
+            do {
+                try self.onServerReached(channel)
+            } catch {
+                self.fail(error)
+            }
+        }
+        try channel.pipeline.syncOperations.addHandler(tunnel)
+    }
+
+    private func onServerReached(_ channel: any Channel) throws {
         guard self.server.isEncrypted else { return try self.onStreamReady(channel) }
         guard let tlsContext = self.transport.tlsContext else { return self.end("the TLS settings were not loaded") }
         self.stage = .opening(.tls)
@@ -129,6 +147,7 @@ package final class TransportAttempt: ChannelInboundHandler {
 
     private func onDeadline() {
         switch self.stage {
+        case .opening(.proxy): self.end("timed out waiting for the proxy")
         case .opening(.tls): self.end("timed out waiting for the TLS handshake")
         case .opening(.webSocket): self.end("timed out waiting for the WebSocket upgrade")
         case .ready: self.delegate?.onHandshakeDeadline()
@@ -139,6 +158,7 @@ package final class TransportAttempt: ChannelInboundHandler {
     private func onClosed() {
         var text: String = "the server closed the connection"
         if case .opening(.webSocket) = self.stage { text += " during the WebSocket upgrade; check the port" }
+        if case .opening(.proxy) = self.stage { text = "the proxy closed the connection" }
         self.end(text)
         self.delegate = nil
     }

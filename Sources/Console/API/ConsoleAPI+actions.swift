@@ -27,6 +27,7 @@ extension ConsoleAPI {
         switch route {
         case .client: return ConsoleResponse(json: try await self.disconnect(parameters))
         case .message: return ConsoleResponse(json: try await self.deleteMessage(parameters))
+        case .deadLetters: return try await self.deadLetters(request.method == .DELETE ? .purge : .retry, parameters)
         case .user, .role, .ban:
             let change: DirectoryRequest = DirectoryRequest(
                 parameters: parameters,
@@ -52,6 +53,18 @@ extension ConsoleAPI {
             }
             return ConsoleResponse(json: try await self.questions.ask(DrainQuestion(), of: parameters["node"]))
         }
+    }
+
+    func deadLetters(
+        _ action: DeadLettersQuestion.Action,
+        _ parameters: RouteParameters
+    ) async throws(ConsoleProblem) -> ConsoleResponse {
+        let question: DeadLettersQuestion = DeadLettersQuestion(
+            bridge: try parameters.required("bridge", "the name of a bridge"),
+            action: action,
+            limit: try parameters.number("limit", in: DeadLettersQuestion.limits) ?? DeadLettersQuestion.limitDefault
+        )
+        return ConsoleResponse(json: try await self.questions.ask(question))
     }
 
     private func disconnect(_ parameters: RouteParameters) async throws(ConsoleProblem) -> Disconnected {

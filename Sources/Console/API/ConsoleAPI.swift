@@ -35,6 +35,7 @@ struct ConsoleAPI: Sendable {
         case .members: return ConsoleResponse(json: try await self.questions.ask(MembersQuestion()))
         case .check: return ConsoleResponse(json: try await self.questions.ask(CheckQuestion()))
         case .bridges: return ConsoleResponse(json: try await self.questions.ask(BridgeListQuestion()))
+        case .deadLetters: return try await self.deadLetters(.list, parameters)
         case .alerts: return ConsoleResponse(json: try await self.questions.ask(AlertsQuestion()))
         case .drain: return ConsoleResponse(json: try await self.drainVerdict(parameters["node"]))
         case .clients: return ConsoleResponse(json: try await self.clients(parameters))

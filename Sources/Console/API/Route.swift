@@ -6,6 +6,7 @@ enum Route: String, CaseIterable, Sendable {
     case nodes, status, settings, members, check, drain, bridges, alerts
     case clients, client, access, subscriptions, groups
     case subscriptionList = "subscription-list"
+    case deadLetters = "dead-letters"
     case history
     case topics, retained, message
     case events, log, trace
@@ -39,7 +40,7 @@ enum Route: String, CaseIterable, Sendable {
         switch (self, method) {
         case (.retained, .get), (.message, .get), (.trace, .get): .operate
         case (.client, .delete), (.message, .delete), (.members, .delete), (.drain, .post): .operate
-        case (.message, .post): .operate
+        case (.message, .post), (.deadLetters, .post), (.deadLetters, .delete): .operate
         case (.user, _), (.role, _), (.ban, _): method == .get ? nil : .operate
         // Anybody may log in, and out.
         case (.session, _): .metrics
@@ -64,6 +65,7 @@ enum Route: String, CaseIterable, Sendable {
     func parameters(_ method: Method) -> Set<String> {
         switch self {
         case .nodes, .check, .bridges, .alerts, .groups, .session, .openAPI: []
+        case .deadLetters: method == .get ? ["bridge", "limit"] : ["bridge"]
         case .members: method == .get ? [] : ["name"]
         case .status, .settings, .drain: ["node"]
         case .clients: ["search", "user", "address", "any", "state", "sort", "node", "limit", "after"]

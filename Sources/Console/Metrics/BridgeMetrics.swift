@@ -4,7 +4,7 @@ import DunlinControl
 struct BridgeMetrics: Sendable {
     var items: [BridgesQuestion.Item]
 
-    var all: [Metric] { [self.connected, self.queuedMessages, self.messages] }
+    var all: [Metric] { [self.connected, self.queuedMessages, self.deadLetters, self.messages] }
 
     /// Omits orphans and idle standbys, so that 0 always means an outage. An alert then needs no aggregation, which
     /// would let one gateway hide the outage of another whose bridge has the same name.
@@ -25,6 +25,12 @@ struct BridgeMetrics: Sendable {
         let series: [(String, Int)] = self.items.map { ($0.name, $0.queuedMessages) }
         let help: String = "Messages queued on this node for a bridge's remote broker."
         return Metric(.gauge, "dunlin_bridge_queued_messages", help, by: "bridge", series)
+    }
+
+    private var deadLetters: Metric {
+        let series: [(String, Int)] = self.items.map { ($0.name, $0.deadLetters ?? 0) }
+        let help: String = "Rejected messages of a bridge that this node keeps until they are retried or purged."
+        return Metric(.gauge, "dunlin_bridge_dead_letters", help, by: "bridge", series)
     }
 
     private var messages: Metric {

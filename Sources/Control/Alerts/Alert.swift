@@ -24,6 +24,7 @@ package struct Alert: Codable, Equatable, Sendable {
         case bridgeDown = "bridge_down"
         case bridgeFailing = "bridge_failing"
         case bridgeOrphaned = "bridge_orphaned"
+        case bridgeDeadLetters = "bridge_dead_letters"
         case bridgeDropped = "bridge_dropped"
         case messagesDropped = "messages_dropped"
         case certificateExpiring = "certificate_expiring"

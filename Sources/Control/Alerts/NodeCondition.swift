@@ -191,7 +191,8 @@ struct NodeCondition: Sendable {
     private func checkLosses(_ report: Report) {
         for loss in self.losses {
             let dropped: String = "Node \(self.name) dropped \(Self.messages(loss.queueFull + loss.tooLarge))"
-            if let bridge = self.status.bridges?.first(where: { "$bridge/\($0.name)" == loss.clientID }) {
+            if let bridge = self.status.bridges?.first(where: { "\(loss.clientID)/".hasPrefix("$bridge/\($0.name)/") })
+            {
                 report(
                     .bridgeDropped,
                     .critical,
@@ -295,7 +296,16 @@ struct NodeCondition: Sendable {
 
     private func check(_ bridge: BridgesQuestion.Item, _ report: Report) {
         let title: String = "Bridge \(bridge.name) on \(self.name)"
-        if bridge.state == .orphaned {
+        if let count: Int = bridge.deadLetters, count > 0 {
+            report(
+                .bridgeDeadLetters,
+                .warning,
+                bridge.name,
+                "\(title) has \(BridgeText.deadLetters(count)).",
+                "Run '\(ProgramName.current) dead-letters list \(bridge.name)' for the reasons, then retry or purge them."
+            )
+        }
+        if bridge.state == .orphaned, bridge.queuedMessages > 0 || bridge.deadLetters ?? 0 == 0 {
             report(
                 .bridgeOrphaned,
                 .warning,
@@ -317,7 +327,7 @@ struct NodeCondition: Sendable {
                 .bridgeDropped,
                 .critical,
                 bridge.name,
-                "\(title) dropped \(Self.messages(rejected)) that a broker rejected.",
+                "\(title) did not forward \(Self.messages(rejected)) that a broker rejected.",
                 "Check the permissions and size limits of both brokers. The node's log has the reason."
             )
         }

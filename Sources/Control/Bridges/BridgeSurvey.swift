@@ -41,6 +41,9 @@ package struct BridgeSurvey: Sendable {
         return groups.sorted { $0.key < $1.key }.map(\.value)
     }
 
+    /// Every node's item for one bridge, starting with the most active node.
+    package func items(of name: String) -> [Item] { self.bridges.first { $0[0].name == name } ?? [] }
+
     /// One item per bridge.
     package var list: BridgeListQuestion.Answer {
         BridgeListQuestion.Answer(node: self.node, items: self.bridges.map(Self.summary), nodes: self.missing)
@@ -56,6 +59,7 @@ package struct BridgeSurvey: Sendable {
         for other in group.dropFirst() {
             item.queuedMessages &+= other.queuedMessages
             item.queuedBytes &+= other.queuedBytes
+            if let count: Int = other.deadLetters { item.deadLetters = (item.deadLetters ?? 0) &+ count }
         }
         return item
     }

@@ -19,9 +19,21 @@ enum BridgeText {
 
     /// One line for each bridge that needs attention.
     static func notes(_ items: [BridgesQuestion.Item]) -> [String] {
+        let deadLetters: [String] = items.filter { $0.deadLetters ?? 0 > 0 }.map {
+            let name: String = $0.name.escaped
+            return
+                "\(name): \(Self.deadLetters($0.deadLetters ?? 0)); run '\(ProgramName.current) dead-letters list \(name)'"
+        }
+        return Self.problems(items) + deadLetters
+    }
+
+    static func deadLetters(_ count: Int) -> String { count == 1 ? "1 dead letter" : "\(count) dead letters" }
+
+    private static func problems(_ items: [BridgesQuestion.Item]) -> [String] {
         items.compactMap { (item: BridgesQuestion.Item) -> String? in
             let name: String = item.name.escaped
             guard item.state == .orphaned else { return item.error.map { "\(name): \($0.escaped)" } }
+            guard item.queuedMessages > 0 || item.deadLetters ?? 0 == 0 else { return nil }
             return """
                 \(name): not configured on \(item.node.escaped); configure it to send its queue, or discard the queue \
                 with DELETE /api/v1/client?id=$bridge/\(name)&session=end

@@ -36,6 +36,8 @@ package struct BridgesQuestion: ControlQuestion {
         package var received: UInt64
         package var rejected: UInt64
         package var dropped: UInt64
+        /// Nil from a release without dead letters.
+        package var deadLetters: Int?
         /// Identifies the settings; nil for an orphan. This field and the next are only sent between nodes.
         package var fingerprint: String?
         package var holdsSession: Bool?
@@ -52,6 +54,7 @@ package struct BridgesQuestion: ControlQuestion {
             received: UInt64 = 0,
             rejected: UInt64 = 0,
             dropped: UInt64 = 0,
+            deadLetters: Int? = nil,
             fingerprint: String? = nil,
             holdsSession: Bool? = nil
         ) {
@@ -66,6 +69,7 @@ package struct BridgesQuestion: ControlQuestion {
             self.received = received
             self.rejected = rejected
             self.dropped = dropped
+            self.deadLetters = deadLetters
             self.fingerprint = fingerprint
             self.holdsSession = holdsSession
         }
@@ -74,24 +78,15 @@ package struct BridgesQuestion: ControlQuestion {
             case name, node, state, address, error, sent, received, rejected, dropped, fingerprint
             case queuedMessages = "queued_messages"
             case queuedBytes = "queued_bytes"
+            case deadLetters = "dead_letters"
             case holdsSession = "holds_session"
         }
 
         /// The item without the fields that only nodes exchange.
         package var published: Item {
-            Item(
-                name: self.name,
-                node: self.node,
-                state: self.state,
-                address: self.address,
-                error: self.error,
-                queuedMessages: self.queuedMessages,
-                queuedBytes: self.queuedBytes,
-                sent: self.sent,
-                received: self.received,
-                rejected: self.rejected,
-                dropped: self.dropped
-            )
+            var item: Item = self
+            (item.fingerprint, item.holdsSession) = (nil, nil)
+            return item
         }
     }
 

@@ -15,6 +15,7 @@ package final class BridgeLink {
     var shard: Shard { self.connection.shard }
     /// Nil before CONNACK and after the end.
     var session: Session? { self.connection.session }
+    var queue: BridgeQueue? { self.session.flatMap { BridgeQueue($0, shard: self.shard) } }
 
     init(name: String, window: Int, handler: any ChannelHandler, shard: Shard) throws {
         guard !shard.isStopping else { throw ChannelError.ioOnClosedChannel }
@@ -35,7 +36,8 @@ package final class BridgeLink {
     /// The session's subscriptions, sorted by filter. Those that begin with `$bridge/` match no messages.
     package var subscriptions: [(filter: String, qos: QoS)] {
         var all: [(filter: String, qos: QoS)] = []
-        for (filter, held) in self.session?.state.subscriptions ?? [:] {
+        for (filter, held) in self.session?.state.subscriptions ?? [:]
+        where !filter.bytes.starts(with: MissedRetained.prefix) {
             all.append((String(decoding: filter.bytes, as: UTF8.self), QoS(rawValue: held.options.qos) ?? .atMostOnce))
         }
         return all.sorted { $0.filter < $1.filter }
@@ -50,6 +52,7 @@ package final class BridgeLink {
         session.window = self.connection.connect.window
         self.shard.beginTick()
         if wasParked { self.connection.sendOwedReleases() }
+        if window <= 0 { self.abandonUnconfirmed() }
         self.connection.pump()
     }
 
@@ -68,12 +71,36 @@ package final class BridgeLink {
         self.shard.whenStored(session, done)
     }
 
-    /// Sends the retained messages of existing subscriptions again. Those that cannot be queued wait for the window.
-    package func resendRetained(filters: [String]) {
-        guard let session = self.session, let queue = BridgeQueue(session, shard: self.shard) else { return }
+    /// Encodes messages in flight again, for a bridge that retries them on the same connection.
+    ///
+    /// If one is no longer in flight, the link is closed, so that the bridge starts over.
+    package func encodeInFlight(_ packetIDs: [UInt16]) -> ByteBuffer {
+        if packetIDs.contains(where: { self.session?.state.log.find($0) == nil }) { self.channel.close(promise: nil) }
+        var packets: ByteBuffer = ByteBuffer()
         self.shard.beginTick()
-        for filter in filters { queue.restartRetained(Array(filter.utf8)) }
-        self.connection.pump()
+        for packetID in packetIDs {
+            self.withInFlight(packetID) { entry, message in
+                let header: PublishHeader = PublishHeader(
+                    version: .v5,
+                    qos: entry.qos,
+                    dup: true,
+                    retain: entry.retain && self.queue?.isSuperseded(message) != true,
+                    packetID: packetID,
+                    messageExpiryInterval: message.remainingExpiry(nowMilliseconds: self.shard.nowMilliseconds)
+                )
+                header.encode(message, into: &packets)
+            }
+        }
+        return packets
+    }
+
+    /// Calls `body` if the message is in flight. It must not modify this session's queue.
+    func withInFlight(_ packetID: UInt16, _ body: (OutboundLog.Entry, MessageView) -> Void) {
+        guard let session = self.session, let index = session.state.log.find(packetID) else { return }
+        let entry: OutboundLog.Entry = session.state.log.entries[index]
+        session.state.log.withBytes(of: entry) { record in
+            if let message: MessageView = MessageRecord.read(record) { body(entry, message) }
+        }
     }
 }
 

@@ -5,9 +5,11 @@ import Protocol
 extension BridgeQueue {
     /// Queues the next retained messages. The position is stored with them, so a restart continues from there.
     func queueRetained(through connection: Connection) {
+        let missed: MissedRetained = MissedRetained(queue: self)
+        if missed.isPending, self.hasRoomForRetained, connection.isTaking { missed.resend() }
         for _ in 0..<RetainedDelivery.chunksPerTick {
             guard let index = self.session.state.retained.firstIndex(where: { self.isReady($0, connection) }) else {
-                self.session.mayBeReplaying = !self.session.state.retained.isEmpty
+                self.session.mayBeReplaying = !self.session.state.retained.isEmpty || missed.isPending
                 return
             }
             self.session.state.retained.swapAt(0, index)
@@ -15,6 +17,7 @@ extension BridgeQueue {
             let qos: QoS = QoS(rawValue: replay.options.qos) ?? .atMostOnce
             let chunk: RetainedChunk<RetainedCursor> = self.nextChunk(of: replay)
             self.shard.forEachMessage(in: chunk, of: replay, for: self.session) { message, _ in
+                guard replay.stamps?.contains(message.stamp) != false, !self.hasPublished(message) else { return }
                 self.deliver(message, subscribed: qos, retain: true, isReplayed: true)
             }
             self.shard.advanceReplay(of: self.session, to: chunk.next)
@@ -22,16 +25,29 @@ extension BridgeQueue {
         if !connection.isDirty { self.shard.markDirty(connection) }
     }
 
+    /// Whether a retained message came from this bridge's remote broker, which may have changed or deleted it since.
+    func hasPublished(_ retained: MessageView) -> Bool {
+        let publisher: UnsafeRawBufferPointer = RetainedPublisher.split(retained.origin).publisher
+        return !publisher.isEmpty && RetainedPublisher.names(publisher).clientID == self.session.clientID.text
+    }
+
     /// Sends the retained messages of a subscription again, from the first one.
-    func restartRetained(_ filter: [UInt8]) {
+    ///
+    /// - Parameter stamps: selects messages by their timestamps; nil for all.
+    func restartRetained(_ filter: [UInt8], stamps: ClosedRange<UInt64>? = nil) {
         guard let held = self.session.state.subscriptions[FilterKey(filter)] else { return }
+        var stamps: ClosedRange<UInt64>? = stamps
+        for unfinished in self.session.state.retained where unfinished.filter == filter {
+            stamps = unfinished.stamps.flatMap { stamps?.spanning($0) }
+        }
         self.session.state.retained.removeAll { $0.filter == filter }
         self.session.state.retained.append(
             RetainedDelivery(
                 filter: filter,
                 options: held.options,
                 subscriptionIdentifier: held.identifier,
-                isStored: self.session.state.storedNumber != 0
+                isStored: self.session.state.storedNumber != 0,
+                stamps: stamps
             )
         )
         self.shard.storeSubscription(filter, held, of: self.session, retainedFrom: .start)
@@ -42,9 +58,11 @@ extension BridgeQueue {
     private func isReady(_ replay: RetainedDelivery, _ connection: Connection) -> Bool {
         guard let policy = self.bridge.policy else { return false }
         guard replay.options.qos > 0 else { return connection.isTaking }
-        return (connection.isTaking || (policy.upgradesQoS && policy.queueBytes > 0))
-            && self.session.state.log.byteCount <= self.bytesMax / 2 && !self.bridge.unstored.isHigh
-            && !self.lacksMemory
+        return (connection.isTaking || (policy.upgradesQoS && policy.queueBytes > 0)) && self.hasRoomForRetained
+    }
+
+    var hasRoomForRetained: Bool {
+        self.session.state.log.byteCount <= self.bytesMax / 2 && !self.bridge.unstored.isHigh && !self.lacksMemory
     }
 
     private func nextChunk(of replay: RetainedDelivery) -> RetainedChunk<RetainedCursor> {

@@ -77,15 +77,18 @@ struct BridgeQueue {
     ///   - isReplayed: it comes from the retained store. A replay waits for storage, so a full disk drops nothing.
     @inline(never)
     func deliver(_ message: MessageView, subscribed: QoS, retain: Bool, isReplayed: Bool = false) {
-        guard let policy = self.bridge.policy, !Self.matchesOnlyMarkers(message) else { return }
-        let qos: QoS = policy.upgradesQoS ? subscribed : min(subscribed, message.qos)
-        guard qos != .atMostOnce else {
-            if self.isForwarding { self.session.connection?.send(message, retain: retain, subscriptionIdentifier: 0) }
-            return
+        guard let policy = self.bridge.policy, !Self.matchesOnlyMarkers(message),
+            let qos: QoS = policy.qos(of: message, subscribed: subscribed)
+        else { return }
+        guard qos != .atMostOnce else { return self.sendUnqueued(message, retain: retain) }
+        guard policy.queueBytes > 0 || self.isForwarding else {
+            MissedRetained(queue: self).add(message)
+            return self.bridge.countDropped(1)
         }
-        guard policy.queueBytes > 0 || self.isForwarding else { return self.bridge.countDropped(1) }
         if isReplayed { self.countUnstored(MessageRecord.size(of: message)) }
-        guard isReplayed || message.qos != .atMostOnce || self.admitUnacknowledged(message) else { return }
+        guard isReplayed || message.qos != .atMostOnce || self.admitUnacknowledged(message) else {
+            return MissedRetained(queue: self).add(message)
+        }
         let delivery: Delivery = self.shard.delivery
         var queued: MessageView = message
         if qos > message.qos {
@@ -102,6 +105,17 @@ struct BridgeQueue {
         if isModified { delivery.storedMessage = 0 }
         delivery.enqueue(queued, for: self.session, qos: qos, retain: retain, subscriptionIdentifier: 0)
         if isModified { delivery.storedMessage = 0 }
+    }
+
+    private func sendUnqueued(_ message: MessageView, retain: Bool) {
+        let sentBefore: UInt64 = self.shard.statistics.messagesSent
+        if self.isForwarding { self.session.connection?.send(message, retain: retain, subscriptionIdentifier: 0) }
+        guard retain else { return }
+        if self.shard.statistics.messagesSent == sentBefore {
+            MissedRetained(queue: self).add(message)
+        } else {
+            self.bridge.unconfirmed.append(MissedRetained.Change(message))
+        }
     }
 
     private static func matchesOnlyMarkers(_ message: MessageView) -> Bool {
@@ -139,6 +153,15 @@ struct BridgeQueue {
     /// - Returns: false if the message itself was dropped.
     @inline(never)
     func makeRoom(for message: MessageView) -> Bool {
+        if self.dropToFit(message) { return true }
+        // A message that exceeds the whole queue would be missed again forever.
+        if MessageRecord.size(of: message) + MessageID.size <= self.bytesMax {
+            MissedRetained(queue: self).add(message)
+        }
+        return false
+    }
+
+    private func dropToFit(_ message: MessageView) -> Bool {
         guard let policy = self.bridge.policy else { return true }
         guard !self.lacksMemory else {
             self.noteDropped("memory is low, and the queue is not on disk (setting: --data)")
@@ -187,6 +210,9 @@ struct BridgeQueue {
     }
 
     private func drop(_ oldest: OutboundLog.Entry) {
+        if oldest.retain {
+            self.session.state.log.withBytes(of: oldest) { MessageRecord.read($0).map(MissedRetained(queue: self).add) }
+        }
         _ = self.session.state.log.dropOldestWaiting()
         self.shard.storeChanges(of: self.session)
         guard oldest.qos == .exactlyOnce, oldest.packetID != 0, self.bridge.needsRelease(),

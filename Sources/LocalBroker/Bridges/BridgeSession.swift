@@ -6,8 +6,16 @@ import Synchronization
 final class BridgeSession {
     /// Begins the client IDs of bridges, and the filters that they use as markers.
     static let prefix: String = "$bridge/"
+    /// Follows the bridge's name in the client ID of its dead-letter queue.
+    static let deadLetterSuffix: String = "/dead-letters"
 
     let name: String
+    let holdsDeadLetters: Bool
+    /// The cached state of `MissedRetained`; nil until it is read from the session's markers.
+    var missed: MissedRetained.Summary?
+    /// Retained messages that were forwarded at QoS 0 and may still be lost with the connection, oldest first.
+    var unconfirmed: CircularBuffer<MissedRetained.Change> = []
+    var remoteRetained: RemoteRetained?
     var unstored: UnstoredBacklog = UnstoredBacklog()
     var dropLines: Allowance = Allowance(in: .seconds(60))
     /// Storage does not record what was sent, so the remote may hold the identifiers of this many waiting messages.
@@ -17,7 +25,9 @@ final class BridgeSession {
     private var cachedPolicy: BridgeSessionPolicy?
 
     init(_ clientID: ClientID, registry: BridgeRegistry) {
-        self.name = String(decoding: clientID.text.utf8.dropFirst(Self.prefix.utf8.count), as: UTF8.self)
+        let path: Substring = clientID.text.dropFirst(Self.prefix.count)
+        self.holdsDeadLetters = path.hasSuffix(Self.deadLetterSuffix)
+        self.name = String(path.dropLast(self.holdsDeadLetters ? Self.deadLetterSuffix.count : 0))
         self.registry = registry
     }
 
@@ -27,6 +37,7 @@ final class BridgeSession {
         if generation != self.cachedGeneration {
             self.cachedGeneration = generation
             self.cachedPolicy = self.registry.policy(of: self.name)
+            if self.holdsDeadLetters { self.cachedPolicy?.maximumAgeSeconds = nil }
         }
         return self.cachedPolicy
     }
@@ -38,7 +49,7 @@ final class BridgeSession {
     /// Whether the waiting QoS 2 message that is being discarded needs a PUBREL. Without one, the remote could mistake a
     /// later message with the same identifier for a duplicate.
     func needsRelease() -> Bool {
-        guard self.possiblySent > 0 else { return false }
+        guard self.possiblySent > 0, !self.holdsDeadLetters else { return false }
         self.possiblySent -= 1
         return true
     }

@@ -5,7 +5,7 @@ import Synchronization
 /// The local sessions of bridges.
 extension Broker {
     private func bridgeShard(for name: String) -> NIOLoopBound<Shard> {
-        let hash: UInt64 = ClientID(text: name).withBytes { StableHash.hash($0) }
+        let hash: UInt64 = ClientID(text: String(name.prefix { $0 != "/" })).withBytes { StableHash.hash($0) }
         return self.shards[Int(hash % UInt64(self.shards.count))]
     }
 
@@ -19,6 +19,11 @@ extension Broker {
         try BridgeLink(name: name, window: window, handler: handler, shard: self.bridgeShard(for: name).value)
     }
 
+    /// Opens a parked link to a bridge's dead-letter queue, which thereby moves to the shard of its outgoing queue.
+    package func connectDeadLetters(ofBridge name: String, handler: any ChannelHandler) throws -> BridgeLink {
+        try self.connectBridge(name: name + BridgeSession.deadLetterSuffix, window: 0, handler: handler)
+    }
+
     /// Replaces the policies, here and in promoted replicas. Sessions without one become orphaned.
     package func setBridgePolicies(_ policies: [String: BridgeSessionPolicy]) async {
         self.shared.bridges.replace(with: policies)
@@ -28,7 +33,7 @@ extension Broker {
         }
     }
 
-    /// This node's bridge sessions, sorted by name.
+    /// This node's bridge sessions and dead-letter queues, sorted by name.
     package func bridgeSessions() async -> [BridgeSessionStatus] {
         var sessions: [String: BridgeSessionStatus] = [:]
         let shared: BrokerShared = self.shared
@@ -38,14 +43,14 @@ extension Broker {
             for status in part ?? [] { Self.add(status, to: &sessions) }
             for status in shared.bridgeHandOvers.withLock({ Array($0.values) }) { Self.add(status, to: &sessions) }
         }
-        return sessions.values.sorted { $0.name < $1.name }
+        return sessions.values.sorted { $0.key < $1.key }
     }
 
     /// A session that is being handed over has several parts, of which the largest is its queue.
     private static func add(_ status: BridgeSessionStatus, to sessions: inout [String: BridgeSessionStatus]) {
-        guard let known = sessions.updateValue(status, forKey: status.name) else { return }
-        if known.queuedMessages > status.queuedMessages { sessions[status.name] = known }
-        sessions[status.name]?.isConnected = known.isConnected || status.isConnected
+        guard let known = sessions.updateValue(status, forKey: status.key) else { return }
+        if known.queuedMessages > status.queuedMessages { sessions[status.key] = known }
+        sessions[status.key]?.isConnected = known.isConnected || status.isConnected
     }
 
     /// Retains `1` or `0` under `$SYS/broker/connection/CLIENT-ID/state` and under `localTopic`.
@@ -75,20 +80,22 @@ extension Shard {
     }
 
     private func bridgeStatus(of session: Session) -> BridgeSessionStatus? {
-        guard let name = session.bridge?.name else { return nil }
-        return BridgeSessionStatus(
-            name: name,
+        guard let bridge = session.bridge else { return nil }
+        var status: BridgeSessionStatus = BridgeSessionStatus(
+            name: bridge.name,
             isConnected: session.connection != nil,
             queuedMessages: session.state.log.waitingCount + session.state.log.unfinishedCount,
             queuedBytes: session.state.log.byteCount,
-            dropped: self.shared.bridges.dropped(of: name)
+            dropped: self.shared.bridges.dropped(of: bridge.name)
         )
+        status.holdsDeadLetters = bridge.holdsDeadLetters
+        return status
     }
 
     /// Keeps a bridge's queue in the status while it is in a mailbox, where it would otherwise appear to be empty.
     func noteBridgeHandOver(of session: Session, isPending: Bool) {
         guard let status = self.bridgeStatus(of: session) else { return }
-        self.shared.bridgeHandOvers.withLock { $0[status.name] = isPending ? status : nil }
+        self.shared.bridgeHandOvers.withLock { $0[status.key] = isPending ? status : nil }
     }
 
     fileprivate func publishBridgeState(_ isConnected: Bool, to topic: String) {

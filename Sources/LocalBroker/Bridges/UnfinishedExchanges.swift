@@ -51,7 +51,7 @@ extension UnfinishedExchanges {
 extension BridgeLink {
     /// - Parameter window: the largest window that an earlier connection can have had.
     package func unfinishedExchanges(window: Int) -> UnfinishedExchanges {
-        guard let session = self.session, let queue = BridgeQueue(session, shard: self.shard) else {
+        guard let session, let queue else {
             return UnfinishedExchanges()
         }
         self.shard.beginTick()

@@ -102,8 +102,13 @@ extension Connection {
         _ session: Session
     ) throws(ProtocolError) -> Bool {
         var message = message
-        if publish.topicAlias != 0 { try self.resolveAlias(of: publish, in: &message) }
-        if self.isBridgeLink, !self.admitFromBridge(&message, PublishedPacket(publish)) { return true }
+        if self.isBridgeLink {
+            let packet: PublishedPacket = PublishedPacket(publish)
+            guard self.admitFromBridge(&message, packet) else { return true }
+            if publish.topicAlias != 0, !self.admitRemoteRetained(message, packet, session) { return true }
+        } else if publish.topicAlias != 0 {
+            try self.resolveAlias(of: publish, in: &message)
+        }
         if self.checksMessages { try self.applyListenerPolicy(to: &message) }
         let isCommand: Bool = message.isDynamicSecurityCommand && self.shard.shared.access.directory.hasUsers
         if isCommand || message.isClosed(to: session.clientID) {
@@ -306,7 +311,7 @@ extension Connection {
     // MARK: Acknowledgements
 
     /// Ignores acknowledgements of messages that are not in flight: these come late or repeated.
-    private func onAck(_ ack: AckView) throws(ProtocolError) {
+    func onAck(_ ack: AckView) throws(ProtocolError) {
         guard let session = self.session else { return }
         self.shard.noteAcknowledged(session, ack.kind, ack.packetID, ack.reason)
         if session.state.ledger != nil || self.shard.shared.reconciliation.isRecording.load(ordering: .relaxed) {

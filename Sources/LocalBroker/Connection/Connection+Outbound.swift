@@ -234,6 +234,9 @@ extension Connection {
                 OwedReleases(shard: self.shard, session: session).insert(entry.packetID)
                 self.freePacketID(entry.packetID)
             }
+            if let session, let queue = BridgeQueue(session, shard: self.shard) {
+                MissedRetained(queue: queue).add(message)
+            }
             self.shard.statistics.droppedExpired += 1
             self.noteDropped(.expired)
             return false
@@ -255,7 +258,7 @@ extension Connection {
             version: self.version,
             qos: entry.qos,
             dup: isDuplicate || isCarried,
-            retain: entry.retain,
+            retain: entry.retain && !(isDuplicate && self.isBridgeLink && self.hasForwardedSuccessor(of: message)),
             packetID: entry.packetID,
             messageExpiryInterval: expiry,
             subscriptionIdentifier: entry.subscriptionIdentifier

@@ -13,6 +13,8 @@ struct RetainedDelivery: Sendable {
     var cursor = RetainedCursor.start
     /// The storage knows that messages are still to be sent.
     var isStored = false
+    /// Selects the messages that a bridge has missed. It is not stored, so a replay that is interrupted sends all.
+    var stamps: ClosedRange<UInt64>?
 }
 
 extension Connection {

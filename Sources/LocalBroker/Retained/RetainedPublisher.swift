@@ -46,9 +46,14 @@ enum RetainedPublisher {
 
 extension Shard {
     /// Adds its publisher to a retained message, if the file of rules is what allows it to publish.
+    ///
+    /// A bridge is always recorded, so that it does not send its remote broker's values back.
     func addPublisher(_ session: Session?, to message: inout MessageView) {
         let access = self.shared.access
-        guard access.configuration.checksRetainedSource, let session, !session.isApplication, !session.isBridge,
+        if let session, session.isBridge {
+            return self.setPublisher(session.clientID.text, userName: nil, of: &message)
+        }
+        guard access.configuration.checksRetainedSource, let session, !session.isApplication,
             session.connection.map({ $0.clientAccess?.grant == nil }) ?? !access.mayGrant
         else { return }
         var name: String = session.clientID.text
@@ -62,12 +67,12 @@ extension Shard {
             // It is not known which ACL allowed the will of a restored session.
             return
         }
+        self.setPublisher(name, userName: session.state.userName?.text, of: &message)
+    }
+
+    private func setPublisher(_ clientID: String, userName: String?, of message: inout MessageView) {
         self.retainedOrigin.clear()
-        RetainedPublisher.write(
-            clientID: name,
-            userName: session.state.userName?.text,
-            to: &self.retainedOrigin
-        )
+        RetainedPublisher.write(clientID: clientID, userName: userName, to: &self.retainedOrigin)
         self.retainedOrigin.writeBytes(message.origin)
         // This buffer stays unchanged until the next message is published.
         message.origin = self.retainedOrigin.withUnsafeReadableBytes { $0 }
@@ -82,6 +87,7 @@ extension Shard {
         guard self.shared.access.configuration.checksRetainedSource, !publisher.isEmpty else { return true }
         if self.lastRetainedSource?.bytes.elementsEqual(publisher) != true {
             let (name, userName) = RetainedPublisher.names(publisher)
+            if ClientID(text: name).isBridge { return true }
             var clientID: String = name
             var acl: AccessFile = .inherited
             if let separator: String.Index = name.firstIndex(of: "\0") {

@@ -60,9 +60,11 @@ struct BridgeSection {
                 BridgeKey.all.contains(where: { $0.name.hasPrefix("\(name)-") })
             {
                 self.readKeys(section, prefix: "\(name)-", into: &bridge)
-            } else if previous == ("password", keyNode.mark.line), ConfigurationFile.isNull(value) {
+            } else if previous.name.hasSuffix("password"), previous.line == keyNode.mark.line,
+                ConfigurationFile.isNull(value)
+            {
                 // Within braces, the rest of the password is parsed as a key, which must not be printed.
-                self.report(keyNode, "\(owner).password", "a value that contains a comma must be quoted")
+                self.report(keyNode, "\(owner).\(previous.name)", "a value that contains a comma must be quoted")
             } else {
                 self.report(keyNode, owner, self.describeUnknown(name))
             }
@@ -100,12 +102,15 @@ struct BridgeSection {
         guard self.count(node) else { return nil }
         let earlierProblems: Int = self.problems.count
         var values: [String: String] = [:]
+        var exceptions: [String] = []
         for (keyNode, value) in mapping {
             guard let name: String = self.text(keyNode, place) else { continue }
             if ["topics", "as", "qos"].contains(name) {
                 values[name] = self.text(value, "\(place).\(name)")
+            } else if name == "except" {
+                exceptions = (value.sequence ?? [value]).compactMap { self.text($0, "\(place).except") }
             } else {
-                self.report(keyNode, place, "unknown key \(name); a rule has the keys topics, as and qos")
+                self.report(keyNode, place, "unknown key \(name); a rule has the keys topics, except, as and qos")
             }
         }
         guard self.problems.count == earlierProblems else { return nil }
@@ -118,7 +123,7 @@ struct BridgeSection {
             self.report(node, "\(place).qos", "'\(level)' is not valid; expected 0, 1 or 2")
             return nil
         }
-        return BridgeRule(topics, as: values["as"], qos: qos)
+        return BridgeRule(topics, except: exceptions, as: values["as"], qos: qos)
     }
 
     /// Returns a scalar's text, or reports why there is none. The report never quotes it, as it may be a password.

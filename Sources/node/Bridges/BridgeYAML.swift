@@ -29,6 +29,7 @@ enum BridgeYAML {
 
     static func rule(_ rule: BridgeRule) -> String {
         var options: String = ""
+        if !rule.except.isEmpty { options += ", except: [\(rule.except.map(Self.scalar).joined(separator: ", "))]" }
         if let destination: String = rule.destination { options += ", as: \(Self.scalar(destination))" }
         if rule.qos != .atLeastOnce { options += ", qos: \(rule.qos.rawValue)" }
         return options.isEmpty ? Self.scalar(rule.topics) : "{topics: \(Self.scalar(rule.topics))\(options)}"
@@ -56,6 +57,8 @@ enum BridgeYAML {
     static func redacted(_ bridge: BridgeConfiguration) -> BridgeConfiguration {
         var result: BridgeConfiguration = bridge
         if result.password != nil { result.password = Self.hidden }
+        if result.proxyPassword != nil { result.proxyPassword = Self.hidden }
+        result.proxy = bridge.proxy.map(Self.redacted(address:))
         result.addresses = bridge.addresses.map(Self.redacted(address:))
         return result
     }

@@ -145,7 +145,10 @@ struct TranslatedBridge {
         switch self.section["bridge_protocol_version"]?.word {
         case "mqttv31": self.configuration.version = .v31
         case "mqttv311", nil: self.configuration.version = .v311
-        case "mqttv50": self.configuration.version = .v5
+        case "mqttv50":
+            // mosquitto falls back to MQTT 3.1.1, which cannot send a password without a user name.
+            let needsMQTT5: Bool = self.configuration.userName == nil && self.configuration.password != nil
+            self.configuration.version = needsMQTT5 ? .v5 : .automatic
         default: self.disable("bridge_protocol_version", "the protocol version must be mqttv31, mqttv311 or mqttv50")
         }
         self.configuration.triesBridgeProtocol = self.section["try_private"]?.isOn ?? true
@@ -160,7 +163,7 @@ struct TranslatedBridge {
         if isClean { self.configuration.sessionExpirySeconds = 0 }
         if self.section["local_cleansession"]?.isOn ?? isClean { self.configuration.queueBytes = 0 }
         guard let seconds: Int = self.number("bridge_session_expiry_interval") else { return }
-        guard !isClean, self.configuration.version == .v5 else {
+        guard !isClean, self.section["bridge_protocol_version"]?.word == "mqttv50" else {
             return self.note("bridge_session_expiry_interval", "ignored: it needs mqttv50 and cleansession false")
         }
         self.configuration.sessionExpirySeconds = seconds

@@ -34,11 +34,11 @@ struct LocalSessionTests {
 
         /// Returns the filters whose retained messages are resent.
         @discardableResult
-        func connect(lost: Bool) throws -> [String] {
+        func connect(lost: Bool, isNewRunner: Bool = false) throws -> [String] {
             var session = try self.open()
-            let resent = session.onSending(isRemoteSessionLost: lost)
+            let resent = session.offerRetained(doubt: lost ? .lostSession : isNewRunner ? .newRunner : .none)
             self.serve(&session)
-            return resent
+            return resent.changed + resent.doubtful
         }
     }
 
@@ -66,13 +66,14 @@ struct LocalSessionTests {
         #expect(try self.table.connect(lost: false) == [])
     }
 
-    @Test(arguments: 0..<3) func rulesThatMissMessagesAlwaysResend(kind: Int) throws {
+    @Test(arguments: 0..<3) func rulesThatDoNotQueueResendAfterARestart(kind: Int) throws {
         let original = self.table.configuration
         if kind == 0 { self.table.configuration.outgoing[0].qos = .atMostOnce }
         if kind == 1 { self.table.configuration.upgradesQoS = false }
         if kind == 2 { self.table.configuration.queueBytes = 0 }
-        for _ in 1...2 { #expect(try self.table.connect(lost: false) == ["a/#"]) }
-        #expect(self.table.held["a/#"]?.retainHandling == .doNotSend)
+        #expect(try self.table.connect(lost: true) == [])
+        #expect(try self.table.connect(lost: false) == [])
+        #expect(try self.table.connect(lost: false, isNewRunner: true) == ["a/#"])
         self.table.configuration = original
         #expect(try self.table.connect(lost: false) == ["a/#"])
         #expect(try self.table.connect(lost: false) == [])

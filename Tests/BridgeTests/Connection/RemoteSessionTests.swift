@@ -25,8 +25,8 @@ struct RemoteSessionTests {
         self.accept(present: false, .clearReceipts)
         self.accept(present: true, .resume)
         #expect(self.session.needsSubscriptions)
-        let losses = [self.session.takeLoss(), self.session.takeLoss()]
-        #expect(losses == [true, false])
+        let doubts = [self.session.takeDoubt(), self.session.takeDoubt()]
+        #expect(doubts == [.lostSession, .none])
     }
 
     @Test mutating func aLostConnAckRenewsTheSubscriptions() {

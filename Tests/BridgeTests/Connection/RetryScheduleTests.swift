@@ -81,11 +81,13 @@ struct RetryScheduleTests {
         #expect(try Driver().fail(.timedOut).isPause(upTo: 1))
     }
 
-    @Test func aVersionThatHasWorkedGetsASecondChance() throws {
+    @Test func aVersionThatHasWorkedIsGivenUpOnlyAfterManyRounds() throws {
         let driver = try Driver()
         driver.end()
-        driver.fail(.closed)
-        #expect(driver.attempt.dialect.version == .v5)
+        for _ in 1...21 {
+            driver.fail(.closed)
+            #expect(driver.attempt.dialect.version == .v5)
+        }
         driver.fail(.closed)
         #expect(driver.attempt.dialect.version == .v311)
     }

@@ -49,6 +49,11 @@ struct BridgePlanTests {
         expect("tls-ca") { $0.authorityFile = "/ca" }
         expect("tls-cert") { ($0.addresses, $0.certificateFile) = (["mqtts://hq"], "/c") }
         expect("tls-key") { ($0.addresses, $0.privateKeyFile) = (["mqtts://hq"], "/k") }
+        for proxy in ["", "proxy:3128", "https://proxy", "http://u:p@proxy", "http://proxy/a", "http://proxy:0"] {
+            expect("proxy") { $0.proxy = proxy }
+        }
+        expect("proxy-user") { $0.proxyUserName = "u" }
+        expect("proxy-password") { ($0.proxy, $0.proxyPassword) = ("http://proxy", "p") }
         expect("alpn", 0) { $0.applicationProtocols = [""] }
         expect("nodes", 0) { $0.nodes = [""] }
         expect("bind") { $0.bindAddress = "eth0" }
@@ -91,7 +96,7 @@ struct BridgePlanTests {
     static let hosts: [(String, BridgeConfiguration.Service)] = [
         ("a-ats.IOT.eu-west-1.amazonaws.com.", .aws), ("ec2-1.compute.amazonaws.com", .generic),
         ("a.westeurope-1.ts.eventgrid.azure.net", .eventGrid), ("a.azure-devices.net", .iotHub),
-        ("a.azure-devices.net.example.org", .generic),
+        ("a.azure-devices.net.example.org", .generic), ("a.ats.iot.cn-north-1.amazonaws.com.cn", .aws),
     ]
 
     @Test("a service is recognized by its host name unless one is set", arguments: hosts)

@@ -12,7 +12,7 @@ import Testing
                 maximumQoS: qos,
                 noLocal: true,
                 retainAsPublished: true,
-                retainHandling: .sendIfNew
+                retainHandling: .send
             )
         }
         return .subscribe(Subscribe(packetID: id, subscriptions: subscriptions))
@@ -35,7 +35,7 @@ import Testing
         )
         rig.fromRemote(.subAck(SubAck(packetID: id, reasons: [.grantedQoS1])))
         #expect(rig.toRemote() == [self.message("site/a", id)])
-        #expect(rig.notices == [.subscribed])
+        #expect(rig.notices == [.lowerQoS(.atLeastOnce), .subscribed])
     }
 
     @Test(arguments: [true, false])

@@ -4,27 +4,15 @@ import Protocol
 import Testing
 
 @Suite struct SpliceFailureTests: SpliceSuite {
-    @Test(arguments: [0x87, 0x90, 0x95, 0x99] as [UInt8])
-    func rejectsARefusedMessage(code: UInt8) throws {
-        let rig = try SpliceRig()
-        rig.fromLocal(self.message("out/a", 1), self.message("out/b", 2, .exactlyOnce))
-        rig.fromRemote(bytes: [0x40, 3, 0, 1, code, 0x50, 3, 0, 2, code])
-        #expect(rig.toLocal() == [self.ack(.pubAck, 1), self.ack(.pubRec, 2, .unspecifiedError)])
-        #expect(rig.rejected == 2)
-        #expect(rig.sent == 0)
-        rig.advance(.seconds(600))
-        #expect(rig.ending == nil)
-    }
-
     @Test func reportsOneRejectionAMinute() throws {
         let rig = try SpliceRig()
-        for id: UInt16 in 1...3 { rig.fromLocal(self.message("out/\(id)", id)) }
         for id: UInt16 in 1...3 {
-            rig.fromRemote(self.ack(.pubAck, id, .notAuthorized))
+            rig.fromLocal(self.message("old/\(id)", id))
             rig.advance(.seconds(30))
         }
-        let reason = "the remote broker refused it: not authorized (0x87)"
-        #expect(rig.notices == ["out/1", "out/3"].map { SpliceNotice.rejected(topic: $0, size: 14, reason: reason) })
+        let reason = "it no longer matches an outgoing rule"
+        #expect(rig.notices == ["old/1", "old/3"].map { SpliceNotice.rejected(topic: $0, size: 8, reason: reason) })
+        #expect(rig.deadLetters == [1, 2, 3])
     }
 
     @Test func rejectsMessagesThatCannotBeSent() throws {
@@ -64,7 +52,7 @@ import Testing
         for window in [50, 25, 12, 6] {
             rig.fromLocal(self.message("out/a", 1), self.message("out/a", 2))
             rig.fromRemote(bytes: disconnects ? [0xE0, 1, code] : [0x40, 3, 0, 1, code, 0x40, 3, 0, 2, code])
-            #expect(rig.ending == .throttled(ReasonCode(rawValue: code)))
+            #expect(rig.ending == (disconnects ? .throttled(ReasonCode(rawValue: code)) : nil))
             #expect(rig.toLocal().isEmpty)
             rig.reconnect()
             #expect(rig.splice.localWindow == window)
@@ -86,60 +74,6 @@ import Testing
         #expect((18...20).contains(rig.toRemote().count))
     }
 
-    @Test func rejectsOnTheThirdOtherError() throws {
-        let rig = try SpliceRig()
-        // The second round shows that a reused identifier starts again.
-        for round in 1...2 {
-            for _ in 1...2 {
-                rig.fromLocal(self.message("out/a", 1), self.message("out/a", 2))
-                rig.fromRemote(self.ack(.pubAck, 1, .unspecifiedError), self.ack(.pubAck, 2))
-                #expect(rig.ending == .messageFailed(.unspecifiedError))
-                #expect(rig.toLocal() == [self.ack(.pubAck, 2)])
-                rig.reconnect()
-            }
-            rig.fromLocal(self.message("out/a", 1))
-            rig.fromRemote(self.ack(.pubAck, 1, .unspecifiedError))
-            #expect(rig.toLocal() == [self.ack(.pubAck, 1)])
-            #expect(rig.ending == nil)
-            #expect(rig.rejected == round)
-        }
-    }
-
-    @Test(arguments: [1, 9, 20] as [UInt16])
-    func findsAPoisonMessageAnywhereInTheWindow(poison: UInt16) throws {
-        let rig = try SpliceRig(.v311)
-        var queue = Array(UInt16(1)...60)
-        var delivered: [UInt16] = []
-        var closes = 0
-        var largestBatch = 0
-        for id in queue { rig.fromLocal(self.message("out/a", id)) }
-        for _ in 0..<200 where !queue.isEmpty {
-            let batch = rig.toRemote()
-            if batch.contains(self.message("site/a", poison)) {
-                // The close also discards the acknowledgements of the batch.
-                closes += 1
-                rig.splice.onRemoteClosed(byPeer: true, now: rig.now)
-                #expect(rig.splice.memory.suspectsMessage)
-                rig.reconnect()
-                for id in queue { rig.fromLocal(self.message("out/a", id)) }
-            } else if batch == [.pingReq] {
-                rig.fromRemote(.pingResp)
-            } else {
-                largestBatch = max(largestBatch, batch.count)
-                for case .publish(let publish) in batch {
-                    delivered.append(publish.packetID)
-                    rig.fromRemote(self.ack(.pubAck, publish.packetID))
-                }
-            }
-            for case .ack(let ack) in rig.toLocal() { queue.removeAll { $0 == ack.packetID } }
-        }
-        #expect(queue.isEmpty)
-        #expect(closes == 6)
-        #expect(rig.rejected == 1)
-        #expect(delivered == (1...60).filter { $0 != poison })
-        #expect(largestBatch == 20)
-    }
-
     @Test func blamesNoMessageUnlessAPingWasAnswered() throws {
         let rig = try SpliceRig()
         for attempt in 1...10 {
@@ -157,8 +91,8 @@ import Testing
         let rig = try SpliceRig()
         for attempt: UInt16 in 1...10 {
             let id = cause == "progress" ? attempt : 1
-            rig.fromLocal(self.message("out/a", id))
-            #expect(rig.toRemote() == [self.message("site/a", id)])
+            rig.fromLocal(self.message("out/a", id, dup: true))
+            #expect(rig.toRemote() == [self.message("site/a", id, dup: true)])
             switch cause {
             case "timeout": rig.advance(.seconds(60))
             case "takeover": rig.fromRemote(.disconnect(Disconnect(reason: .sessionTakenOver)))

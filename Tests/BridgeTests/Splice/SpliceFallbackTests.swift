@@ -38,7 +38,9 @@ import Testing
         #expect(accepted == all.subtracting([denied]))
         #expect(rig.notices.contains { if case .withholding(let text?) = $0 { text.contains(denied) } else { false } })
 
-        rig.advance(.seconds(61))
+        rig.advance(.seconds(1))
+        _ = self.serve(rig, closingOn: denied)
+        rig.advance(.seconds(60))
         rig.fromLocal(retained)
         #expect(self.serve(rig, closingOn: "")?.contains(denied) == true)
         #expect(rig.notices.contains(.withholding(nil)))

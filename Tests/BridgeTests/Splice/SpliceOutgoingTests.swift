@@ -116,9 +116,9 @@ import Testing
         }
         #expect(rig.splice.localWindow == 1)
         rig.fromLocal(self.message("out/a", 1), self.message("out/a", 2), self.message("out/a", 0, .atMostOnce))
-        #expect(rig.toRemote() == [self.message("site/a", 1)])
+        #expect(rig.toRemote() == [self.message("site/a", 1), self.message("site/a", 0, .atMostOnce)])
         rig.fromRemote(self.ack(.pubAck, 1))
-        #expect(rig.toRemote() == [self.message("site/a", 2), self.message("site/a", 0, .atMostOnce)])
+        #expect(rig.toRemote() == [self.message("site/a", 2)])
     }
 
     @Test func limitsBytesInFlightButSendsALargerMessageAlone() throws {
@@ -161,11 +161,14 @@ import Testing
     }
 
     @Test func heldMessagesAreBoundedAndDoNotBlockAcknowledgements() throws {
-        let rig = try SpliceRig { $1.remote.properties.receiveMaximum = 2 }
+        let rig = try SpliceRig {
+            $0.messageRate = 1
+            $1.remote.properties.receiveMaximum = 2
+        }
         rig.fromLocal(
             self.message("out/a", 1, .exactlyOnce),
-            self.message("out/a", 2),
-            self.message("out/a", 3, size: 4 << 20),
+            self.message("out/a", 2, size: 2 << 20),
+            self.message("out/a", 0, .atMostOnce, size: 5 << 20),
             self.message("out/a", 0, .atMostOnce)
         )
         #expect(rig.rejected == 1)
@@ -180,6 +183,7 @@ import Testing
         rig.fromLocal(self.ack(.pubAck, 9))
         #expect(rig.toRemote() == [self.ack(.pubRel, 1), self.ack(.pubAck, 9)])
         rig.fromRemote(self.ack(.pubComp, 1))
+        rig.advance(.seconds(3))
         #expect(rig.splice.readsLocal)
         #expect(rig.splice.localWindow == 2)
     }

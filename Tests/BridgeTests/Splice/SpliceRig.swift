@@ -15,13 +15,21 @@ final class SpliceRig {
     var received = 0
     var rejected = 0
     var notices: [SpliceNotice] = []
+    /// The notices about retained messages, which most tests ignore.
+    var retainedNotices: [SpliceNotice] = []
+    var deadLetters: [UInt16] = []
+    var socket: SocketState?
+    private var inFlight: [UInt16: Publish] = [:]
     private var localPackets: [Packet] = []
     private var remotePackets: [Packet] = []
 
-    /// - Parameter starts: whether to answer the first local ping and discard the output so far.
+    /// - Parameters:
+    ///   - starts: whether to answer the first local ping and discard the output so far.
+    ///   - fetchesRetained: whether a resumed connection subscribes again for the remote's retained messages.
     init(
         _ version: ProtocolVersion = .v5,
         starts: Bool = true,
+        fetchesRetained: Bool = false,
         _ adjust: (inout BridgeConfiguration, inout SpliceSetup) -> Void = { _, _ in }
     ) throws {
         var configuration = BridgeConfiguration(
@@ -36,9 +44,11 @@ final class SpliceRig {
         var setup = SpliceSetup(version: version, remote: accepted, local: accepted)
         setup.subscribes = false
         adjust(&configuration, &setup)
-        self.plan = try BridgePlan(configuration)
+        var plan = try BridgePlan(configuration)
+        if !fetchesRetained { plan.limits.hasRetained = false }
+        self.plan = plan
         self.setup = setup
-        self.splice = Splice(plan: self.plan, setup: setup, memory: SpliceMemory(), now: self.now)
+        self.splice = Splice(plan: self.plan, setup: setup, memory: SpliceMemory(salt: 7), now: self.now)
         self.collect()
         if starts { self.start() }
     }
@@ -51,6 +61,7 @@ final class SpliceRig {
     }
 
     func fromLocal(_ packets: Packet...) {
+        for case .publish(let publish) in packets { self.inFlight[publish.packetID] = publish }
         self.splice.onLocalBytes(ByteBuffer(bytes: Self.encode(packets, .v5)), now: self.now)
         self.collect()
     }
@@ -82,7 +93,7 @@ final class SpliceRig {
         let end = self.now + amount
         while let deadline = self.splice.deadline, deadline <= end {
             self.now = max(self.now, deadline)
-            self.splice.onDeadline(now: self.now)
+            self.splice.onDeadline(now: self.now) { self.socket }
             self.collect()
             if let next = self.splice.deadline, next <= self.now {
                 Issue.record("the deadline did not advance")
@@ -94,7 +105,7 @@ final class SpliceRig {
 
     func completeWrite() {
         self.pendingWrites -= 1
-        self.splice.onRemoteWritten(now: self.now)
+        if self.splice.onRemoteWritten(now: self.now), !self.completesWrites { self.collect() }
     }
 
     static func encode(_ packets: [Packet], _ version: ProtocolVersion) -> [UInt8] {
@@ -114,7 +125,27 @@ final class SpliceRig {
         self.notices = []
     }
 
+    /// Does what the shell does with the notices.
+    private func handleNotices() {
+        for notice in self.splice.takeNotices() {
+            switch notice {
+            case .deadLetter(let ack, _):
+                self.deadLetters.append(ack.packetID)
+                self.localPackets.append(.ack(ack))
+            case .retry(let ids):
+                let packets = ids.compactMap { self.inFlight[$0].map(Packet.publish) }
+                self.splice.onRetry(ByteBuffer(bytes: Self.encode(packets, .v5)), now: self.now)
+                self.handleNotices()
+            case .retainedRequested, .retainedReceived, .retainedConfirmed:
+                self.retainedNotices.append(notice)
+            default:
+                self.notices.append(notice)
+            }
+        }
+    }
+
     private func collect() {
+        self.handleNotices()
         self.localPackets += Self.decode(self.splice.takeLocalOutput() ?? ByteBuffer(), .v5)
         var output = ByteBuffer()
         while let piece = self.splice.takeRemoteOutput() {
@@ -127,7 +158,7 @@ final class SpliceRig {
         self.sent += counts.sent
         self.received += counts.received
         self.rejected += counts.rejected
-        self.notices += self.splice.takeNotices()
+        self.handleNotices()
     }
 
     private static func decode(_ buffer: ByteBuffer, _ version: ProtocolVersion) -> [Packet] {
@@ -172,6 +203,10 @@ extension SpliceSuite {
                 properties: properties
             )
         )
+    }
+
+    func publishes(_ packets: [Packet]) -> [Publish] {
+        packets.compactMap { if case .publish(let publish) = $0 { publish } else { nil } }
     }
 
     func ack(_ kind: AckKind, _ id: UInt16, _ reason: ReasonCode = .success) -> Packet {

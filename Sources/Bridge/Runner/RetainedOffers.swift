@@ -1,0 +1,30 @@
+import DunlinBridgeCore
+import LocalBroker
+
+/// Sends a bridge's retained messages again when the remote broker may lack them. It outlasts connections.
+struct RetainedOffers {
+    private let rules: BridgeRules
+    /// The filters that wait for the remote broker's retained messages, which may be the newer ones.
+    private var waiting: [String] = []
+
+    init(rules: BridgeRules) {
+        self.rules = rules
+    }
+
+    /// Called while the link is parked, so that the offer includes the changes that the queue has missed.
+    mutating func onConnected(doubt: RemoteSession.Doubt, _ local: LocalConnection) {
+        var filters: (changed: [String], doubtful: [String]) = ([], [])
+        local.update { filters = $0.offerRetained(doubt: doubt) }
+        local.link.resendRetained(filters: filters.changed)
+        self.waiting += filters.doubtful.filter { !self.waiting.contains($0) }
+        if !self.rules.mayEcho { self.onRemoteRetainedReceived(local) }
+    }
+
+    mutating func onRemoteRetainedReceived(_ local: LocalConnection) {
+        // A remote broker that has kept its retained messages lacks only those that were deleted there.
+        let isKept: Bool = local.link.hasRemoteKeptRetained
+        local.link.resendRetained(
+            filters: exchange(&self.waiting, with: []).filter { !(isKept && self.rules.isTwoWay($0)) }
+        )
+    }
+}

@@ -1,0 +1,27 @@
+/// Renames the Response Topic of a request, so that the rules of the opposite direction bring the response back.
+struct ResponseTopics: Sendable {
+    private let rules: [(here: TopicPattern, there: TopicPattern)]
+
+    /// - Parameter returning: the rules that responses take.
+    init(returning: TopicMap) {
+        let rules: [(here: TopicPattern, there: TopicPattern)] = zip(returning.destinations, returning.sources).map {
+            ($0, $1)
+        }
+        self.rules = rules.contains { $0.here != $0.there } ? rules : []
+    }
+
+    var isEmpty: Bool { self.rules.isEmpty }
+
+    /// Returns nil if the topic stays as it is.
+    func map(_ topic: [UInt8]) -> [UInt8]? {
+        // Patterns take buffers, and keep no pointer.
+        topic.withUnsafeBytes { (topic: UnsafeRawBufferPointer) -> [UInt8]? in
+            guard let (here, there) = self.rules.first(where: { $0.here.matches(topic) }) else { return nil }
+            // With a rule such as `site7/#` as `#`, a requester may already have named the responder's topic.
+            if there.matches(topic), there.prefixLength > here.prefixLength { return nil }
+            var result: [UInt8] = []
+            there.expand(topic, matching: here, into: &result)
+            return (1...Int(UInt16.max)).contains(result.count) ? result : nil
+        }
+    }
+}

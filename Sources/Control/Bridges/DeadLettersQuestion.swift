@@ -1,0 +1,138 @@
+import Cluster
+package import LocalBroker
+import NIOCore
+import Protocol
+import Support
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// Lists, retries or purges a bridge's dead letters, at whichever nodes that takes.
+package struct DeadLettersQuestion: ControlQuestion {
+    package static let command: String = "dead-letters"
+    /// A page of the longest topics and reasons must fit into a peer's response.
+    package static let limits: ClosedRange<Int> = 1...500
+    package static let limitDefault: Int = 20
+
+    package enum Action: String, Codable, Sendable {
+        case list, retry, purge
+    }
+
+    package struct Item: Codable, Equatable, Sendable {
+        package var time: String
+        package var topic: String
+        package var qos: Int
+        /// The size of the payload.
+        package var bytes: Int
+        package var reason: String
+    }
+
+    package struct Answer: Codable, Equatable, Sendable {
+        package var bridge: String
+        /// The number of dead letters before the action.
+        package var count: Int
+        /// The oldest ones; empty unless they were listed.
+        package var items: [Item] = []
+        package var nodes: [BridgeListQuestion.MissingNode]
+
+        package func text(after action: Action) -> String {
+            let amount: String = BridgeText.deadLetters(self.count)
+            let rows: [[String]] = self.items.map {
+                [$0.time, $0.topic.escaped, "\($0.qos)", "\($0.bytes)", $0.reason.escaped]
+            }
+            let result: String =
+                switch action {
+                case _ where self.count == 0: "Bridge \(self.bridge.escaped) has no dead letters.\n"
+                case .retry: "Moving \(amount) to the end of the queue.\n"
+                case .purge: "Deleted \(amount).\n"
+                case .list:
+                    TextTable.render([["time", "topic", "qos", "bytes", "reason"]] + rows)
+                        + (rows.count < self.count ? "\nThese are the oldest \(rows.count) of \(amount).\n" : "")
+                }
+            return result + self.nodes.map { "\($0.name.escaped) did not respond, and may have more.\n" }.joined()
+        }
+    }
+
+    package var bridge: String
+    package var action: Action
+    package var limit: Int
+
+    package init(bridge: String, action: Action, limit: Int = Self.limitDefault) {
+        self.bridge = bridge
+        self.action = action
+        self.limit = limit
+    }
+
+    /// - Parameter answerLocally: this node's response to `LocalDeadLettersQuestion`.
+    package func answer(
+        on status: StatusCollector,
+        answerLocally: (LocalDeadLettersQuestion) async throws -> LocalDeadLettersQuestion.Answer
+    ) async throws -> Answer {
+        guard Self.limits.contains(self.limit) else {
+            throw ControlFailure("the limit must be between \(Self.limits.lowerBound) and \(Self.limits.upperBound)")
+        }
+        let survey: BridgeSurvey = await BridgeSurvey.take(from: status)
+        let places: [BridgesQuestion.Item] = survey.items(of: self.bridge)
+        guard !places.isEmpty else {
+            throw ControlFailure(
+                "there is no bridge '\(self.bridge.logged)'; '\(ProgramName.current) bridges' lists them"
+            )
+        }
+        let count: Int = places.reduce(0) { $0 &+ ($1.deadLetters ?? 0) }
+        var answer: Answer = Answer(bridge: self.bridge, count: count, nodes: survey.list.nodes)
+        guard count > 0 else { return answer }
+        // The node that runs the bridge fetches the dead letters for a retry.
+        let nodes: [String] = places.filter {
+            self.action == .retry ? $0.state == .connected || $0.state == .connecting : $0.deadLetters ?? 0 > 0
+        }.map(\.node)
+        guard !nodes.isEmpty else { throw ControlFailure("no node runs the bridge; configure it, and then retry") }
+        let question: LocalDeadLettersQuestion = LocalDeadLettersQuestion(request: self)
+        for node in nodes {
+            let isLocal: Bool = node == status.identity.name
+            answer.items += try await (isLocal ? answerLocally(question) : question.ask(node, through: status.cluster))
+                .items
+        }
+        answer.items = Array(answer.items.prefix(self.limit))
+        return answer
+    }
+}
+
+/// One node's part of a `DeadLettersQuestion`.
+package struct LocalDeadLettersQuestion: ControlQuestion {
+    package static let command: String = "local-dead-letters"
+
+    package struct Answer: Codable, Sendable {
+        package var items: [DeadLettersQuestion.Item]
+
+        package init(_ letters: [DeadLetter]) {
+            self.items = letters.map {
+                DeadLettersQuestion.Item(
+                    time: TimeText.of(milliseconds: $0.time),
+                    topic: $0.topic,
+                    qos: Int($0.qos.rawValue),
+                    bytes: $0.payloadBytes,
+                    reason: $0.reason
+                )
+            }
+        }
+    }
+
+    package var request: DeadLettersQuestion
+
+    fileprivate func ask(_ node: String, through cluster: ClusterService?) async throws -> Answer {
+        let line: [UInt8] = try ControlMessage.encode(ControlMessage.Question(command: Self.command, body: self))
+        guard
+            case .answer(let bytes)? = await cluster?.askPatiently(
+                ByteBuffer(bytes: line),
+                of: node,
+                within: .seconds(8)
+            )
+        else { throw ControlFailure("\(node.logged) did not respond; try again") }
+        let response = try JSONDecoder().decode(ControlMessage.Answer<Answer>.self, from: Data(bytes.readableBytesView))
+        guard let body: Answer = response.body else { throw ControlFailure(response.error ?? "\(node.logged) failed") }
+        return body
+    }
+}

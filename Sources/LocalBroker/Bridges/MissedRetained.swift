@@ -1,0 +1,153 @@
+import Protocol
+
+/// The retained changes that a bridge has dropped or may have lost. Used on the shard's event loop.
+///
+/// They are recorded as markers in the session, so they are stored and migrate with it:
+///
+/// | marker | meaning |
+/// |---|---|
+/// | `$bridge/missed/STAMP` | The remote may lack values with this timestamp or a later one. |
+/// | `$bridge/missed/deleted/TOPIC` | It may lack this deletion, which the retained store forgets after a while. |
+struct MissedRetained {
+    struct Change {
+        let stamp: UInt64
+        /// Nil unless the change is a deletion.
+        let deletedTopic: [UInt8]?
+
+        init(_ message: MessageView) {
+            self.stamp = message.stamp
+            self.deletedTopic = message.payload.isEmpty ? Array(message.topic) : nil
+        }
+    }
+
+    struct Summary {
+        /// Only the lower bound is stored.
+        var stamps: ClosedRange<UInt64>?
+        var deletions: Int = 0
+    }
+
+    static let prefix: [UInt8] = Array("$bridge/missed/".utf8)
+    private static let deletionPrefix: [UInt8] = Self.prefix + "deleted/".utf8
+    private static let deletionsMax: Int = 10_000
+
+    let queue: BridgeQueue
+
+    var isPending: Bool {
+        let summary: Summary = self.summary
+        return summary.stamps != nil || summary.deletions > 0
+    }
+
+    /// Ignores a message that is not retained.
+    func add(_ message: MessageView) {
+        if message.retain { self.add(Change(message)) }
+    }
+
+    /// Leaves the session's queue alone, which the caller may be modifying.
+    func add(_ change: Change) {
+        guard change.stamp != 0, !self.queue.bridge.holdsDeadLetters else { return }
+        var summary: Summary = self.summary
+        if let topic: [UInt8] = change.deletedTopic {
+            guard summary.deletions < Self.deletionsMax, self.addMarker(Self.deletionPrefix + topic) else { return }
+            summary.deletions += 1
+        } else {
+            if change.stamp < summary.stamps?.lowerBound ?? .max {
+                self.addMarker(Self.prefix + String(change.stamp).utf8)
+            }
+            summary.stamps = (change.stamp...change.stamp).spanning(summary.stamps)
+        }
+        self.queue.bridge.missed = summary
+        self.queue.session.mayBeReplaying = true
+    }
+
+    /// Starts a replay of the values, and queues as many deletions as there is room for.
+    func resend() {
+        let (shard, session): (Shard, Session) = (self.queue.shard, self.queue.session)
+        let rules: [FilterKey: HeldSubscription] = self.queue.outgoingSubscriptions
+        if let stamps: ClosedRange<UInt64> = self.summary.stamps {
+            for filter in rules.keys { self.queue.restartRetained(filter.bytes, stamps: stamps) }
+        }
+        let change: SubscriptionChange = shard.takeChange()
+        var deletions: [[UInt8]] = []
+        for marker in self.markers {
+            if marker.starts(with: Self.deletionPrefix) {
+                deletions.append(marker)
+            } else {
+                shard.unsubscribe(session, from: marker, change)
+            }
+        }
+        self.queue.bridge.missed = Summary(deletions: deletions.count)
+        for marker in deletions where self.queue.hasRoomForRetained {
+            shard.unsubscribe(session, from: marker, change)
+            self.queue.bridge.missed?.deletions -= 1
+            self.sendDeletion(of: Array(marker.dropFirst(Self.deletionPrefix.count)), rules: rules)
+        }
+        shard.shared.routes.apply(change.operations)
+    }
+
+    private var markers: [[UInt8]] {
+        self.queue.session.state.subscriptions.keys.map(\.bytes).filter { $0.starts(with: Self.prefix) }
+    }
+
+    private var summary: Summary {
+        if let summary: Summary = self.queue.bridge.missed { return summary }
+        var summary: Summary = Summary()
+        for marker in self.markers {
+            if let stamp = UInt64(String(decoding: marker.dropFirst(Self.prefix.count), as: UTF8.self)) {
+                summary.stamps = (stamp...UInt64.max).spanning(summary.stamps)
+            } else {
+                summary.deletions += 1
+            }
+        }
+        self.queue.bridge.missed = summary
+        return summary
+    }
+
+    /// Returns whether the marker is new. It matches nothing, and so needs no route.
+    @discardableResult
+    private func addMarker(_ filter: [UInt8]) -> Bool {
+        let session: Session = self.queue.session
+        let held: HeldSubscription = HeldSubscription(options: Shard.options(ofEachRouteOf: session), identifier: 0)
+        guard filter.count <= UInt16.max,
+            session.state.subscriptions.updateValue(held, forKey: FilterKey(filter)) == nil
+        else { return false }
+        session.state.filterBytes += filter.count
+        self.queue.shard.storeSubscription(filter, held, of: session, retainedFrom: nil)
+        return true
+    }
+
+    private func sendDeletion(of topic: [UInt8], rules: [FilterKey: HeldSubscription]) {
+        let shard: Shard = self.queue.shard
+        // The queue copies the message before the closure returns.
+        topic.withUnsafeBytes { (topic: UnsafeRawBufferPointer) -> Void in
+            let empty: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0)
+            var deletion = MessageView(topic: topic, properties: empty, payload: empty, qos: .atLeastOnce, retain: true)
+            deletion.stamp = shard.shared.makeStamp().next(isDeletion: true).rawValue
+            guard shard.shared.retained.message(topic: topic, nowMilliseconds: shard.nowMilliseconds) == nil,
+                let level: UInt8 = rules.filter({ deletion.matches($0.key.bytes) }).map(\.value.options.qos).max()
+            else { return }
+            shard.delivery.beginMessage()
+            self.queue.deliver(
+                deletion,
+                subscribed: QoS(rawValue: level) ?? .atMostOnce,
+                retain: true,
+                isReplayed: true
+            )
+            shard.delivery.beginMessage()
+        }
+    }
+}
+
+extension BridgeQueue {
+    /// The subscriptions that are not markers.
+    var outgoingSubscriptions: [FilterKey: HeldSubscription] {
+        self.session.state.subscriptions.filter { !$0.key.bytes.starts(with: BridgeSession.prefix.utf8) }
+    }
+}
+
+extension ClosedRange<UInt64> {
+    /// The smallest range that contains both.
+    func spanning(_ other: Self?) -> Self {
+        guard let other else { return self }
+        return Swift.min(self.lowerBound, other.lowerBound)...Swift.max(self.upperBound, other.upperBound)
+    }
+}

@@ -1,0 +1,54 @@
+import DunlinBridgeCore
+import NIOCore
+import Protocol
+import Testing
+
+@Suite struct SpliceSlowLinkTests: SpliceSuite {
+    @Test(arguments: [0, 60])
+    func aMessageInTheKernelTimesOutOnlyWithoutProgress(keepAlive: Int) throws {
+        let rig = try SpliceRig { settings, _ in settings.keepAliveSeconds = keepAlive }
+        rig.fromLocal(self.message("out/a", 1, size: 400_000))
+        for second in 1...300 {
+            rig.socket = SocketState(acknowledgedBytes: UInt32(1_000 * second), queuedBytes: 400_000 - 1_000 * second)
+            rig.advance(.seconds(1))
+        }
+        rig.advance(.seconds(58))
+        #expect(rig.ending == nil)
+        rig.advance(.seconds(3))
+        #expect(rig.ending != nil)
+    }
+
+    @Test func laterTrafficDoesNotHideAMessageThatHasLeft() throws {
+        let rig = try SpliceRig()
+        rig.fromLocal(self.message("out/a", 1))
+        for second in 1...62 {
+            rig.fromLocal(self.message("out/a", 0, .atMostOnce))
+            rig.socket = SocketState(acknowledgedBytes: UInt32(second), queuedBytes: 1)
+            rig.advance(.seconds(1))
+        }
+        #expect(rig.ending == .acknowledgementTimeout)
+    }
+
+    @Test func theTimeoutDoublesIfProgressIsHidden() throws {
+        let rig = try SpliceRig()
+        for seconds: Int64 in [60, 120, 240] {
+            rig.fromLocal(self.message("out/a", 1, size: 100_000))
+            rig.advance(.seconds(seconds - 1))
+            #expect(rig.ending == nil)
+            rig.advance(.seconds(1))
+            #expect(rig.ending == .acknowledgementTimeout)
+            rig.reconnect()
+        }
+    }
+
+    @Test func aValueAtQoS0OvertakesAllButALittleOfTheBacklog() throws {
+        let rig = try SpliceRig()
+        rig.completesWrites = false
+        for id: UInt16 in 1...1_000 { rig.fromLocal(self.message("out/a", id, size: 2_000)) }
+        #expect(rig.splice.readsLocal || rig.splice.localWindow == 1)
+        rig.fromLocal(self.message("out/live", 0, .atMostOnce))
+        #expect(self.publishes(rig.toRemote()).map(\.packetID) == Array(1...9) + [0])
+        while rig.pendingWrites > 0 { rig.completeWrite() }
+        #expect(self.publishes(rig.toRemote()).map(\.packetID) == Array(10...1_000))
+    }
+}
