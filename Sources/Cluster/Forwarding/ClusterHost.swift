@@ -75,6 +75,22 @@ final class ClusterHost: LinkHost {
         self.broker.noteCompletedJobs(jobs)
     }
 
+    func hasNewWaitingPublisher(after announced: inout NIODeadline, now: NIODeadline) -> Bool {
+        self.broker.hasNewWaitingPublisher(after: &announced, now: now)
+    }
+
+    func noteWaitingPublisher(now: NIODeadline) {
+        self.broker.noteWaitingPublisherAtPeer(now: now)
+    }
+
+    func verifiedPasswords(after serial: inout UInt64, countMax: Int) -> [UInt128] {
+        self.broker.verifiedPasswords(after: &serial, countMax: countMax)
+    }
+
+    func noteVerifiedPasswords(_ digests: [UInt128]) {
+        self.broker.noteVerifiedPasswords(digests)
+    }
+
     func applyRoutes(_ changes: [TableChange], of peer: PeerOutlet) {
         self.outbox?.onRoutes(changes, areAll: false)
         self.broker.applyPeerRoutes(peer.slot, changes.map(RouteChange.init))

@@ -18,6 +18,8 @@ extension LinkFrame {
         case .acknowledgement: LinkFrameType.acknowledgement.rawValue
         case .held: LinkFrameType.held.rawValue
         case .completedJobs: LinkFrameType.completedJobs.rawValue
+        case .waitingPublisher: LinkFrameType.waitingPublisher.rawValue
+        case .verifiedPasswords: LinkFrameType.verifiedPasswords.rawValue
         case .outbox: LinkFrameType.outbox.rawValue
         case .backpressure: LinkFrameType.backpressure.rawValue
         case .written: LinkFrameType.written.rawValue
@@ -121,6 +123,11 @@ extension LinkFrame {
         case .completedJobs(let jobs):
             body.writeLinkInteger(UInt64(jobs.count))
             for job in jobs { body.writeInteger(job) }
+        case .waitingPublisher:
+            break
+        case .verifiedPasswords(let digests):
+            body.writeLinkInteger(UInt64(digests.count))
+            for digest in digests { body.writeInteger(digest) }
         case .outbox(let report):
             report.encode(into: &body)
         case .backpressure(let filters):

@@ -34,6 +34,8 @@ package enum LinkFrameType: UInt8, CaseIterable, Sendable {
     case backpressure = 134
     case outbox = 135
     case completedJobs = 136
+    case waitingPublisher = 137
+    case verifiedPasswords = 138
 
     /// From this number on, unknown frames are skipped, so that later releases can add frames that earlier ones may
     /// ignore.
@@ -144,6 +146,10 @@ package enum LinkFrame: Hashable, Sendable {
     case outbox(OutboxReport)
     /// Hashes of QoS 2 deliveries that members of share groups have received from the initiator.
     case completedJobs([UInt64])
+    /// A publisher at the initiator is limited by the time that acknowledgements take.
+    case waitingPublisher
+    /// Digests of passwords that clients have logged in with at the initiator. Only on an encrypted link.
+    case verifiedPasswords([UInt128])
     case checkRequest(UInt64)
     /// What people want to know of the called node.
     case question(number: UInt64, ByteBuffer)

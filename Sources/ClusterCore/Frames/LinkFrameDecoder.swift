@@ -124,6 +124,12 @@ package struct LinkFrameDecoder: Sendable {
             var jobs: [UInt64] = []
             for _ in 0..<(try reader.count(bytesEach: 8)) { jobs.append(try reader.integer()) }
             return .completedJobs(jobs)
+        case .waitingPublisher:
+            return .waitingPublisher
+        case .verifiedPasswords:
+            var digests: [UInt128] = []
+            for _ in 0..<(try reader.count(bytesEach: 16)) { digests.append(try reader.integer()) }
+            return .verifiedPasswords(digests)
         case .outbox:
             return .outbox(try OutboxReport(&reader))
         case .backpressure:

@@ -18,13 +18,10 @@ extension AccessControl {
 
     /// Accepts a password that has been verified before; nil for any other.
     func cachedVerdict(user: String, password: [UInt8], _ passwords: AccessFile) -> LoginVerdict? {
-        if let hashes: [PasswordHash] = self.directory.passwordHashes(of: user) {
-            guard self.directory.isVerified(password, for: hashes) else { return nil }
-            return .accepted(AcceptedClient(userName: user), .password(hashes))
-        }
-        guard let path: String = self.passwordPath(passwords) else { return nil }
-        let hash: PasswordHash? = self.state.withLock { $0.passwords[path]?.known(user: user, password: password) }
-        return hash.map { .accepted(AcceptedClient(userName: user), .password([$0])) }
+        guard let hashes: [PasswordHash] = self.requiredHashes(of: user, in: passwords),
+            self.verifiedPasswords.contains(password, for: hashes)
+        else { return nil }
+        return .accepted(AcceptedClient(userName: user), .password(hashes))
     }
 
     func passwordVerdict(
@@ -41,11 +38,7 @@ extension AccessControl {
             let reason: String = self.directory.account(named: user)?.lockReason ?? "wrong user name or password"
             return .refused(.badUserNameOrPassword, "client refused: \(reason)")
         }
-        if self.directory.account(named: user) != nil {
-            self.directory.remember(password, for: hashes)
-        } else if let path: String = self.passwordPath(passwords), let hash: PasswordHash = hashes.first {
-            self.state.withLock { $0.passwords[path]?.remember(user: user, password: password, hash: hash) }
-        }
+        self.verifiedPasswords.insert(password, for: hashes)
         return .accepted(AcceptedClient(userName: user), .password(hashes))
     }
 

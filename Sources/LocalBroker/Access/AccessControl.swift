@@ -21,7 +21,7 @@ final class AccessControl: Sendable {
     /// Whether clients from public addresses are served although nothing authenticates clients.
     let allowsPublicAddresses: Bool
     let state: Mutex<State>
-    private let passwordKey: [UInt8]
+    let verifiedPasswords = VerifiedPasswords()
     private let logger: Logger
     /// Whether any listener requires certificates or has a password file. Then the others are not open by default.
     let authenticatesSomeClients: Bool
@@ -48,7 +48,7 @@ final class AccessControl: Sendable {
         let listeners: ListenerAccess = ListenerAccess(configuration)
         for path in listeners.passwordPaths {
             state.passwords[path] = try Self.read("password file", path) { path throws(AccessFileError) in
-                PasswordBook(try Self.readPasswords(path, configuration.logger), key: key)
+                PasswordBook(try Self.readPasswords(path, configuration.logger))
             }
         }
         for path in listeners.aclPaths {
@@ -60,7 +60,6 @@ final class AccessControl: Sendable {
         self.directory = DirectoryAccess(hasUsers: access.usesDirectory, key: key)
         self.configuration = access
         self.allowsPublicAddresses = configuration.allowsPublicAddresses
-        self.passwordKey = key
         self.listeners = listeners
         let demandsCertificates: Bool = configuration.listeners.contains { $0.tls?.clientCertificates == .required }
         self.authenticatesSomeClients = demandsCertificates || !listeners.passwordPaths.isEmpty
@@ -110,9 +109,8 @@ final class AccessControl: Sendable {
     /// - Parameter onChange: called after a file's new content is in force, on any thread.
     func watchFiles(_ reloader: FileReloader, onChange: @escaping @Sendable () -> Void) {
         for path in self.listeners.passwordPaths {
-            reloader.add("password file", files: [path]) { [key = self.passwordKey] in
-                let earlier = self.state.withLock { $0.passwords[path] }
-                let book = PasswordBook(try Self.readPasswords(path, self.logger), key: key, earlier: earlier)
+            reloader.add("password file", files: [path]) {
+                let book = PasswordBook(try Self.readPasswords(path, self.logger))
                 self.state.withLock { $0.passwords[path] = book }
                 onChange()
             }

@@ -41,6 +41,7 @@ final class BrokerShared: Sendable {
     let pressure = PressureTable()
     let busyMembers = BusyMembers()
     let completedJobs = CompletedJobs()
+    let waitingPublishers = WaitingPublishers()
     let retainedConflicts = RetainedConflicts()
     /// Peers that are members but have no link from here.
     let unlinkedPeers = PeerSet()

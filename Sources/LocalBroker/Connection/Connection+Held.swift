@@ -75,6 +75,7 @@ extension Connection {
             return
         }
         if self.isBridgeLink, kind != .pubAck, awaits.storage { self.shard.journal.skipsWriteDelay = true }
+        if kind == .pubAck { self.observePace() }
         var held = self.held.take() ?? HeldAnswers()
         held.answers.append(
             HeldAnswers.Answer(
@@ -93,6 +94,15 @@ extension Connection {
         if isTooMany {
             self.log(.info, "disconnecting client: it reused packet identifiers that are still in flight")
             self.disconnect(.receiveMaximumExceeded)
+        }
+    }
+
+    private func observePace() {
+        guard self.shard.shared.configuration.adaptsToLoad else { return }
+        let publishers: WaitingPublishers = self.shard.shared.waitingPublishers
+        let now: NIODeadline = self.shard.now
+        if self.pace.onArrival(beginsCycle: self.held == nil, isAnyReported: publishers.isAny(now: now), now: now) {
+            publishers.report(isLocal: true, now: now)
         }
     }
 
@@ -133,6 +143,9 @@ extension Connection {
                 }
             }
             held.count -= Int(answer.following) + 1
+            if answer.kind == .pubAck {
+                self.pace.onAcknowledged(count: Int(answer.following) + 1, now: self.shard.now)
+            }
             held.answers.removeFirst()
             guard self.isOpen else { return }
         }

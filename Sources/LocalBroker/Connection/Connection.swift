@@ -94,6 +94,7 @@ final class Connection: ChannelInboundHandler {
     var releasedUnknown = PacketIDSet()
     /// Acknowledgements that wait; nil if there are none.
     @exclusivity(unchecked) var held: HeldAnswers?
+    @exclusivity(unchecked) var pace = PublisherPace()
 
     var lastRead: NIODeadline
     /// When data last arrived from the client. Unlike `lastRead`, it is not advanced by a stall.

@@ -74,12 +74,19 @@ extension Shard {
             route.share = share
         }
         let held = HeldSubscription(options: route.options, identifier: route.subscriptionIdentifier)
-        let isNew = session.state.subscriptions.updateValue(held, forKey: FilterKey(filter)) == nil
+        let previous: HeldSubscription? = session.state.subscriptions.updateValue(held, forKey: FilterKey(filter))
+        let isNew: Bool = previous == nil
         if isNew { session.state.filterBytes += filter.count }
         // A shared subscription gets no retained messages. (MQTT 5, section 4.8.2)
         let wantsRetained = !isShared && request.retainHandling.sends(isNew: isNew)
         let isOwed = wantsRetained && change.isOwed && Self.isOwed(to: filter)
-        self.storeSubscription(filter, held, of: session, retainedFrom: isOwed ? .start : nil)
+        // Many devices repeat their subscriptions on each connection. The existing route delivers whatever is
+        // retained after this check.
+        if previous != held || isOwed && self.mayHaveRetained(matching: filter) {
+            self.storeSubscription(filter, held, of: session, retainedFrom: isOwed ? .start : nil)
+        } else if isOwed {
+            change.unstoredReplays.insert(change.operations.count)
+        }
         if wantsRetained {
             change.retained.append(change.operations.count)
             change.wantsStatus = change.wantsStatus || SystemTopics.isPrefix(of: filter)
@@ -91,6 +98,15 @@ extension Shard {
         }
         self.noteSubscribed(session, request.subscription)
         return ReasonCode(granted: request.maximumQoS)
+    }
+
+    private func mayHaveRetained(matching filter: [UInt8]) -> Bool {
+        let chunk: RetainedChunk<RetainedCursor> = self.shared.retained.matches(
+            filter: filter,
+            limit: 1,
+            nowMilliseconds: self.nowMilliseconds
+        )
+        return !chunk.entries.isEmpty || chunk.next != nil
     }
 
     /// Whether a filter matches more than this node's figures, which need not be stored.
@@ -189,7 +205,7 @@ extension Shard {
                     filter: filter,
                     options: route.options,
                     subscriptionIdentifier: route.subscriptionIdentifier,
-                    isStored: change.isOwed && Self.isOwed(to: filter)
+                    isStored: change.isOwed && Self.isOwed(to: filter) && !change.unstoredReplays.contains(index)
                 )
             )
         }

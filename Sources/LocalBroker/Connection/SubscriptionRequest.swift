@@ -77,12 +77,15 @@ final class SubscriptionChange {
     var wantsStatus = false
     /// What is retained must be sent even after a restart.
     var isOwed = false
+    /// Exceptions to `isOwed`: operations that repeat a subscription which matches no retained message.
+    var unstoredReplays: Set<Int> = []
 
     func clear() {
         self.reasons.removeAll(keepingCapacity: true)
         self.operations.removeAll(keepingCapacity: true)
         self.retained.removeAll(keepingCapacity: true)
         self.wantsStatus = false
+        if self.isOwed { self.unstoredReplays = [] }
         self.isOwed = false
     }
 }

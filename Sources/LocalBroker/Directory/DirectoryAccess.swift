@@ -4,14 +4,10 @@ import Synchronization
 
 /// Looks up clients in the directory, and keeps the state that this node derives from it. Safe on any thread.
 final class DirectoryAccess: Sendable {
-    private static let verifiedMax: Int = 100_000
-
     let contents: SharedDirectory = SharedDirectory()
     /// Whether users and roles apply. Bans always do.
     let hasUsers: Bool
     private let key: [UInt8]
-    /// Keyed digests of verified passwords. Each includes the hashes, so a new password invalidates it.
-    private let verified: Mutex<Set<[UInt8]>> = Mutex([])
     private let tracker: Mutex<DeletionTracker> = Mutex(DeletionTracker())
     /// The lowest version identifier of any user. It is secret, the same on all nodes and after a restart, and rarely
     /// changes. Decoy salts without these properties would reveal which users do not exist.
@@ -131,25 +127,6 @@ final class DirectoryAccess: Sendable {
     func passwordHashes(of user: String) -> [PasswordHash]? {
         guard let account: DirectoryAccount = self.account(named: user) else { return nil }
         return account.lockReason == nil ? account.passwordHashes : []
-    }
-
-    func isVerified(_ password: [UInt8], for hashes: [PasswordHash]) -> Bool {
-        let digest: [UInt8] = self.digest(password, hashes)
-        return self.verified.withLock { $0.contains(digest) }
-    }
-
-    func remember(_ password: [UInt8], for hashes: [PasswordHash]) {
-        let digest: [UInt8] = self.digest(password, hashes)
-        self.verified.withLock { (verified: inout Set<[UInt8]>) -> Void in
-            if verified.count >= Self.verifiedMax { verified.removeFirst() }
-            verified.insert(digest)
-        }
-    }
-
-    private func digest(_ password: [UInt8], _ hashes: [PasswordHash]) -> [UInt8] {
-        // No hash contains a space or NUL.
-        let prefix: String = hashes.map { $0.description }.joined(separator: " ") + "\0"
-        return HMACSHA256.code(of: Array(prefix.utf8) + password, key: self.key)
     }
 
     /// A verifier that no password matches, with a stable salt and the iteration count of some real user.

@@ -113,7 +113,14 @@ extension Shard {
                 record: message.payload.isEmpty ? [] : [UInt8](record.readableBytesView),
                 stamp: message.stamp
             )
-            self.store(.put(.retained(value)))
+            if message.qos == .atMostOnce {
+                self.storeInBackground(.put(.retained(value)))
+            } else {
+                self.store(.put(.retained(value)))
+            }
+        } else if outcome == .superseded, message.qos != .atMostOnce, self.shared.storage != nil {
+            // The acknowledgement relies on the newer value, which may have QoS 0.
+            self.requireWrite()
         }
         return outcome
     }
@@ -132,7 +139,7 @@ extension Shard {
         self.shared.retained.purge(nowMilliseconds: self.nowMilliseconds)
         guard self.shared.storage != nil else { return }
         for removal in self.shared.retained.takeRemovals() {
-            self.store(.deleteRetained(topic: removal.topic, stamp: removal.stamp.rawValue))
+            self.storeInBackground(.deleteRetained(topic: removal.topic, stamp: removal.stamp.rawValue))
         }
     }
 }

@@ -111,7 +111,7 @@ struct ClientID: Hashable, Sendable {
 }
 
 /// A client's subscription.
-struct HeldSubscription: Sendable {
+struct HeldSubscription: Sendable, Equatable {
     var options: SubscriptionOptions
     /// [MQTT-3.3.4-3]; 0 for none.
     var identifier: UInt32

@@ -42,6 +42,8 @@ struct ShardJournal {
     fileprivate var deferred = DeferredDeliveries<StoragePromise>()
     fileprivate var policy: DeferralPolicy
     fileprivate var urgency: WriteUrgency = .lazy
+    /// How many of the entries allow the urgency `background`.
+    fileprivate var backgroundCount: Int = 0
     /// This tick has deliveries that overtake the deferred ones.
     fileprivate var hasUndeferred: Bool = false
     /// The last ticket that every deferred promise must wait for.
@@ -150,8 +152,9 @@ struct ShardJournal {
         for promise in promises { self.releasePositions(of: promise) }
         if !self.entries.isEmpty || !self.groups.isEmpty || urgency == .immediate { self.appendPositions() }
         if !promises.isEmpty || !self.groups.isEmpty || self.isUrgent || self.hasUndeferred {
-            urgency = max(urgency, .batched)
+            urgency = max(urgency, self.policy.hasWaitingPublisher ? .immediate : .batched)
         }
+        if exchange(&self.backgroundCount, with: 0) == self.entries.count, urgency == .lazy { urgency = .background }
         var submission: StorageSubmission = StorageSubmission(entries: exchange(&self.entries, with: []))
         submission.reads = exchange(&self.reads, with: [])
         submission.groups = exchange(&self.groups, with: [])
@@ -175,6 +178,21 @@ extension Shard {
         if !self.journal.isUrgent { self.journal.stopDeferring() }
         self.journal.urgency = .immediate
         self.journal.entries.append(entry)
+        self.beginTick()
+    }
+
+    /// Adds a change that no acknowledgement covers. It is written within a second.
+    func storeInBackground(_ entry: JournalEntry) {
+        guard self.journal.policy.isAdaptive else { return self.store(entry) }
+        self.journal.entries.append(entry)
+        self.journal.backgroundCount += 1
+        self.beginTick()
+    }
+
+    /// Makes this tick's acknowledgements wait for all submitted changes, including those in the background.
+    func requireWrite() {
+        guard self.journal.policy.isAdaptive else { return }
+        if !self.journal.isUrgent { self.journal.stopDeferring() }
         self.beginTick()
     }
 
@@ -211,9 +229,10 @@ extension Shard {
         guard self.delivery.fanOuts.isEmpty, self.journal.arriving.isEmpty else { return }
         while let session = self.journal.dirtyHistories.popLast() { self.reconciler.histories.store(session) }
         if self.journal.awaitedShards != 0 { self.delivery.postOutboxes() }
-        if self.now >= self.journal.policy.nextUpdate {
+        if self.shared.storage != nil {
+            let isWaiting: Bool = self.shared.waitingPublishers.isAny(now: self.now)
             let count: UInt64 = self.journal.messageCount
-            self.journal.policy.update(count: count, now: self.now)
+            self.journal.policy.update(hasWaitingPublisher: isWaiting, count: count, now: self.now)
         }
         if !self.journal.deferred.isEmpty { self.endDeferringTick() }
         if self.isStopping { self.journal.appendPositions() }
@@ -395,8 +414,6 @@ extension Shard {
         }
         // After a crash, a session must not have a message without those before it.
         if self.journal.deferred.mayHold(session.state.lastDeferred) { self.journal.stopDeferring() }
-        // The commit window would hide whether publishers are faster without deferral.
-        if self.journal.policy.isSuspended { self.journal.urgency = .immediate }
         self.journal.hasUndeferred = true
         self.journal.entries.append(.enqueue(delivery, record: record))
         self.beginTick()

@@ -7,6 +7,8 @@ struct StorageGroup: Sendable, Hashable {
 
 /// How soon a submission must be written. A write always includes all earlier submissions.
 enum WriteUrgency: Sendable, Comparable {
+    /// The changes were never acknowledged. They join the next write.
+    case background
     /// Nobody waits for the changes, and losing them only repeats a QoS 1 delivery. They join the next write.
     case lazy
     /// Only message acknowledgements wait, so the commit window applies.

@@ -4,6 +4,8 @@ import NIOCore
 struct WriteSchedule: Sendable {
     /// How long lazy changes wait for another write.
     static let lazyTime: TimeAmount = .milliseconds(200)
+    /// The same for background changes. It leaves time to complete the write within a second.
+    static let backgroundTime: TimeAmount = .milliseconds(900)
 
     private let minimumUrgency: WriteUrgency
     private var window: CommitWindow?
@@ -17,7 +19,7 @@ struct WriteSchedule: Sendable {
     ///   - adaptsToLoad: if false, all submissions are due immediately.
     ///   - spacesCommits: whether batched submissions use a commit window.
     init(adaptsToLoad: Bool = true, spacesCommits: Bool = true) {
-        self.minimumUrgency = adaptsToLoad ? .lazy : .immediate
+        self.minimumUrgency = adaptsToLoad ? .background : .immediate
         self.window = spacesCommits ? CommitWindow() : nil
     }
 
@@ -46,8 +48,7 @@ struct WriteSchedule: Sendable {
         }
         self.submissions += submissions
         self.changes += changes
-        if urgency == .batched { self.window?.onArrival(now: now) }
-        self.window?.onChanges(changes)
+        if urgency == .batched { self.window?.onArrival() }
         let due: NIODeadline = self.deadline(for: urgency, now: now)
         guard due == .distantPast || due < (self.due ?? .distantFuture) else { return nil }
         self.due = due
@@ -65,6 +66,7 @@ struct WriteSchedule: Sendable {
 
     private func deadline(for urgency: WriteUrgency, now: NIODeadline) -> NIODeadline {
         guard self.changes < WriteDelay.countMax, self.bytes < WriteDelay.bytesMax else { return .distantPast }
+        if urgency == .background { return now + Self.backgroundTime }
         if urgency == .lazy { return now + Self.lazyTime }
         if urgency == .batched, let end = self.window?.end, end > now { return end }
         return .distantPast

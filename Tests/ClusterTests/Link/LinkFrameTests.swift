@@ -96,6 +96,8 @@ enum GoldenFrames {
         (.acknowledgement(sequence: 301, tableSequence: 2), "04 0c ad 02 02"),
         (.held(sequence: 301), "03 84 ad 02"),
         (.completedJobs([0x0102]), "0a 88 01 00 00 00 00 00 00 01 02"),
+        (.waitingPublisher, "01 89"),
+        (.verifiedPasswords([1 << 120 | 2]), "12 8a 01 01 00 00 00 00 00 00 00 00 00 00 00 00 00 00 02"),
         (
             .backpressure([.init(.busyGroup, filter: Array("$share/g/t".utf8))]),
             "0e 86 01 03 0a 24 73 68 61 72 65 2f 67 2f 74"

@@ -87,6 +87,14 @@ final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {
 
     func noteCompletedJobs(_ jobs: [UInt64]) {}
 
+    func hasNewWaitingPublisher(after announced: inout NIODeadline, now: NIODeadline) -> Bool { false }
+
+    func noteWaitingPublisher(now: NIODeadline) {}
+
+    func verifiedPasswords(after serial: inout UInt64, countMax: Int) -> [UInt128] { [] }
+
+    func noteVerifiedPasswords(_ digests: [UInt128]) {}
+
     func setCongested(_ peer: PeerOutlet, _ isCongested: Bool) {
         self.seen.withLock { $0.congested.append(isCongested) }
     }

@@ -148,8 +148,8 @@ struct PasswordTests {
     func lockedOutVerifier() throws {
         let users = "alice:\(self.alice)\nbob:\(self.bob)\n"
         let (with, without) = (try PasswordFile("old:x\n" + users), try PasswordFile(users))
-        let verifier = PasswordBook(with, key: [1]).scramVerifier(for: "old")
-        #expect(verifier == PasswordBook(without, key: [2]).scramVerifier(for: "old"))
+        let verifier = PasswordBook(with).scramVerifier(for: "old")
+        #expect(verifier == PasswordBook(without).scramVerifier(for: "old"))
         #expect(verifier.storedKey == [UInt8](repeating: 0, count: 32))
     }
 
@@ -171,46 +171,16 @@ struct PasswordTests {
         #expect(throws: AccessFileError.self) { try PasswordFile().setting(user: name, hash: self.alice) }
     }
 
-    // MARK: What was right before
-
-    @Test("a password that was right is known again, until the user has another")
-    func known() throws {
-        var book = PasswordBook(try PasswordFile().setting(user: "alice", hash: self.alice), key: [1, 2, 3])
-        let password = Array("a".utf8)
-        #expect(book.known(user: "alice", password: password) == nil)
-        book.remember(user: "alice", password: password, hash: self.alice)
-        #expect(book.known(user: "alice", password: password) == self.alice)
-        #expect(book.known(user: "alice", password: Array("b".utf8)) == nil)
-        #expect(book.known(user: "alic", password: Array("ea".utf8)) == nil)
-        book.remember(user: "alice", password: Array("b".utf8), hash: self.bob)
-        #expect(book.known(user: "alice", password: Array("b".utf8)) == nil)
-    }
-
-    @Test("a password that was right is known when the file is read again, unless the user's hash has changed")
-    func knownStill() throws {
-        let file = try PasswordFile().setting(user: "alice", hash: self.alice).setting(user: "bob", hash: self.bob)
-        var book = PasswordBook(file, key: [1, 2, 3])
-        book.remember(user: "alice", password: Array("a".utf8), hash: self.alice)
-        book.remember(user: "bob", password: Array("b".utf8), hash: self.bob)
-        let changed = try file.setting(user: "bob", hash: .make(password: "b", iterations: 4096))
-        let later = PasswordBook(changed, key: [1, 2, 3], earlier: book)
-        #expect(later.known(user: "alice", password: Array("a".utf8)) == self.alice)
-        #expect(later.known(user: "bob", password: Array("b".utf8)) == nil)
-        let back = PasswordBook(file, key: [1, 2, 3], earlier: later)
-        #expect(back.known(user: "alice", password: Array("a".utf8)) == self.alice)
-        #expect(back.known(user: "bob", password: Array("b".utf8)) == nil)
-    }
-
     // MARK: Who does not exist
 
     /// Users with these numbers of rounds, whose names are "u" and a number.
-    private func book(_ iterations: Int..., key: [UInt8] = [1, 2, 3]) throws -> PasswordBook {
+    private func book(_ iterations: Int...) throws -> PasswordBook {
         var file = PasswordFile()
         for (index, rounds) in iterations.enumerated() {
             let hash = PasswordHash.make(password: [7], salt: [UInt8(index)], iterations: rounds)
             file = try file.setting(user: "u\(index)", hash: hash)
         }
-        return PasswordBook(file, key: key)
+        return PasswordBook(file)
     }
 
     @Test("a user who does not exist gets the same salt each time, another one's differs")
@@ -226,8 +196,8 @@ struct PasswordTests {
     @Test("a user who does not exist gets the same salt after a restart, and when users are added")
     func nobodyStill() throws {
         let first = try self.book(4096, 4096).scramVerifier(for: "eve")
-        #expect(try self.book(4096, 4096, key: [9]).scramVerifier(for: "eve") == first)
-        #expect(try self.book(4096, 4096, 4096, key: [9]).scramVerifier(for: "eve") == first)
+        #expect(try self.book(4096, 4096).scramVerifier(for: "eve") == first)
+        #expect(try self.book(4096, 4096, 4096).scramVerifier(for: "eve") == first)
         #expect(try self.book(4096, 4097).scramVerifier(for: "eve").salt != first.salt)
     }
 
@@ -249,7 +219,7 @@ struct PasswordTests {
     func effort() throws {
         let key = Base64.encode([UInt8](repeating: 0, count: 64))
         let text = "a:\(self.alice)\nb:\(PasswordHash.make(password: "b", iterations: 5000))\nc:$7$101$AAAA$\(key)\n"
-        let book = PasswordBook(try PasswordFile(text), key: [1])
+        let book = PasswordBook(try PasswordFile(text))
         #expect(book.effort == PasswordEffort(sha256Rounds: 5000, sha512Rounds: 101))
         func sum(_ user: String) -> PasswordEffort {
             let own = book.hashes[UserName(user)]?.effort

@@ -8,68 +8,27 @@ import Testing
 struct DeferralPolicyTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
 
-    /// The share of the time in which deliveries to a subscriber are deferred.
-    ///
-    /// - Parameter next: the time until the next messages arrive.
-    private func deferredShare(
-        roundTrip: TimeAmount = .milliseconds(5),
-        messages: UInt64 = 1,
-        isAdaptive: Bool = true,
-        next: (_ isDeferred: Bool, _ elapsed: TimeAmount) -> TimeAmount
-    ) -> Double {
-        var policy = DeferralPolicy(isAdaptive: isAdaptive)
-        var elapsed = TimeAmount.zero
-        var deferred = TimeAmount.zero
-        var count: UInt64 = 0
-        while elapsed < .seconds(30) {
-            let isDeferred = roundTrip <= policy.limit
-            policy.note(roundTrip: roundTrip)
-            count += messages
-            let now = self.start + elapsed
-            if now >= policy.nextUpdate { policy.update(count: count, now: now) }
-            let step = next(isDeferred, elapsed)
-            elapsed += step
-            if isDeferred { deferred += step }
-        }
-        return Double(deferred.nanoseconds) / Double(elapsed.nanoseconds)
+    @Test("only nearby subscribers are deferred while a publisher is waiting, unless the timing is fixed")
+    func waitingPublisher() {
+        var policy = DeferralPolicy(isAdaptive: true)
+        policy.update(hasWaitingPublisher: true, count: 0, now: self.start)
+        #expect(policy.limit == DeferralPolicy.roundTripNearby)
+        policy.update(hasWaitingPublisher: false, count: 0, now: self.start)
+        #expect(policy.limit == DeferralPolicy.roundTripMax)
+        policy = DeferralPolicy(isAdaptive: false)
+        policy.update(hasWaitingPublisher: true, count: 0, now: self.start)
+        #expect(policy.limit == RoundTripEstimate.slow)
     }
 
-    @Test("publishers that wait for acknowledgements get a faster disk", arguments: [1, 100] as [UInt64])
-    func closedLoop(window: UInt64) {
-        let share = self.deferredShare(messages: window) { isDeferred, _ in .milliseconds(isDeferred ? 6 : 2) }
-        #expect(share < 0.07)
-    }
-
-    @Test("deferral continues if the disk is slower")
-    func slowDisk() {
-        let share = self.deferredShare { isDeferred, _ in .milliseconds(isDeferred ? 5 : 10) }
-        #expect(share > 0.98)
-    }
-
-    @Test("independent arrivals are nearly always deferred", arguments: [1, 2, 3] as [UInt64])
-    func openLoop(seed: UInt64) {
-        var generator = SplitMix64(seed: seed)
-        let share = self.deferredShare { _, _ in .microseconds(Int64.random(in: 1...6000, using: &generator)) }
-        #expect(share > 0.95)
-    }
-
-    @Test("deferral resumes when the waiting publishers are gone")
-    func resumes() {
-        let share = self.deferredShare { isDeferred, elapsed in
-            .milliseconds(isDeferred || elapsed > .seconds(3) ? 5 : 1)
-        }
-        #expect(share > 0.8)
-    }
-
-    @Test("there is no trial at a low rate, at saturation, for nearby subscribers or with fixed timing")
-    func noTrial() {
-        let shares = [
-            self.deferredShare { _, _ in .milliseconds(50) },
-            self.deferredShare(messages: 3000) { _, _ in .milliseconds(5) },
-            self.deferredShare(roundTrip: .microseconds(200), messages: 50) { _, _ in .milliseconds(5) },
-            self.deferredShare(roundTrip: RoundTripEstimate.slow, isAdaptive: false) { _, _ in .milliseconds(5) },
-        ]
-        #expect(shares == [1, 1, 1, 1])
+    @Test("a busy shard keeps deferring although a publisher is waiting")
+    func busyShard() {
+        var policy = DeferralPolicy(isAdaptive: true)
+        policy.update(hasWaitingPublisher: true, count: 0, now: self.start)
+        policy.update(hasWaitingPublisher: true, count: 5000, now: self.start + .milliseconds(100))
+        #expect(policy.limit == DeferralPolicy.roundTripMax)
+        #expect(policy.hasWaitingPublisher)
+        policy.update(hasWaitingPublisher: true, count: 5100, now: self.start + .milliseconds(200))
+        #expect(policy.limit == DeferralPolicy.roundTripNearby)
     }
 
     @Test("the allowance follows the deferred subscribers only")
@@ -77,9 +36,9 @@ struct DeferralPolicyTests {
         var policy = DeferralPolicy(isAdaptive: true)
         policy.note(roundTrip: .milliseconds(5))
         policy.note(roundTrip: RoundTripEstimate.slow)
-        policy.update(count: 2, now: self.start)
+        policy.update(hasWaitingPublisher: false, count: 0, now: self.start)
         #expect(policy.allowance == .milliseconds(14))
-        policy.update(count: 2, now: self.start + .seconds(1))
+        policy.update(hasWaitingPublisher: false, count: 0, now: self.start + .seconds(1))
         #expect(policy.allowance == .milliseconds(4))
     }
 

@@ -25,6 +25,15 @@ struct WriteScheduleTests {
         #expect(schedule.nextCheck(now: self.time(3)) == nil)
     }
 
+    @Test("background changes wait longest, and any other write takes them along")
+    func backgroundChanges() {
+        var schedule = WriteSchedule()
+        #expect(schedule.add(self.changes(.background), now: self.time(1)) == self.time(901))
+        #expect(schedule.add(self.changes(.background), now: self.time(2)) == nil)
+        #expect(schedule.add(self.changes(.lazy), now: self.time(3)) == self.time(203))
+        #expect(schedule.take(now: self.time(203)).count == 3)
+    }
+
     @Test("nothing waits beyond the size limit or without adaptation")
     func limits() {
         var schedule = WriteSchedule()

@@ -27,6 +27,9 @@ final class LinkFeed {
     var isPressureStale: Bool = true
     private var hasSentPressure: Bool = false
     private var completedJobsCursor: UInt64 = 0
+    private var waitingPublisherAnnounced: NIODeadline = .distantPast
+    /// Nil if the link is not encrypted.
+    private var verifiedPasswordsCursor: UInt64?
     private(set) var snapshotsSent: UInt64 = 0
     private(set) var retainedSent: UInt64 = 0
 
@@ -34,6 +37,7 @@ final class LinkFeed {
     init(
         output: LinkOutput,
         version: UInt8,
+        isEncrypted: Bool,
         host: any LinkHost,
         tableSequence: UInt64,
         connections: ConnectionAnnouncer,
@@ -41,6 +45,7 @@ final class LinkFeed {
     ) {
         self.output = output
         self.version = version
+        self.verifiedPasswordsCursor = isEncrypted ? 0 : nil
         self.host = host
         self.tableCursor = tableSequence
         self.connections = connections
@@ -60,7 +65,7 @@ final class LinkFeed {
     /// the socket, so nobody calls back while the sender is lent out.
     ///
     /// - Returns: whether there is more to send in another turn.
-    func fill(from sender: inout LinkSender, table: OwnTable) throws(LinkError) -> Bool {
+    func fill(from sender: inout LinkSender, table: OwnTable, now: NIODeadline) throws(LinkError) -> Bool {
         let end = self.output.bytesRaw + UInt64(Self.turnBytes)
         var isOver = false
         while self.output.isWritable, !isOver {
@@ -72,6 +77,11 @@ final class LinkFeed {
             try self.sendCompletedJobs()
             if var batch {
                 if batch.isControl { batch.records = try self.host.control(batch.records, forVersion: self.version) }
+                if batch.sequenced > 0,
+                    self.host.hasNewWaitingPublisher(after: &self.waitingPublisherAnnounced, now: now)
+                {
+                    try self.output.send(.waitingPublisher)
+                }
                 try self.output.send(batch)
             }
             // These come last, as nobody waits for them as clients do for messages.
@@ -114,6 +124,16 @@ final class LinkFeed {
             )
             guard !jobs.isEmpty else { return }
             try self.output.send(.completedJobs(jobs))
+        }
+    }
+
+    private func sendVerifiedPasswords() throws(LinkError) {
+        let countMax: Int = max(1, min(self.recordBytesMax, Self.frameBytes) / 16)
+        while self.output.isWritable, var cursor = self.verifiedPasswordsCursor {
+            let digests: [UInt128] = self.host.verifiedPasswords(after: &cursor, countMax: countMax)
+            self.verifiedPasswordsCursor = cursor
+            guard !digests.isEmpty else { return }
+            try self.output.send(.verifiedPasswords(digests))
         }
     }
 
@@ -173,6 +193,7 @@ final class LinkFeed {
         let digest = self.host.retainedDigests().reduce(0, ^)
         try self.connections.send(before: .heartbeat)
         try self.sendCompletedJobs()
+        try self.sendVerifiedPasswords()
         try self.sendClocks()
         try self.send(
             .heartbeat(

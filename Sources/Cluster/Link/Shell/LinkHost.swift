@@ -33,6 +33,14 @@ package protocol LinkHost: AnyObject {
     func completedJobs(after serial: inout UInt64, countMax: Int) -> [UInt64]
     func noteCompletedJobs(_ jobs: [UInt64])
 
+    /// Whether a peer must be told that a publisher here waits for its acknowledgements. Advances `announced`.
+    func hasNewWaitingPublisher(after announced: inout NIODeadline, now: NIODeadline) -> Bool
+    func noteWaitingPublisher(now: NIODeadline)
+
+    /// The next digests of verified passwords to announce. Advances the position.
+    func verifiedPasswords(after serial: inout UInt64, countMax: Int) -> [UInt128]
+    func noteVerifiedPasswords(_ digests: [UInt128])
+
     func applyRoutes(_ changes: [TableChange], of peer: PeerOutlet)
     func replaceRoutes(_ all: [TableChange], of peer: PeerOutlet)
 

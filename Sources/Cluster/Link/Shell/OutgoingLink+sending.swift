@@ -101,7 +101,7 @@ extension OutgoingLink {
     private func drain(flushes: Bool) {
         guard self.isSending, let feed = self.feed else { return }
         do throws(LinkError) {
-            let hasMore = try feed.fill(from: &self.sender, table: self.hub.ownTable)
+            let hasMore = try feed.fill(from: &self.sender, table: self.hub.ownTable, now: self.hub.loop.now)
             if flushes { try feed.flush() }
             if hasMore || !flushes { self.scheduleDrain() }
         } catch {

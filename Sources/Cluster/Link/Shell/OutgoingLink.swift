@@ -280,6 +280,7 @@ package final class OutgoingLink: LinkOpener {
         let feed = LinkFeed(
             output: output,
             version: answer.version,
+            isEncrypted: self.opening != nil,
             host: self.hub.host,
             tableSequence: answer.tableSequence,
             connections: ConnectionAnnouncer(

@@ -1,0 +1,93 @@
+import NIOCore
+
+/// Recognizes a publisher that sends more only when it has its acknowledgements. A value without IO or clock.
+///
+/// A *cycle* begins with a message that arrives while no acknowledgement is outstanding, and ends at the next such
+/// message. A publisher is reported as waiting if, in several consecutive cycles, it spent most of the time silent with
+/// acknowledgements outstanding. A periodic publisher can look the same, so the report is renewed only while the
+/// publisher is faster than before.
+struct PublisherPace: Sendable {
+    /// Independent arrivals rarely produce this many consecutive waiting cycles.
+    private static var streakMin: UInt8 { 8 }
+    private static var renewalInterval: TimeAmount { .nanoseconds(WaitingPublishers.leaseTime.nanoseconds / 2) }
+    /// Reports end after this time, so that the publisher is measured again. Publishers that did not become faster are
+    /// tried again at its multiples, so that their trials coincide.
+    private static var reviewInterval: TimeAmount { .seconds(8) }
+
+    private enum Phase: Sendable {
+        case observing
+        case reported(start: NIODeadline, renewed: NIODeadline)
+        /// The last report had no effect. Applies until the given time, or until the publisher becomes slower.
+        case independent(until: NIODeadline, timePerMessage: TimeAmount)
+    }
+
+    private var phase: Phase = .observing
+    /// `.distantPast` if the cycle began while another publisher was reported, and is therefore not representative.
+    private var cycleStart: NIODeadline = .distantPast
+    private var lastArrival: NIODeadline = .distantPast
+    private var lastRelease: NIODeadline = .distantPast
+    /// A moving average over the cycles of the streak.
+    private var timePerMessage: TimeAmount = .zero
+    /// Messages acknowledged in this cycle, or since the first report.
+    private var acknowledged: UInt32 = 0
+    private var streak: UInt8 = 0
+
+    /// A message has arrived whose acknowledgement must wait.
+    ///
+    /// - Parameters:
+    ///   - beginsCycle: no other acknowledgement is outstanding.
+    ///   - isAnyReported: the node is not postponing writes at present.
+    /// - Returns: whether to report a waiting publisher.
+    mutating func onArrival(beginsCycle: Bool, isAnyReported: Bool, now: NIODeadline) -> Bool {
+        defer { self.lastArrival = now }
+        if case .reported(let start, let renewed) = self.phase {
+            return now - renewed >= Self.renewalInterval && self.review(start: start, renewed: renewed, now: now)
+        }
+        guard beginsCycle else { return false }
+        self.endCycle(now: now)
+        self.cycleStart = isAnyReported ? .distantPast : now
+        guard self.streak == Self.streakMin else { return false }
+        if case .independent(let until, let time) = self.phase, now < until, self.timePerMessage * 2 < time * 3 {
+            return false
+        }
+        self.phase = .reported(start: now, renewed: now)
+        self.cycleStart = .distantPast
+        return true
+    }
+
+    mutating func onAcknowledged(count: Int, now: NIODeadline) {
+        self.acknowledged &+= UInt32(truncatingIfNeeded: count)
+        self.lastRelease = now
+    }
+
+    private mutating func endCycle(now: NIODeadline) {
+        let messages = Int64(exchange(&self.acknowledged, with: 0))
+        let silence: TimeAmount = self.lastRelease - self.lastArrival
+        guard self.cycleStart != .distantPast, messages > 0, silence * 2 > now - self.cycleStart else {
+            self.streak = 0
+            return
+        }
+        // The limit prevents an overflow in `review` after a very long stall.
+        let sample: Int64 = min(now - self.cycleStart, .seconds(1)).nanoseconds / messages
+        let average: Int64 = self.streak == 0 ? sample : self.timePerMessage.nanoseconds
+        self.timePerMessage = .nanoseconds(average + (sample - average) / 4)
+        self.streak = min(self.streak + 1, Self.streakMin)
+    }
+
+    private mutating func review(start: NIODeadline, renewed: NIODeadline, now: NIODeadline) -> Bool {
+        self.phase = .observing
+        // A publisher that has paused says nothing about the effect of the report.
+        guard now - renewed < WaitingPublishers.leaseTime, now - start < Self.reviewInterval else { return false }
+        let formerTime: TimeAmount = self.timePerMessage * Int64(self.acknowledged)
+        if formerTime * 4 > (now - start) * 5 {
+            self.phase = .reported(start: start, renewed: now)
+            return true
+        }
+        if renewed == start {
+            let interval = UInt64(Self.reviewInterval.nanoseconds)
+            let until: NIODeadline = .uptimeNanoseconds((now.uptimeNanoseconds / interval + 1) * interval)
+            self.phase = .independent(until: until, timePerMessage: self.timePerMessage)
+        }
+        return false
+    }
+}

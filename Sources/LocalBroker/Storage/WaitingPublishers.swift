@@ -1,0 +1,41 @@
+import NIOCore
+import Synchronization
+
+/// Whether a publisher on this node or on a peer is limited by the time that its acknowledgements take. While one is,
+/// the node does not postpone writes for which acknowledgements wait. Safe on any thread.
+final class WaitingPublishers: Sendable {
+    /// How long one report applies.
+    static let leaseTime: TimeAmount = .milliseconds(200)
+
+    /// In nanoseconds of the event loops' clock.
+    private let leaseEnd = Atomic<UInt64>(0)
+    /// The same for this node's own clients. Only these are reported to peers.
+    private let localLeaseEnd = Atomic<UInt64>(0)
+
+    func isAny(now: NIODeadline) -> Bool { now.uptimeNanoseconds < self.leaseEnd.load(ordering: .relaxed) }
+
+    func report(isLocal: Bool, now: NIODeadline) {
+        let end: UInt64 = (now + Self.leaseTime).uptimeNanoseconds
+        self.leaseEnd.max(end, ordering: .relaxed)
+        if isLocal { self.localLeaseEnd.max(end, ordering: .relaxed) }
+    }
+
+    /// Whether a local report applies that is newer than `announced`, which is then advanced.
+    func takeLocalReport(after announced: inout NIODeadline, now: NIODeadline) -> Bool {
+        let end: NIODeadline = .uptimeNanoseconds(self.localLeaseEnd.load(ordering: .relaxed))
+        guard end > announced else { return false }
+        announced = end
+        return end > now
+    }
+}
+
+extension Broker {
+    /// Whether a peer must be told about a waiting publisher. Advances `announced`.
+    package func hasNewWaitingPublisher(after announced: inout NIODeadline, now: NIODeadline) -> Bool {
+        self.shared.waitingPublishers.takeLocalReport(after: &announced, now: now)
+    }
+
+    package func noteWaitingPublisherAtPeer(now: NIODeadline) {
+        self.shared.waitingPublishers.report(isLocal: false, now: now)
+    }
+}

@@ -1,0 +1,89 @@
+"""A node avoids writes that no acknowledgement needs, and still stores everything."""
+
+import time
+
+import pytest
+
+import wire
+from dunlin import until
+from durable import Flow
+from power import CHANGE_LOG_SYNCS, Disk
+
+
+@pytest.fixture
+def disk(tmp_path):
+    return Disk(tmp_path / "card")
+
+
+@pytest.fixture
+def node(cluster, disk):
+    return cluster.node(flags=["--data", disk.data, "--shards", "1"], environment=disk.environment)
+
+
+def publish_state(client, value):
+    """Returns when the node has processed a retained QoS 0 message."""
+    client.send(wire.publish("state", value, 0, retain=True, version=4) + wire.packet(wire.PINGREQ))
+    client.answer(wire.PINGRESP)
+
+
+def retained_state(node):
+    with Flow(node, "reader", clean=True) as reader:
+        reader.subscribe("state", 0)
+        return reader.message(*reader.packet()).payload
+
+
+def test_retained_qos_0_messages_share_writes(node, disk):
+    with Flow(node, "sensor", clean=True) as sensor:
+        before, began = disk.control[CHANGE_LOG_SYNCS], time.monotonic()
+        for number in range(200):
+            publish_state(sensor, b"%d" % number)
+        # A slow machine may rightly write more often.
+        assert disk.control[CHANGE_LOG_SYNCS] - before <= 2 + 2 * (time.monotonic() - began)
+
+
+def test_an_idle_node_writes_a_retained_qos_0_message(node, disk):
+    with Flow(node, "sensor", clean=True) as sensor:
+        sensor.publish("state", b"first", retain=True)
+        before = disk.control[CHANGE_LOG_SYNCS]
+        publish_state(sensor, b"second")
+        until(lambda: disk.control[CHANGE_LOG_SYNCS] > before, "a write without further traffic")
+        node.kill()
+    assert retained_state(node.start()) == b"second"
+
+
+def test_an_acknowledged_write_includes_earlier_qos_0_messages(node, disk, seed):
+    with Flow(node, "sensor", clean=True) as sensor:
+        publish_state(sensor, b"value")
+        sensor.publish("other", b"x", retain=True)
+        node.kill()
+    disk.cut(seed, 0)
+    assert retained_state(node.start()) == b"value"
+
+
+def test_a_repeated_subscription_is_not_written_but_a_changed_one_is(node, disk, seed):
+    with Flow(node, "sensor") as sensor:
+        sensor.publish("state", b"value", retain=True)
+        sensor.subscribe("commands/#", 0)
+
+        def is_repeated_without_a_write():
+            before = disk.control[CHANGE_LOG_SYNCS]
+            for _ in range(10):
+                sensor.subscribe("commands/#", 0)
+            return disk.control[CHANGE_LOG_SYNCS] == before
+
+        until(is_repeated_without_a_write, "subscriptions without a write")
+        sensor.subscribe("commands/#", 1)
+        node.kill()
+    disk.cut(seed, 0)
+    with Flow(node.start(), "controller", clean=True) as controller:
+        controller.publish("commands/reboot", b"now")
+    with Flow(node, "sensor") as sensor:
+        assert sensor.message(*sensor.packet()).payload == b"now"
+
+
+def test_a_repeated_subscription_receives_retained_messages_again(node):
+    with Flow(node, "controller", clean=True) as controller, Flow(node, "sensor") as sensor:
+        controller.publish("state", b"value", retain=True)
+        for _ in range(2):
+            sensor.subscribe("state", 0)
+            assert sensor.message(*sensor.packet()).payload == b"value"
