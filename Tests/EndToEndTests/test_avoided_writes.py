@@ -1,5 +1,6 @@
 """A node avoids writes that no acknowledgement needs, and still stores everything."""
 
+import random
 import time
 
 import pytest
@@ -8,6 +9,8 @@ import wire
 from dunlin import until
 from durable import Flow
 from power import CHANGE_LOG_SYNCS, Disk
+from test_failover_rounds import wait_for_copies
+from test_node_status import status
 
 
 @pytest.fixture
@@ -87,3 +90,34 @@ def test_a_repeated_subscription_receives_retained_messages_again(node):
         for _ in range(2):
             sensor.subscribe("state", 0)
             assert sensor.message(*sensor.packet()).payload == b"value"
+
+
+@pytest.mark.parametrize("event", ["kill", "terminate"])
+def test_adopted_sessions_share_a_stored_broadcast(cluster, tmp_path, seed, event):
+    image, devices = random.Random(seed).randbytes(200_000), [f"device-{number}" for number in range(60)]
+    first = cluster.node(flags=["--shards", "1", "--data", str(tmp_path / "first")])
+    second = cluster.node(join=[first], flags=["--shards", "1", "--data", str(tmp_path / "second")])
+    wait_for_copies([first, second], 1)
+    for name in devices:
+        with Flow(first, name) as device:
+            device.subscribe("firmware", 1)
+    with Flow(first, "updater", clean=True) as updater:
+        updater.publish("firmware", b"announcement")
+        updater.publish("firmware", image)
+    getattr(first, event)()
+    until(lambda: status(second)["broker"]["clients_disconnected"] == len(devices), "all sessions are adopted")
+
+    def expect_broadcast(names):
+        for name in names:
+            with Flow(second, name) as device:
+                for payload in (b"announcement", image):
+                    message = device.message(*device.packet())
+                    assert message.payload == payload
+                    device.acknowledge(message)
+
+    # The messages must survive both the acknowledgements of other sessions and a restart.
+    expect_broadcast(devices[:30])
+    second.terminate()
+    assert (tmp_path / "second" / "dunlin.db").stat().st_size < len(image) * len(devices) / 3
+    second.start()
+    expect_broadcast(devices[30:])

@@ -93,14 +93,14 @@ final class StagedQueue {
             self.identities?.insert(MessageID(of: message, entry, shares: holder.state.shares))
         }
         if holder.state.storedNumber != 0 {
-            let number: UInt64 = self.shard.nextMessage(behind: holder.state.log.lastMessage)
+            let number: UInt64 = self.shard.numberArrival(record, behind: holder.state.log.lastMessage)
             let joinsTail: Bool = entry.state == .waiting
             if joinsTail {
                 holder.state.log.appendToTail(&entry, storedAs: number)
             } else {
                 holder.state.log.setNumber(number, of: &entry)
             }
-            self.shard.store(.enqueue(Stored.Delivery(entry, holder), record: [UInt8](record)))
+            self.shard.storeArrival(entry, record: record, of: holder)
             self.lastStoredPacketID = entry.packetID
             if joinsTail { return }
         }

@@ -64,12 +64,14 @@ extension OutboundLog {
     /// Gives stored numbers to messages in flight that came from another node. They keep their packet identifiers.
     /// Later messages must not have numbers yet.
     mutating func numberMoved(
-        _ next: (_ last: UInt64) -> UInt64,
+        _ next: (_ record: UnsafeRawBufferPointer, _ last: UInt64) -> UInt64,
         _ body: (Entry, UnsafeRawBufferPointer) -> Void
     ) {
         for offset in 0..<self.inFlight where self.entry(offset).state != .done && self.entry(offset).message == 0 {
             var entry = self.entry(offset)
-            self.setNumber(next(self.lastMessage), of: &entry)
+            var number: UInt64 = 0
+            self.withBytes(of: entry) { number = next($0, self.lastMessage) }
+            self.setNumber(number, of: &entry)
             self.entries[self.entries.index(self.entries.startIndex, offsetBy: offset)] = entry
             self.withBytes(of: entry) { body(entry, $0) }
         }

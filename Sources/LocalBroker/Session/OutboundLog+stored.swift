@@ -43,12 +43,14 @@ extension OutboundLog {
 
     /// Gives numbers to waiting messages that came before the session was stored. They go behind all that have numbers.
     mutating func numberUnstored(
-        _ next: (_ last: UInt64) -> UInt64,
+        _ next: (_ record: UnsafeRawBufferPointer, _ last: UInt64) -> UInt64,
         _ body: (Entry, UnsafeRawBufferPointer) -> Void
     ) {
         for offset in (self.inFlight + self.dropped)..<self.entries.count where self.entry(offset).message == 0 {
             var entry = self.entry(offset)
-            self.setNumber(next(self.lastMessage), of: &entry)
+            var number: UInt64 = 0
+            self.withBytes(of: entry) { number = next($0, self.lastMessage) }
+            self.setNumber(number, of: &entry)
             self.entries[self.entries.index(self.entries.startIndex, offsetBy: offset)] = entry
             self.withBytes(of: entry) { body(entry, $0) }
         }

@@ -253,6 +253,8 @@ final class Session {
     var onWanted: (() -> Void)?
     /// It came from another node and is not stored here yet.
     var isUnstored = false
+    /// It has just received its stored number, so storage has no messages of it yet.
+    var isNumberedOnArrival: Bool = false
     /// Until then its client's QoS 2 messages wait, as the backup may not have the session yet.
     var copyAwaitedUntil = NIODeadline.distantPast
     /// Until then, the node that it has migrated from may still have it on disk.

@@ -15,7 +15,10 @@ extension Shard {
         else {
             return self.forgetStored(session)
         }
-        if session.state.storedNumber == 0 { session.state.storedNumber = self.shared.makeSessionNumber() }
+        if session.state.storedNumber == 0 {
+            session.state.storedNumber = self.shared.makeSessionNumber()
+            session.isNumberedOnArrival = session.isUnstored
+        }
         if disconnectedAt != 0, session.state.hasResumeMark { self.reconciler.deleteMark(of: session) }
         self.reconciler.storeMark(of: session)
         self.storeIdentifiers(of: session)

@@ -52,6 +52,7 @@ final class Shard {
     var migration: SessionMigration { SessionMigration(shard: self) }
     /// Changes still to be stored.
     @exclusivity(unchecked) var journal: ShardJournal
+    var recentArrivals = RecentArrivals()
     /// Wills to publish as soon as the broker serves clients.
     var leftWills: [(will: Stored.Will, owner: OfflineAccess.Owner?)] = []
     /// On the link shard, until the cluster takes it.

@@ -6,13 +6,14 @@ extension Shard {
     func storeEarly(_ session: Session) {
         guard session.state.storedNumber != 0 else { return }
         self.reconciler.histories.update(session)
-        if session.isUnstored { self.storeMoved(session) }
+        let isNew: Bool = exchange(&session.isNumberedOnArrival, with: false)
+        if session.isUnstored { self.storeMoved(session, isNew: isNew) }
         var log = session.state.log
         session.state.log = OutboundLog()
         log.numberUnstored {
-            self.nextMessage(behind: $0)
+            isNew ? self.numberArrival($0, behind: $1) : self.nextMessage(behind: $1)
         } _: { entry, record in
-            self.store(.enqueue(Stored.Delivery(entry, session), record: [UInt8](record)))
+            self.storeArrival(entry, record: record, of: session)
         }
         session.state.log = log
         let last = session.state.log.lastMessage
@@ -20,7 +21,7 @@ extension Shard {
     }
 
     /// Stores what a session from another node brought with it, except waiting messages.
-    private func storeMoved(_ session: Session) {
+    private func storeMoved(_ session: Session, isNew: Bool) {
         session.isUnstored = false
         var owed: [FilterKey: RetainedCursor] = [:]
         for index in session.state.retained.indices {
@@ -38,9 +39,9 @@ extension Shard {
         var log = session.state.log
         session.state.log = OutboundLog()
         log.numberMoved {
-            self.nextMessage(behind: $0)
+            isNew ? self.numberArrival($0, behind: $1) : self.nextMessage(behind: $1)
         } _: { entry, record in
-            self.store(.enqueue(Stored.Delivery(entry, session), record: [UInt8](record)))
+            self.storeArrival(entry, record: record, of: session)
         }
         session.state.log = log
     }

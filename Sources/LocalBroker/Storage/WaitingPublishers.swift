@@ -1,4 +1,4 @@
-import NIOCore
+package import NIOCore
 import Synchronization
 
 /// Whether a publisher on this node or on a peer is limited by the time that its acknowledgements take. While one is,
