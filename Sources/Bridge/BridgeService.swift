@@ -181,7 +181,7 @@ package actor BridgeService {
             }
             if isSettled, self.polledAt >= start { return }
             self.beginPoll()
-            // A cancellation ends the loop.
+            // Peers report only when asked, so there is no event to wait for. A cancellation ends the loop.
             try? await Task.sleep(for: Self.settlingInterval)
         }
     }
@@ -219,6 +219,7 @@ package actor BridgeService {
         }
         guard self.phase == .running, isWaiting || !self.peers.isEmpty else { return }
         self.pollTimer = Task {
+            // Peers do not announce that a bridge has stopped, so they must be asked periodically.
             try await Task.sleep(for: Duration(BridgePlacement.pollInterval))
             self.requestPoll()
         }

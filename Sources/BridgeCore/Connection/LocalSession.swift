@@ -128,7 +128,7 @@ package struct LocalSession: Sendable {
             let markers: [String] = self.offered.updateValue([rule.marker], forKey: Array(rule.filter.utf8)) ?? []
             let outdated: [String] = markers.filter { $0 != rule.marker }
             let mayLack: Bool = doubt == .lostSession || (doubt == .newRunner && rule.isVolatile)
-            // A rule without a marker is new, and its retained messages are on their way already.
+            // A rule without a marker is new, and its retained messages are already being sent.
             if !outdated.isEmpty {
                 resent.changed.append(rule.filter)
             } else if mayLack && !markers.isEmpty {
