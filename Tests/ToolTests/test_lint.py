@@ -18,7 +18,9 @@ def tree(tmp_path):
     requirements = tmp_path / "Tests/EndToEndTests/requirements.txt"
     requirements.parent.mkdir(parents=True)
     shutil.copy(ROOT / "Tests/EndToEndTests/requirements.txt", requirements)
-    (tmp_path / ".build").symlink_to(ROOT / ".build")
+    # Only the tools are shared. With a shared cache, mypy reports the path that another test gave the same module.
+    (tmp_path / ".build").mkdir()
+    (tmp_path / ".build/venv").symlink_to(ROOT / ".build/venv")
     return tmp_path
 
 
