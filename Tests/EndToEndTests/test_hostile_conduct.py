@@ -162,6 +162,16 @@ def test_packets_are_understood_wherever_they_are_split(node):
             assert sorted(kinds) == [CONNACK, PUBLISH, PUBACK, SUBACK, PINGRESP]
 
 
+def test_a_publish_does_not_overtake_the_subscribe_before_it(shared_cluster):
+    # The routing table takes so many filters in several steps.
+    topics = [f"overtake/{number}" for number in range(5000)]
+    node = shared_cluster.node(flags=["--max-subscriptions", str(len(topics))])
+    with Raw(node.mqtt) as raw:
+        raw.send(connect("") + subscribe(*topics) + publish(topics[-1], b"x", qos=1) + packet(PINGREQ))
+        kinds = [raw.packet()[0] & 0xF0 for _ in range(5)]
+        assert sorted(kinds) == [CONNACK, PUBLISH, PUBACK, SUBACK, PINGRESP]
+
+
 def test_a_client_that_closes_its_side_is_closed(node):
     with Raw(node.mqtt) as raw:
         raw.connect(unique("half"))

@@ -13,6 +13,8 @@ enum StallReason {
     /// Its messages have kept the loop busy for long enough, so others come first. Lasts while too many deliveries
     /// wait.
     case turn
+    /// Its own SUBSCRIBE or UNSUBSCRIBE has not taken effect at this node yet.
+    case routeChange
 }
 
 /// How long a receiver has had too much waiting.
@@ -128,11 +130,28 @@ extension Connection {
 
     /// Stops reading from a publisher for a time.
     func stall(_ reason: StallReason, for time: TimeAmount) {
-        guard !self.isStalled, !self.isEnding, self.core.phase == .connected else { return }
-        self.isStalled = true
-        self.setReading(false)
+        guard self.beginStall() else { return }
         let bound = NIOLoopBound(self, eventLoop: self.shard.eventLoop)
         self.shard.eventLoop.scheduleTask(in: time) { bound.value.endStall(reason) }
+    }
+
+    /// Keeps the client's next PUBLISH from overtaking its change of subscriptions, which another thread may be applying.
+    func stallUntilRoutesArePublished() {
+        guard self.beginStall() else { return }
+        let bound = NIOLoopBound(self, eventLoop: self.shard.eventLoop)
+        let mailbox: ShardMailbox = self.shard.shared.mailboxes[self.shard.index]
+        // Batches are published in order.
+        self.shard.shared.routes.apply(
+            [],
+            published: { mailbox.post(.command { _ in bound.value.endStall(.routeChange) }) }
+        )
+    }
+
+    private func beginStall() -> Bool {
+        guard !self.isStalled, !self.isEnding, self.core.phase == .connected else { return false }
+        self.isStalled = true
+        self.setReading(false)
+        return true
     }
 
     private func endStall(_ reason: StallReason) {

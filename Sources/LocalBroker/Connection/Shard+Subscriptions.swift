@@ -277,16 +277,18 @@ extension Shard {
                 }
             )
         }
+        let visibility: RouteVisibility = visibility ?? RouteVisibility()
         shared.routes.apply(
             operations,
             published: {
-                visibility?.onPublished()
+                visibility.onPublished()
                 guard waitsForPeers, shared.peerCount.load(ordering: .relaxed) > 0,
                     let observer = shared.observer.withLock({ $0 })
                 else { return goOn(true) }
                 observer.whenPeersKnow(isPersistent: isPersistent, goOn)
             }
         )
+        if !visibility.isPublished { connection?.stallUntilRoutesArePublished() }
     }
 
     private func awaitStorage(for connection: Connection?) -> StoragePromise {
