@@ -41,12 +41,16 @@ extension Broker {
 
     package var ledgerOverflowCount: UInt64 { self.shared.reconciliation.overflows.load(ordering: .relaxed) }
 
-    /// Frees what was recorded for merges that can no longer happen.
+    /// Frees what was recorded for merges and stale wills that can no longer occur. For the link loop only.
     ///
     /// - Parameter isHealthy: the cluster has been healthy since the last call.
     package func sweepLedgers(isHealthy: Bool) {
-        guard self.shared.reconciliation.isEnabled.load(ordering: .relaxed) else { return }
-        if isHealthy { self.shared.reconciliation.originals.withLock { $0.age() } }
+        let state: ReconciliationState = self.shared.reconciliation
+        let lacksMembers: Bool =
+            state.retainsHistory.load(ordering: .relaxed) || state.hasUnreachableMembers.load(ordering: .relaxed)
+        if isHealthy, !lacksMembers { self.shared.wills.forgetOldConnections(nowSeconds: self.linkLoop.now.seconds) }
+        guard state.isEnabled.load(ordering: .relaxed) else { return }
+        if isHealthy { state.originals.withLock { $0.age() } }
         for mailbox in self.shared.mailboxes { mailbox.post(.command { $0.reconciler.sweep(isHealthy: isHealthy) }) }
     }
 

@@ -57,6 +57,11 @@ struct DeliveryHistory: Sendable {
         if self.all != before { self.requireRewrite() }
     }
 
+    mutating func subtract(_ other: NumberRuns) {
+        self.all.subtract(other)
+        self.requireRewrite()
+    }
+
     /// - Returns: whether any deliveries were forgotten.
     mutating func limit(runs: Int, streams: Int, keeping stream: UInt64?) -> Bool {
         var hasForgotten: Bool = self.all.limitStreams(to: streams, keeping: stream)

@@ -21,6 +21,7 @@ final class HistoryRecorder {
     /// The sum of `Session.historyWeight`. Each sweep corrects it for sessions that have ended.
     private var weight: Int = 0
     private var hasOverflowed: Bool = false
+    private var aging = HistoryAging()
 
     init(_ shard: Shard) {
         let budget: Int = Self.nodeWeightMax / shard.shared.shardCount
@@ -203,8 +204,11 @@ final class HistoryRecorder {
         if isHealthy { self.shard.recentAcknowledgements.age() }
         // A promoted replica exists only during a failover, whatever the state of its own links.
         let mayExpire: Bool = isHealthy && self.shard.shared.configuration.standsIn == nil
+        let mayAge: Bool = mayExpire && !self.retainsHistory
+        self.aging.beginSweep(mayExpire: mayAge)
         var total: Int = 0
         for session in self.shard.sessions.values {
+            if mayAge, session.phase == .present, session.sink == nil { self.age(session) }
             let isRetained: Bool = session.state.history?.isStored == true && self.retainsHistory
             let isIdle: Bool = mayExpire && !isRetained && session.phase == .present && session.state.ledger == nil
             if isIdle, session.state.history?.wasIdle == true { self.dropHistory(of: session) }
@@ -219,6 +223,15 @@ final class HistoryRecorder {
         self.shard.logger.warning(
             "the history of acknowledged messages is full; clients may receive duplicates when a node returns"
         )
+    }
+
+    private func age(_ session: Session) {
+        guard session.state.ledger != nil, let history = session.state.history else { return }
+        let hasMessages: Bool = !session.state.log.isEmpty || session.state.log.tail.count > 0
+        guard let expired = self.aging.takeExpired(of: session.clientID, history: history.all, hasMessages: hasMessages)
+        else { return }
+        session.state.history?.subtract(expired)
+        if history.isStored { self.markDirty(session) }
     }
 
     private func dropHistory(of session: Session) {

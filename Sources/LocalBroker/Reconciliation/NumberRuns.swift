@@ -42,6 +42,28 @@ struct NumberRuns: Equatable, Sendable {
         }
     }
 
+    mutating func subtract(_ other: NumberRuns) {
+        for (stream, removed) in other.streams {
+            guard let own = self.streams[stream] else { continue }
+            let kept: [ClosedRange<UInt64>] = own.flatMap { Self.parts(of: $0, outside: removed) }
+            self.runCount += kept.count - own.count
+            self.streams[stream] = kept.isEmpty ? nil : kept
+        }
+    }
+
+    private static func parts(of run: ClosedRange<UInt64>, outside gaps: [ClosedRange<UInt64>]) -> [ClosedRange<UInt64>]
+    {
+        var parts: [ClosedRange<UInt64>] = []
+        var start: UInt64 = run.lowerBound
+        for gap in gaps[Self.firstRun(in: gaps, reaching: start)...] {
+            guard gap.lowerBound <= run.upperBound else { break }
+            if gap.lowerBound > start { parts.append(start...gap.lowerBound - 1) }
+            guard gap.upperBound < run.upperBound else { return parts }
+            start = gap.upperBound + 1
+        }
+        return parts + [start...run.upperBound]
+    }
+
     /// Forgets the middle half of each stream if there are too many runs. The oldest numbers are those in a stale replica
     /// and the newest are those in a backlog, so both ends are more useful.
     ///

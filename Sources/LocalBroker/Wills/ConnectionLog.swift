@@ -97,6 +97,17 @@ struct ConnectionLog: Sendable {
         self.localCount += isLocal ? 1 : -1
     }
 
+    /// Forgets the connections that became known before this time, except those of clients that are connected here.
+    ///
+    /// A peer can teach them again, but each node then keeps them long enough to end the exchange, so `evictedEpoch`
+    /// is not raised. That would make this node ignore a peer whose clock is behind.
+    mutating func forget(notedBeforeSeconds limit: Int) {
+        let old: [UInt64] = self.entries.filter { !$0.value.isLocal && Int($0.value.notedAtSeconds) < limit }.map(\.key)
+        guard !old.isEmpty else { return }
+        for client in old { self.entries[client] = nil }
+        self.compact(to: self.entries.count)
+    }
+
     /// Whether a later connection of the client is known.
     ///
     /// - Parameter serial: ignore the latest connection if it was added after this position.

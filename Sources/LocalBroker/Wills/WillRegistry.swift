@@ -17,6 +17,8 @@ final class WillRegistry: Sendable {
 
     /// A connection that is still active this long after a later one became known has not been replaced by it.
     private static let outlivingSeconds: Int = 5
+    /// With all members present, an older connection has ended and its will has been handled long before this time.
+    private static let retentionSeconds: Int = 3600
 
     private let state: Mutex<State> = Mutex(State())
     /// A copy of the log's serial, so that links need no lock to see that nothing is new.
@@ -116,6 +118,11 @@ final class WillRegistry: Sendable {
             }
             self.lastSerial.store(state.log.serial, ordering: .releasing)
         }
+    }
+
+    /// Call only while all members are present, as one that returns may bring a will of any age.
+    func forgetOldConnections(nowSeconds: Int) {
+        self.state.withLock { $0.log.forget(notedBeforeSeconds: nowSeconds - Self.retentionSeconds) }
     }
 
     /// Returns nil if the log ends at `serial`.

@@ -22,6 +22,19 @@ struct ConnectionRelayTests {
         }
     }
 
+    @Test("old connections are forgotten, unless their clients are connected to this node")
+    func forgetting() {
+        var log = ConnectionLog()
+        log.note(AcceptedConnection(client: 1, epoch: 50), isLocal: true, nowSeconds: 10)
+        log.note(AcceptedConnection(client: 2, epoch: 60), nowSeconds: 10)
+        log.note(AcceptedConnection(client: 3, epoch: 70), nowSeconds: 20)
+        log.forget(notedBeforeSeconds: 20)
+        // The clock of this connection's node is behind.
+        log.note(AcceptedConnection(client: 4, epoch: 5), nowSeconds: 30)
+        #expect(log.page(after: 0, countMax: 10).connections.map(\.client) == [1, 3, 4])
+        #expect(log[2] == nil)
+    }
+
     @Test("only the entries that a receipt covers are skipped", arguments: [1, 2, 7])
     func interleavedSources(runLength: UInt64) {
         var log = ConnectionLog()

@@ -36,6 +36,11 @@ struct NumberRunsTests {
             var union: NumberRuns = halves[0]
             union.formUnion(halves[1])
             #expect(union == all, "seed \(seed)")
+            var difference: NumberRuns = all
+            difference.subtract(halves[0])
+            var expected = NumberRuns()
+            for id in model where !halves[0].contains(id) { expected.insert(id) }
+            #expect(difference == expected, "seed \(seed)")
             var bytes = ByteBuffer()
             all.encode(into: &bytes)
             let decoded: NumberRuns? = NumberRuns.decode(&bytes)
