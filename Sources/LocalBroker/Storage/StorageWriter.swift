@@ -210,7 +210,8 @@ final class StorageWriter: Sendable {
         }
         repeat {
             while let batch = await self.nextBatch(
-                orEmpty: isDirty && self.isDue(lastDurable) || self.mayRead(reader)
+                syncs: isDirty && self.isDue(lastDurable),
+                reads: self.mayRead(reader)
             ) {
                 // A batch that only reads gives the disk nothing to do.
                 let isWrite = isDirty || !batch.changes.isEmpty
@@ -233,7 +234,7 @@ final class StorageWriter: Sendable {
             }
             if let due = self.nextDue(isDirty: isDirty, lastDurable, reader) { self.alarm.set(due, on: loop) }
         } while await bell.next(isolation: #isolation) != nil
-        if isDirty, self.sync != .os, let batch = self.takeBatch(orEmpty: true) {
+        if isDirty, self.sync != .os, let batch = self.takeBatch(syncs: true, reads: false) {
             let isStored = await self.write(batch.changes, isDurable: true)
             await self.answer(batch, isStored: isStored, onDone)
         }
@@ -247,7 +248,7 @@ final class StorageWriter: Sendable {
         }
     }
 
-    private func nextBatch(orEmpty: Bool) async -> Batch? {
+    private func nextBatch(syncs: Bool, reads: Bool) async -> Batch? {
         while let request: SeparateWrites.Request = self.separateWrites.next() {
             request.continuation.resume(with: await self.writeSeparately(request.changes))
         }
@@ -255,7 +256,7 @@ final class StorageWriter: Sendable {
             let hasPendingChanges: Bool = self.pending.withLock { !$0.isEmpty }
             await space.measureIfDue(hasPendingChanges: hasPendingChanges)
         }
-        return self.takeBatch(orEmpty: orEmpty)
+        return self.takeBatch(syncs: syncs, reads: reads)
     }
 
     /// `Storage` promises that the call after a failure repeats the failed changes. A data directory does not rely on
@@ -280,7 +281,12 @@ final class StorageWriter: Sendable {
         }
     }
 
-    private func takeBatch(orEmpty: Bool) -> Batch? {
+    /// Returns nil if there is nothing to do.
+    ///
+    /// - Parameters:
+    ///   - syncs: a sync is due, which all submissions join.
+    ///   - isReading: a read is due. It sees what has been written, so submissions can wait until they are due.
+    private func takeBatch(syncs: Bool, reads isReading: Bool) -> Batch? {
         // Submissions join a write that happens anyway. On a full disk, their deletions free space.
         let takesAll: Bool = self.pending.withLock { !$0.isEmpty } || self.space?.isFull == true
         let now: NIODeadline = self.now
@@ -289,12 +295,12 @@ final class StorageWriter: Sendable {
             let feed = state.isHeld ? nil : state.feed
             let isFirst = feed?.hasPosition == false
             let isRequested: Bool = exchange(&state.needsSync, with: false)
-            let isForced: Bool = orEmpty || isFirst || isRequested
+            let isForced: Bool = syncs || isFirst || isRequested
             let isUrgent: Bool = state.isClosing || state.isFailing
             let isDue: Bool = takesAll || isForced || isUrgent || state.schedule.isDue(now: now)
             let submitted: [StorageSubmission] = isDue ? state.schedule.take(now: now) : []
             if !submitted.isEmpty { state.hasBegun = true }
-            return (submitted, feed, isRequested, (anything: isForced, now: isUrgent))
+            return (submitted, feed, isRequested, (anything: isForced || isReading, now: isUrgent))
         }
         let arrived: [StorageSubmission] = self.space?.admit(submitted) ?? submitted
         return self.pending.withLock { pending in

@@ -146,6 +146,22 @@ struct LazyWriteTests {
         }
     }
 
+    @Test("reading pages for a replica does not write background changes early")
+    func replicaReads() async throws {
+        try await ManualWriter.run { bench async throws in
+            let copies = PageRequester()
+            bench.writer.setCopies(copies, after: 0, bootEpoch: 1)
+            // The first write stores the replication position.
+            #expect(try await eventually { bench.storage.writes.count == 1 })
+            bench.submit("1", .background)
+            copies.requests.store(0, ordering: .relaxed)
+            #expect(try await eventually { copies.requests.load(ordering: .relaxed) > 20 })
+            copies.wantsPage.store(false, ordering: .relaxed)
+            #expect(bench.storage.writes.count == 1)
+            #expect(try await bench.advance { bench.storage.writes.count == 2 })
+        }
+    }
+
     @Test("a failed read that is no longer wanted does not keep waking the writer")
     func abandonedRead() async throws {
         try await ManualWriter.run { bench async throws in
