@@ -9,6 +9,12 @@ struct IncrementalVacuum: Sendable {
     private var fewestUnusedPages: Int = .max
     private var compaction = MessageCompaction()
 
+    /// Whether these changes must bypass the change log. Deleted messages must return their space at once, and the
+    /// unused pages must be counted before the first of them.
+    func needsCommit(of changes: [StorageChange]) -> Bool {
+        self.fewestUnusedPages == .max || changes.contains { if case .delete(.message) = $0 { true } else { false } }
+    }
+
     /// Must be called outside a transaction. After a failure, the next call continues the work.
     mutating func run(after changes: [StorageChange], on database: Database, log: DatabaseLog, freeBytes: Int) throws {
         guard try database.integer("PRAGMA auto_vacuum") == Self.incrementalMode else { return }

@@ -136,8 +136,8 @@ public final class SQLiteStorage: Storage {
         do {
             let access = try self.accessToWrite()
             try await self.confirmingCorruption(bytes: Self.recordBytes(in: changes)) { changeLog, database in
-                let isShrinking: Bool = self.vacuum.withLock { $0 != nil }
-                if !isShrinking, try changeLog.append(changes, isDurable: isDurable, database) { return }
+                let mustCommit: Bool = self.vacuum.withLock { $0?.needsCommit(of: changes) == true }
+                if !mustCommit, try changeLog.append(changes, isDurable: isDurable, database) { return }
                 try self.commit(changes, isDurable: isDurable, &changeLog, database, wal: access.log)
             }
             self.tracker.withLock { $0.onSuccess(.write) }
@@ -166,10 +166,8 @@ public final class SQLiteStorage: Storage {
         wal: DatabaseLog?
     ) throws {
         self.state.withLock { $0.space = nil }
-        // A shrinking database must return the space of deleted rows at once.
-        let keepsLogging: Bool = self.vacuum.withLock { $0 == nil }
         do {
-            try changeLog.commit(changes, isDurable: isDurable, keepsLogging: keepsLogging, database)
+            try changeLog.commit(changes, isDurable: isDurable, keepsLogging: true, database)
         } catch let error as DatabaseError {
             guard self.usesReserve.load(ordering: .relaxed), let wal,
                 error.kind == .full || WriteObstacle.find(in: self.directory) == .full

@@ -70,6 +70,20 @@ struct DeepQueueStorageTests {
         }
     }
 
+    @Test("a promoted replica logs its writes, except for deletions of messages")
+    func promotedReplicaLogs() async throws {
+        try await TemporaryDirectory.with { directory in
+            let storage = try await SQLiteStorage.openShrinkable(directory: directory)
+            storage.startShrinking()
+            try await storage.write([.put(.message(Stored.Message(number: 1, record: [7])))], isDurable: true)
+            try await storage.write([.deleteSession(1)], isDurable: true)
+            #expect(try await storage.withChangeLog { log, _ in log.overlay.count } > 0)
+            try await storage.write([.delete(.message(1))], isDurable: true)
+            #expect(try await storage.withChangeLog { log, _ in log.overlay.count } == 0)
+            try await storage.close()
+        }
+    }
+
     @Test("large messages are read in bounded pages, and deleting them shrinks a promoted replica")
     func largeMessages() async throws {
         try await TemporaryDirectory.with { directory in
