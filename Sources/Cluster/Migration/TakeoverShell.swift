@@ -35,6 +35,8 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     private var names: [PeerSlot: String] = [:]
     private var tables: [String: UInt64] = [:]
     private var cuts: [String: [Cut]] = [:]
+    /// Cuts that have the new owner's table, and wait for the next call of `awaitQuiescence`.
+    private var unquiesced: [Cut] = []
     var claims: [UInt64: SessionClaim] = [:]
     var queue: ClaimQueue<PendingClaim>
     private(set) lazy var batcher: ClaimBatcher = ClaimBatcher(self)
@@ -344,9 +346,19 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
                 return
             }
         }
+        self.unquiesced.append(cut)
+        guard self.unquiesced.count == 1 else { return }
+        guard self.core.isBusy else { return self.awaitQuiescence() }
+        self.loop.assumeIsolated().execute { [weak self] in self?.awaitQuiescence() }
+    }
+
+    /// While many sessions migrate, the cuts of one turn share a wait and their markers are sent together.
+    private func awaitQuiescence() {
+        let cuts: [Cut] = exchange(&self.unquiesced, with: [])
         self.broker.whenRoutesQuiesced { [weak self] in
             guard let self else { return }
-            self.carryOut(self.core.onQuiesced(cut.key, oldOwner: cut.oldOwner, now: self.loop.now))
+            let now: NIODeadline = self.loop.now
+            for cut in cuts { self.carryOut(self.core.onQuiesced(cut.key, oldOwner: cut.oldOwner, now: now)) }
         }
     }
 

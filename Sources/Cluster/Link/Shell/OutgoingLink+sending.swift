@@ -59,11 +59,13 @@ extension OutgoingLink {
     }
 
     /// Sends a control message, after all messages that the broker has collected so far.
+    ///
+    /// - Parameter flushes: false to send it in the next turn, together with others.
     func send(control body: ByteBuffer, isLasting: Bool, flushes: Bool) {
         guard self.phase != .stopped else { return }
         self.collect()
         self.sender.enqueue(control: body, isLasting: isLasting)
-        self.drain(flushes: flushes)
+        if flushes { self.drain() } else { self.scheduleDrain() }
     }
 
     /// Sends a frame without a sequence number, if the link is up.
@@ -94,16 +96,11 @@ extension OutgoingLink {
 
     /// Sends all there is, for as long as the socket takes it, in turns of bounded length.
     func drain() {
-        self.drain(flushes: true)
-    }
-
-    /// - Parameter flushes: false to leave the write to the next turn.
-    private func drain(flushes: Bool) {
         guard self.isSending, let feed = self.feed else { return }
         do throws(LinkError) {
             let hasMore = try feed.fill(from: &self.sender, table: self.hub.ownTable, now: self.hub.loop.now)
-            if flushes { try feed.flush() }
-            if hasMore || !flushes { self.scheduleDrain() }
+            try feed.flush()
+            if hasMore { self.scheduleDrain() }
         } catch {
             self.fail(error)
         }
