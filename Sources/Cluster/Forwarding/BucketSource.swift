@@ -4,13 +4,22 @@ import NIOCore
 import Protocol
 
 /// Reads the retained messages of some buckets of the store, a few at a time.
+///
+/// A peer inserts messages much faster in topic order, in memory and on disk, so buckets are read in groups by one pass
+/// over all topics. Groups are small enough for a transfer to progress over a link that keeps breaking, because the next
+/// request omits the completed buckets.
 final class BucketSource: RetainedSource {
     /// How many entries are read at a time.
     private static let entriesMax = 64
+    /// Fewer buckets are not worth a pass over all topics, and are read one by one.
+    private static let groupSize: Int = 32
+    /// How many topics a pass examines at a time.
+    private static let passStep: Int = 256
 
     private let store: RetainedStore
     private var buckets: ArraySlice<Int>
     private var cursor = RetainedBucketCursor.start
+    private var topicCursor: RetainedCursor = .start
     private var entries: ArraySlice<RetainedEntry> = []
 
     init(store: RetainedStore, buckets: [Int]) {
@@ -31,6 +40,13 @@ final class BucketSource: RetainedSource {
     }
 
     private func refill() -> RetainedEntry? {
+        while self.buckets.count >= Self.groupSize, self.entries.isEmpty {
+            let group: ArraySlice<Int> = self.buckets.prefix(Self.groupSize)
+            let chunk: RetainedChunk<RetainedCursor> = self.store.entries(from: self.topicCursor, limit: Self.passStep)
+            self.entries = chunk.entries.filter { group.contains($0.bucket) }[...]
+            self.topicCursor = chunk.next ?? .start
+            if chunk.next == nil { self.buckets = self.buckets.dropFirst(Self.groupSize) }
+        }
         while let bucket = self.buckets.first, self.entries.isEmpty {
             let chunk = self.store.entries(inBucket: bucket, from: self.cursor, limit: Self.entriesMax)
             self.entries = chunk.entries[...]

@@ -24,8 +24,10 @@ package struct RetainedSync: Hashable, Sendable {
 
     /// A heartbeat of the peer has come.
     ///
+    /// - Parameter isSending: this node is sending the peer retained messages. The digests differ until that ends, and
+    ///   a request would only fetch the same messages back.
     /// - Returns: whether to ask for what differs.
-    package mutating func onHeartbeat(peerDigest: UInt64, ownDigest: UInt64) -> Bool {
+    package mutating func onHeartbeat(peerDigest: UInt64, ownDigest: UInt64, isSending: Bool = false) -> Bool {
         let isFirst = self.isFirst
         self.isFirst = false
         guard peerDigest != ownDigest else {
@@ -33,6 +35,7 @@ package struct RetainedSync: Hashable, Sendable {
             self.patienceNow = Self.patience
             return false
         }
+        guard isFirst || !isSending else { return false }
         self.differing += 1
         guard !self.isWaiting, isFirst || self.differing >= self.patienceNow else { return false }
         // Under steady publishing the digests may never be equal at the same moment, so ask less and less often.

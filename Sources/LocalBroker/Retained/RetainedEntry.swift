@@ -16,6 +16,9 @@ package final class RetainedEntry: Sendable {
     /// The topic was cleared, or its message has expired. Then the record is empty.
     package let isTombstone: Bool
 
+    /// The digest bucket of its topic.
+    package var bucket: Int { Int(self.topicHash >> 56) }
+
     /// - Parameters:
     ///   - record: the message record, without an expiry; ignored for tombstones.
     ///   - expiryMilliseconds: when the message expires, or the tombstone is forgotten, by the broker's clock; `nil`: never.

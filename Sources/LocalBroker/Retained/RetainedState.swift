@@ -201,7 +201,7 @@ struct RetainedState {
     }
 
     private mutating func account(_ entry: RetainedEntry, by sign: Int) {
-        self.digests[Int(entry.topicHash >> 56)] ^= entry.digest
+        self.digests[entry.bucket] ^= entry.digest
         self.bytes += sign * entry.bytes
         if entry.isTombstone {
             self.tombstoneCount += sign

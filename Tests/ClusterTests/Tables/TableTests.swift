@@ -207,4 +207,14 @@ struct TableTests {
         #expect(asksAgain == [false, false])
         #expect(RetainedSync.differingBuckets(own: [1, 2, 3], theirs: [1, 0, 0]) == [1, 2])
     }
+
+    @Test("a node does not ask again for retained messages while it is sending its own")
+    func retainedEcho() {
+        var sync = RetainedSync()
+        let asked = (0..<13).filter { heartbeat in
+            defer { sync.onLastRecords() }
+            return sync.onHeartbeat(peerDigest: 1, ownDigest: 2, isSending: heartbeat < 10)
+        }
+        #expect(asked == [0, 12])
+    }
 }

@@ -375,7 +375,8 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
         }
         let digests = self.hub.host.retainedDigests()
         let own = digests.reduce(0, ^)
-        if peer.retainedSync.onHeartbeat(peerDigest: beat.retainedDigest, ownDigest: own) {
+        let isSending: Bool = peer.outgoing.feed?.isSendingRetained == true
+        if peer.retainedSync.onHeartbeat(peerDigest: beat.retainedDigest, ownDigest: own, isSending: isSending) {
             self.send(.retainedRequest(digests: digests))
         }
         // Answer every heartbeat, also if there is nothing to acknowledge, so that the opener knows that this node is

@@ -166,6 +166,8 @@ final class LinkFeed {
         return true
     }
 
+    var isSendingRetained: Bool { self.retained != nil }
+
     /// Begins to send the retained messages in those buckets that differ from `digests`.
     func startRetained(digests: [UInt64]) {
         let own = self.host.retainedDigests()
