@@ -60,6 +60,23 @@ public enum StorageKey: Sendable, Hashable {
         case .retained: .retained
         }
     }
+
+    /// Every write hashes its keys several times, so the frequent ones are reduced to a single word.
+    public func hash(into hasher: inout Hasher) {
+        let odd: UInt64 = 0x2545_f491_4f6c_dd1d
+        switch self {
+        case .setting(let name): hasher.combine(name)
+        case .message(let number): hasher.combine(number)
+        case .session(let session), .will(let session): hasher.combine(session &* odd)
+        case .delivery(let session, let message): hasher.combine((session &* odd) ^ message)
+        case .receipt(let session, let packetID): hasher.combine((session &* odd) ^ ~UInt64(packetID))
+        // An array is otherwise hashed byte by byte. The pointers do not outlive the closures.
+        case .retained(let topic): topic.withUnsafeBytes { hasher.combine(bytes: $0) }
+        case .subscription(let session, let filter):
+            hasher.combine(session)
+            filter.withUnsafeBytes { hasher.combine(bytes: $0) }
+        }
+    }
 }
 
 /// The kinds of values, in an order in which none comes before what it refers to.

@@ -152,7 +152,8 @@ struct PendingChanges: Sendable {
         for (key, change) in changes { all.append(change.value.map { .put($0) } ?? .delete(key)) }
         for number in self.deletedSessions { all.append(.deleteSession(number)) }
         for (topic, stamp) in self.deletedRetained { all.append(.deleteRetained(topic: topic, stamp: stamp)) }
-        self.changes = [:]
+        // The next batch is likely to have a similar size, and growing a dictionary hashes its keys again.
+        self.changes = Dictionary(minimumCapacity: min(changes.count, WriteDelay.countMax))
         self.deletedSessions = []
         self.deletedRetained = [:]
         return all

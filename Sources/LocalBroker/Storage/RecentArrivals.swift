@@ -1,5 +1,13 @@
 import NIOCore
 
+#if canImport(Glibc)
+import Glibc
+#elseif canImport(Musl)
+import Musl
+#elseif canImport(Darwin)
+import Darwin
+#endif
+
 /// The stored messages of sessions that have recently arrived from other nodes. A value without IO or clock.
 ///
 /// Sessions migrate separately, each with a copy of its messages. Giving equal records the same number makes the storage
@@ -18,9 +26,10 @@ struct RecentArrivals: Sendable {
     /// The number of an equal message, if it can follow `last` in a queue.
     func number(of record: UnsafeRawBufferPointer, after last: UInt64) -> UInt64? {
         guard let number = self.numbersByHash[Self.hash(record)], number > last, let known = self.records[number],
-            known.elementsEqual(record)
+            known.count == record.count, let start = record.baseAddress
         else { return nil }
-        return number
+        // Both have the length that is compared. `elementsEqual` would compare one byte at a time.
+        return memcmp(known, start, record.count) == 0 ? number : nil
     }
 
     func record(numbered number: UInt64) -> [UInt8]? { self.records[number] }

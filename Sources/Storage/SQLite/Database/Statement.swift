@@ -26,12 +26,17 @@ final class Statement {
     /// - Parameter body: called for each row, which is valid until it returns.
     func run(_ arguments: [DatabaseValue], last: DatabaseValue? = nil, _ body: (Row) throws -> Void) throws {
         let handle = self.handle
+        var hasBytes: Bool = false
         defer {
             sqlite3_reset(handle)
-            // A large message must not stay in memory.
-            sqlite3_clear_bindings(handle)
+            // A large message must not stay in memory. Other arguments are replaced by the next run.
+            if hasBytes { sqlite3_clear_bindings(handle) }
         }
         for index in arguments.indices {
+            switch arguments[index] {
+            case .text, .blob: hasBytes = true
+            case .null, .integer: break
+            }
             let code = self.bind(arguments[index], at: CInt(index + 1))
             guard code == SQLITE_OK else { throw DatabaseError(code, of: nil) }
         }
