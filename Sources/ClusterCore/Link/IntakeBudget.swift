@@ -3,7 +3,7 @@ import NIOCore
 
 /// How much an incoming link takes in during one turn. The clients of its event loop wait meanwhile.
 ///
-/// Bytes alone are no measure: tables and lists of sessions have short entries, and each is looked up.
+/// Bytes alone are no measure: tables, retained messages and lists of sessions have short entries, and each is looked up.
 package struct IntakeBudget {
     private static let bytesMax = 4 << 20
     private static let tableEntriesMax = 2_048
@@ -28,6 +28,7 @@ package struct IntakeBudget {
         switch frame {
         case .snapshotEntries(let entries), .tableDelta(_, let entries): self.tableEntries += entries.count
         case .connections(let page): self.tableEntries += page.connections.count
+        case .retainedRecords(let batch, _): self.tableEntries += batch.count
         case .control(let body): self.controlBytes += body.readableBytes
         default: break
         }

@@ -94,4 +94,14 @@ extension LinkShellTests {
         budget.spend(on: cursor.next())
         #expect(budget.isSpent)
     }
+
+    @Test("many short retained messages use up a turn")
+    func retainedBudget() {
+        var budget = IntakeBudget()
+        let batch = RecordBatch(count: 1_500, sequenced: 0, records: ByteBuffer())
+        budget.spend(on: .retainedRecords(batch, isLast: false))
+        #expect(!budget.isSpent)
+        budget.spend(on: .retainedRecords(batch, isLast: true))
+        #expect(budget.isSpent)
+    }
 }

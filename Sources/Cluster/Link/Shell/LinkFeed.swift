@@ -65,7 +65,12 @@ final class LinkFeed {
     /// the socket, so nobody calls back while the sender is lent out.
     ///
     /// - Returns: whether there is more to send in another turn.
-    func fill(from sender: inout LinkSender, table: OwnTable, now: NIODeadline) throws(LinkError) -> Bool {
+    func fill(
+        from sender: inout LinkSender,
+        table: OwnTable,
+        includesRetained: Bool,
+        now: NIODeadline
+    ) throws(LinkError) -> Bool {
         let end = self.output.bytesRaw + UInt64(Self.turnBytes)
         var isOver = false
         while self.output.isWritable, !isOver {
@@ -86,7 +91,8 @@ final class LinkFeed {
             }
             // These come last, as nobody waits for them as clients do for messages.
             let isPart = try self.sendSnapshotPart()
-            isOver = try self.sendRetainedPart() || isPart || self.output.bytesRaw >= end
+            let isRetainedPart: Bool = includesRetained ? try self.sendRetainedPart() : false
+            isOver = isRetainedPart || isPart || self.output.bytesRaw >= end
             if self.output.bytesRaw == before { break }
         }
         return isOver

@@ -7,9 +7,6 @@ import Support
 /// The way of messages from the broker to the peer: when they are taken over and sent, and who is told that the peer has
 /// them.
 extension OutgoingLink {
-    /// The pause between two turns of sending. The loop looks at its sockets only when no task is ready.
-    private static let turnDistance = TimeAmount.microseconds(50)
-
     /// The broker has collected messages. Called at most once a tick.
     func onPending() {
         guard self.phase != .stopped else { return }
@@ -98,7 +95,13 @@ extension OutgoingLink {
     func drain() {
         guard self.isSending, let feed = self.feed else { return }
         do throws(LinkError) {
-            let hasMore = try feed.fill(from: &self.sender, table: self.hub.ownTable, now: self.hub.loop.now)
+            // Reading retained messages takes long. Doing so for each completed write would keep the loop from its sockets.
+            let hasMore: Bool = try feed.fill(
+                from: &self.sender,
+                table: self.hub.ownTable,
+                includesRetained: !self.isDrainScheduled,
+                now: self.hub.loop.now
+            )
             try feed.flush()
             if hasMore { self.scheduleDrain() }
         } catch {
@@ -106,14 +109,23 @@ extension OutgoingLink {
         }
     }
 
+    /// The link is about to end. What waits for the next turn is sent ahead of the goodbye.
+    func gatherDeferred() {
+        guard self.isDrainScheduled, self.isSending, let feed = self.feed else { return }
+        let table: OwnTable = self.hub.ownTable
+        // After a failure it is still in the sender, like everything else that the peer has not acknowledged.
+        _ = try? feed.fill(from: &self.sender, table: table, includesRetained: false, now: self.hub.loop.now)
+    }
+
     private func scheduleDrain() {
         guard !self.isDrainScheduled else { return }
         self.isDrainScheduled = true
-        self.hub.loop.assumeIsolated().scheduleTask(in: Self.turnDistance) { [weak self] in
-            guard let self else { return }
-            self.isDrainScheduled = false
-            self.drain()
+        let step: () -> Void = { [weak self] in
+            self?.isDrainScheduled = false
+            self?.drain()
         }
+        let bound = NIOLoopBound(step, eventLoop: self.hub.loop)
+        self.hub.turns.schedule(for: self) { bound.value() }
     }
 
     /// Called once every heartbeat interval, and at the start of a connection.

@@ -349,6 +349,7 @@ package final class OutgoingLink: LinkOpener {
     ///
     /// - Returns: the sender, with all that the peer has not acknowledged, for when it comes back.
     func stopAndKeep() -> LinkSender {
+        self.gatherDeferred()
         self.collect()
         self.end()
         self.sender.onPeerAway()
@@ -357,6 +358,7 @@ package final class OutgoingLink: LinkOpener {
 
     /// Ends the link for good, and drops what the peer has not acknowledged unless the outbox keeps it.
     func stopNow() {
+        self.gatherDeferred()
         if self.outlet.backing == nil { self.report(lost: self.sender.onPeerGone()) }
         self.end()
     }
