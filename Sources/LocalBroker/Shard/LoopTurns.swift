@@ -44,6 +44,7 @@ package final class LoopTurns: Sendable {
             state.isArmed = !state.waiting.isEmpty
             return state.isArmed
         }
-        if hasMore { self.arm() }
+        // Tasks that arrived during the turn run before the pause, or they could use it up every time.
+        if hasMore { self.loop.execute { self.arm() } }
     }
 }

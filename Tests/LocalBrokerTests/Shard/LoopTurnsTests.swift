@@ -1,5 +1,6 @@
 import NIOCore
 import NIOEmbedded
+import NIOPosix
 import Synchronization
 import Testing
 
@@ -32,6 +33,25 @@ struct LoopTurnsTests {
         loop.advanceTime(by: .milliseconds(1))
         #expect(first.steps == [50, 100, 150])
         #expect(second.steps == [50, 100])
+    }
+
+    @Test("a task that arrives during a turn does not use up the pause")
+    func pauseAfterOtherTasks() async throws {
+        let loop = MultiThreadedEventLoopGroup.singleton.next()
+        let turns = LoopTurns(loop: loop)
+        let job = Job()
+        let taskEnd = loop.makePromise(of: NIODeadline.self)
+        let nextTurn = loop.makePromise(of: NIODeadline.self)
+        turns.schedule(for: job) {
+            loop.execute {
+                let end = loop.now + LoopTurns.pause * 4
+                while loop.now < end {}
+                taskEnd.succeed(end)
+            }
+            turns.schedule(for: job) { nextTurn.succeed(loop.now) }
+        }
+        let end = try await taskEnd.futureResult.get()
+        #expect(try await nextTurn.futureResult.get() >= end + LoopTurns.pause)
     }
 
     @Test("a job has one step in a turn, however often it asks")

@@ -432,8 +432,8 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     /// on a slow network they hold up heartbeats for so long that the opener would take this node for dead.
     func onTick(now: NIODeadline) {
         guard !self.isClosed else { return }
-        // The socket is not read, so silence means nothing.
-        if self.isHeld { self.lastHeard = now }
+        // The socket is not read, so silence means nothing. One read of compressed input can take many turns.
+        if self.isHeld || self.hasRest { self.lastHeard = now }
         guard now - self.lastHeard <= self.hub.configuration.silenceMax else {
             return self.fail(LinkError(.silence, "no data received from the peer"))
         }
