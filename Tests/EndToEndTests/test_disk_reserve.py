@@ -83,6 +83,18 @@ def drain(node: Node, expected: list[str]) -> None:
         reader.subscribe("queue/#", 2)
 
 
+def drain_refused(node: Node) -> None:
+    """Reads until storage recovers. Messages that were queued but refused can fill the volume by themselves."""
+    with Flow(node, "reader") as reader:
+
+        def has_recovered() -> bool:
+            # Acknowledges the messages that arrive before the SUBACK.
+            reader.subscribe("queue/#", 2)
+            return RECOVERED in node.log()
+
+        until(has_recovered, "storage has free space again")
+
+
 def expect_recovery(node: Node) -> None:
     until(lambda: not is_failing(node), "storage recovers")
     assert keep(node, "after") == 0
@@ -116,7 +128,7 @@ def test_draining_a_queue_frees_the_volume(
     node = start(cluster, disk)
     queued = fill(node, size, qos, window)
     drain(node, queued)
-    node.wait_for_log(RECOVERED)
+    drain_refused(node)
     expect_recovery(node)
     expect_no_redelivery(node, queued)
 
