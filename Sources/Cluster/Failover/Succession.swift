@@ -310,7 +310,7 @@ final class Succession {
         let kept = self.keeper.owners(of: clientID).filter {
             self.isNewest($0) || self.failover.hasSeveralCopies($0.name) && !self.failover.hasSuccessor($0)
         }
-        let client = ClientIndex.hash(clientID)
+        let client = StableHash.hash(clientID)
         let opened = self.opened.filter { !$0.value.isClosing && $0.value.clients.contains(client) }.keys
         for owner in kept { self.core.onClient(of: owner, now: self.hub.loop.now) }
         if !kept.isEmpty { self.decide() }

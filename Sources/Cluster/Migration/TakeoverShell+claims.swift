@@ -70,6 +70,9 @@ extension TakeoverShell {
     }
 
     private func start(_ pending: PendingClaim) {
+        if self.core.isCensusDue(sessionCount: self.broker.sessionCount) {
+            self.carryOut(self.core.takeCensus(of: self.broker.clientHashes))
+        }
         let claim = pending.claim
         let (number, actions) =
             if pending.isUnion, let peer = pending.owner {

@@ -131,6 +131,6 @@ extension TakeoverShell {
     }
 
     private func isInCopy(_ clientID: String) -> Bool {
-        self.copiedClients?.contains(ClientIndex.hash(clientID)) == true
+        self.copiedClients?.contains(StableHash.hash(clientID)) == true
     }
 }

@@ -21,7 +21,8 @@ struct ClaimEndings: Sendable {
     /// Claims that got no answer, as their node was taken for dead, and until when it waits for one.
     private var unanswered: [ClaimKey: NIODeadline] = [:]
 
-    mutating func note(_ message: TakeoverMessage, to peer: String, until: NIODeadline) {
+    mutating func note(_ message: TakeoverMessage, to peer: String, until: NIODeadline, now: NIODeadline) {
+        self.expire(now: now)
         self.endings.append(Ending(message: message, peer: peer, until: until))
         if self.endings.count > Self.countMax { _ = self.endings.popFirst() }
     }
@@ -37,11 +38,15 @@ struct ClaimEndings: Sendable {
 
     /// The endings to tell a node that is back.
     mutating func of(_ peer: String, now: NIODeadline) -> [TakeoverMessage] {
-        while let first = self.endings.first, first.until <= now { _ = self.endings.popFirst() }
+        self.expire(now: now)
         self.unanswered = self.unanswered.filter { $0.value > now }
         let unanswered = self.unanswered.keys.filter { $0.newOwner == peer }.map(\.number).sorted()
         // With an epoch it does not mean that there is no session.
         let endings: [TakeoverMessage] = self.endings.filter { $0.peer == peer }.map(\.message)
         return endings + unanswered.map { .answer(claim: $0, .none, epoch: 1) }
+    }
+
+    private mutating func expire(now: NIODeadline) {
+        while let first = self.endings.first, first.until <= now { _ = self.endings.popFirst() }
     }
 }

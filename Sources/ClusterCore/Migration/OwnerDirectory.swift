@@ -1,8 +1,10 @@
+import LocalBroker
+
 /// Which node each client has connected to last, and which one before.
 ///
 /// When nodes are silent, a client should wait only for those that may have its session. Every node knows which these
 /// are without asking: it hears of each connection, as that node claims the session, and of all sessions of a peer when
-/// a link is made. It is a hint: a session may have ended since, and clients that connected long ago are forgotten.
+/// a link is made. It is a hint: a session may have ended since the node's last `ClientCensus`, and the capacity is limited.
 /// `BypassCore` decides when it is complete enough to replace a peer's answer.
 package struct OwnerDirectory: Sendable {
     package struct Owners: Hashable, Sendable {
@@ -31,6 +33,8 @@ package struct OwnerDirectory: Sendable {
     private var older: [UInt64: Entry] = [:]
     private var numbers: [String: UInt16] = [:]
     private var names: [String] = [""]
+    /// For each of `names`, how often it was noted since its entries were last pruned.
+    private var notes: [Int] = [0]
     /// Claims arrive in batches, so consecutive entries usually name the same node.
     private var lastNumber: UInt16 = 0
     /// Entries were dropped for lack of room, so a client without one may have a session at any node.
@@ -47,6 +51,7 @@ package struct OwnerDirectory: Sendable {
     mutating func note(_ clientID: String, at node: String, epoch: UInt64) {
         let number = self.number(of: node)
         self.lastNumber = number
+        self.notes[Int(number)] += 1
         let key = Self.key(clientID)
         guard var entry = self.recent[key] ?? (self.older.isEmpty ? nil : self.older.removeValue(forKey: key)) else {
             return self.put(Entry(epoch: epoch, last: number), key)
@@ -70,6 +75,24 @@ package struct OwnerDirectory: Sendable {
         self.put(Entry(epoch: entry.epoch, last: entry.last), key)
     }
 
+    /// Removes a node from the entries of clients that it no longer has sessions for.
+    mutating func prune(_ node: String, by census: ClientCensus) {
+        // A pass over a large directory is not worth a few entries.
+        guard let number = self.numbers[node], self.notes[Int(number)] * 4 * self.numbers.count >= self.count else {
+            return
+        }
+        self.notes[Int(number)] = 0
+        Self.prune(&self.recent, number, census)
+        Self.prune(&self.older, number, census)
+    }
+
+    private static func prune(_ entries: inout [UInt64: Entry], _ node: UInt16, _ census: ClientCensus) {
+        for (key, entry) in entries where (entry.last == node || entry.previous == node) && !census.mayContain(key) {
+            let other: UInt16 = entry.last == node ? entry.previous : entry.last
+            entries[key] = other == 0 || other == node ? nil : Entry(epoch: entry.epoch, last: other)
+        }
+    }
+
     package func owners(of clientID: String) -> Owners? {
         let key = Self.key(clientID)
         guard let entry = self.recent[key] ?? self.older[key] else { return nil }
@@ -90,7 +113,7 @@ package struct OwnerDirectory: Sendable {
     }
 
     /// If two clients share a hash, one of them may wait in vain, or get its older session a moment later.
-    private static func key(_ clientID: String) -> UInt64 { UInt64(bitPattern: Int64(clientID.hashValue)) }
+    private static func key(_ clientID: String) -> UInt64 { StableHash.hash(clientID) }
 
     private mutating func number(of node: String) -> UInt16 {
         if self.lastNumber != 0, self.names[Int(self.lastNumber)] == node { return self.lastNumber }
@@ -102,6 +125,7 @@ package struct OwnerDirectory: Sendable {
         }
         let number = UInt16(self.names.count)
         self.names.append(node)
+        self.notes.append(0)
         self.numbers[node] = number
         return number
     }

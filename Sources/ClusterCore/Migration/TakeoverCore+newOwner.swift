@@ -258,7 +258,7 @@ extension TakeoverCore {
     }
 
     mutating func end(_ message: TakeoverMessage, to oldOwner: String, now: NIODeadline) -> Action {
-        self.endings.note(message, to: oldOwner, until: now + self.settings.giveTimeout)
+        self.endings.note(message, to: oldOwner, until: now + self.settings.giveTimeout, now: now)
         return .send(message, to: oldOwner)
     }
 

@@ -112,7 +112,7 @@ extension TakeoverCore {
             self.claims[number]?.asked.remove(peer)
             if let arrival = self.claims[number]?.arrivals[peer], !arrival.isReceived {
                 // If it is alive after all, it must keep the session and tell us of it.
-                self.endings.note(.cancelled(claim: number), to: peer, until: now + self.settings.giveTimeout)
+                self.endings.note(.cancelled(claim: number), to: peer, until: now + self.settings.giveTimeout, now: now)
                 if hasCopies { self.awaitStandIn(of: peer, for: number, now: now) }
                 // A session that no client waits for comes later, as a whole, from the copy.
                 if arrival.transfer == nil || keepsSessions && self.claims[number]?.isForAnyNode == false {

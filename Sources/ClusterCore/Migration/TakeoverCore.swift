@@ -180,6 +180,8 @@ package struct TakeoverCore: Sendable {
     /// The silent peers that the log has named.
     var notedSilent: Set<String> = []
     package internal(set) var directory = OwnerDirectory()
+    /// The value of `lastNumber` at the latest census.
+    var lastCensus: UInt64
     package var bypass: BypassCore
     /// The claims in `late` that were finished by a bypass, by client.
     var bypassingClaims: [String: (number: UInt64, epoch: UInt64)] = [:]
@@ -200,7 +202,7 @@ package struct TakeoverCore: Sendable {
     /// Sessions that peers have told of before there was a link over which to claim them: by peer and client, the
     /// session's epoch.
     var untried: [String: [String: UInt64]] = [:]
-    private var lastNumber: UInt64
+    private(set) var lastNumber: UInt64
     /// Nodes that did not answer a claim in time. If one has a session after all, it is united with the one here.
     package internal(set) var late: [UInt64: LateClaim] = [:]
     /// The boot epochs of members whose messages may still come, by name. Members that are taken for dead are among
@@ -253,6 +255,7 @@ package struct TakeoverCore: Sendable {
         self.settings = settings
         self.puller = PagePuller(settings.paging)
         self.lastNumber = epoch << 16
+        self.lastCensus = epoch << 16
         self.bypass = BypassCore(epoch: epoch)
     }
 
@@ -327,6 +330,9 @@ package struct TakeoverCore: Sendable {
             return sessions.filter { self.departuresByClient[$0.clientID] == nil }.map { .discard($0) }
         case .bypass(let content):
             return self.onBypassMessage(content, from: peer, now: now)
+        case .census(let census):
+            self.directory.prune(peer, by: census)
+            return []
         case .flush(let number):
             return [.send(.flushed(number), to: peer)]
         case .flushed, .restStored:

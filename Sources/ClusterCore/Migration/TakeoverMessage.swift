@@ -135,6 +135,8 @@ package enum TakeoverMessage: Hashable, Sendable {
     case bypass(BypassMessage)
     /// The response to the last part of a `rest`. The old owner redirects the messages unless they are stored.
     case restStored(claim: UInt64, straggler: NodeID, isStored: Bool)
+    /// The sender has no sessions for other clients than these.
+    case census(ClientCensus)
 }
 
 extension TakeoverMessage {
@@ -185,6 +187,7 @@ extension TakeoverMessage {
         case claims = 30
         case noSessions = 40
         case bypass = 31
+        case census = 41
     }
 
     // MARK: Writing
@@ -302,6 +305,9 @@ extension TakeoverMessage {
             body.write(Kind.bypass.rawValue, content.number)
             body.writeInteger(content.step.rawValue)
             body.writeText(content.node)
+        case .census(let census):
+            body.write(Kind.census.rawValue, census.seed)
+            body.writeBytes(census.bits)
         case .flush(let number):
             body.write(Kind.flush.rawValue, number)
         case .flushed(let number):
@@ -332,7 +338,7 @@ extension TakeoverMessage {
         }
     }
 
-    /// Removes the fields that link version 3 lacks from a message that this node has encoded.
+    /// Removes what link version 3 lacks from a message that this node has encoded. A census becomes a placeholder.
     package static func forVersion3(_ body: ByteBuffer) throws(LinkError) -> ByteBuffer {
         func stripped(_ claim: Claim) -> Claim {
             var claim: Claim = claim
@@ -340,6 +346,7 @@ extension TakeoverMessage {
             return claim
         }
         let kind: UInt8? = body.getInteger(at: body.readerIndex)
+        if kind == Kind.census.rawValue { return RecordBatch.voidControl }
         guard kind == Kind.claim.rawValue || kind == Kind.claims.rawValue else { return body }
         switch try Self.decode(body) {
         case .claim(let claim): return Self.claim(stripped(claim)).encode()
@@ -479,6 +486,8 @@ extension TakeoverMessage {
             return .absences(members)
         case .noCopy:
             return .noCopy(owner: try reader.node())
+        case .census:
+            return .census(try ClientCensus(seed: claim, bits: reader.rest()))
         case .flush:
             return .flush(claim)
         case .flushed:

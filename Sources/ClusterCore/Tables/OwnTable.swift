@@ -11,6 +11,8 @@ package struct OwnTable: Sendable {
         case snapshot
     }
 
+    private static let logMin: Int = 1_024
+
     private var entries = TableEntries()
     /// The latest changes. The newest has the number `sequence`.
     private var log: [TableChange] = []
@@ -24,7 +26,7 @@ package struct OwnTable: Sendable {
     private var states = [TableState()]
 
     /// - Parameters:
-    ///   - logMax: how many changes are kept at least. At most it is twice as many.
+    ///   - logMax: how many changes of a large table are kept at least. At most it is twice as many.
     ///   - logBytesMax: the same for the bytes of their filters. The first limit reached counts.
     package init(logMax: Int = 16_384, logBytesMax: Int = 4 << 20) {
         self.logMax = logMax
@@ -56,8 +58,10 @@ package struct OwnTable: Sendable {
 
     /// Cuts the log in large steps, as each cut moves the whole array.
     private mutating func cutLog() {
-        guard self.log.count > 2 * self.logMax || self.logBytes > 2 * self.logBytesMax else { return }
-        var cut = max(0, self.log.count - self.logMax)
+        // A snapshot is cheaper than a log that is longer than the table.
+        let kept: Int = min(self.logMax, max(Self.logMin, self.count))
+        guard self.log.count > 2 * kept || self.logBytes > 2 * self.logBytesMax else { return }
+        var cut = max(0, self.log.count - kept)
         var bytes = self.log[cut...].reduce(0) { $0 + $1.filter.count }
         while bytes > self.logBytesMax {
             bytes -= self.log[cut].filter.count

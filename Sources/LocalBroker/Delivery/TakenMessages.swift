@@ -1,5 +1,3 @@
-import NIOCore
-
 /// Remembers the QoS 2 messages that peers have sent, the latest ones. If a publisher's node dies, the publisher may send a
 /// message again that is here already.
 struct TakenMessages: Sendable {
@@ -17,7 +15,8 @@ struct TakenMessages: Sendable {
         var batch: UInt64
     }
 
-    private var entries = CircularBuffer<Entry>()
+    /// A ring buffer once it is full.
+    private var entries: [Entry] = []
     /// How many have come in all. Each message is known by this number.
     private(set) var count: UInt64 = 0
     /// The last message of each key, as far as it was looked for: while all nodes live nobody asks.
@@ -25,9 +24,13 @@ struct TakenMessages: Sendable {
     private var indexedCount: UInt64 = 0
 
     mutating func note(_ origin: MessageOrigin) {
-        if self.entries.count == Self.countMax { self.entries.removeFirst() }
         let key = Key(node: origin.node, publisher: origin.publisher, packetID: origin.packetID)
-        self.entries.append(Entry(key: key, batch: origin.batch))
+        let entry = Entry(key: key, batch: origin.batch)
+        if self.entries.count < Self.countMax {
+            self.entries.append(entry)
+        } else {
+            self.entries[Int(self.count % UInt64(Self.countMax))] = entry
+        }
         self.count += 1
     }
 
@@ -44,7 +47,7 @@ struct TakenMessages: Sendable {
     private func entry(_ number: UInt64) -> Entry? {
         let first = self.count - UInt64(self.entries.count) + 1
         guard number >= first else { return nil }
-        return self.entries[self.entries.index(self.entries.startIndex, offsetBy: Int(number - first))]
+        return self.entries[Int((number - 1) % UInt64(Self.countMax))]
     }
 
     private mutating func index() {

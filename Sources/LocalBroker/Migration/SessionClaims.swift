@@ -130,6 +130,9 @@ extension Broker {
     /// Sessions that are here, or on their way here or away. Safe on any thread.
     package var sessionCount: Int { self.shared.directory.count }
 
+    /// The `StableHash` of their client identifiers. Safe on any thread.
+    package var clientHashes: [UInt64] { self.shared.directory.clientHashes }
+
     /// Whether the client's session is one of those. Safe on any thread.
     package func hasSession(of clientID: String) -> Bool {
         self.shared.directory.owner(of: ClientID(text: clientID)) != nil

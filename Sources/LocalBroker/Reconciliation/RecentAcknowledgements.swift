@@ -12,10 +12,11 @@ struct RecentAcknowledgements: Sendable {
         var previous: UInt64
     }
 
-    /// 768 KiB.
+    /// The largest size of the ring: 768 KiB.
     static var capacity: UInt64 { 32_768 }
 
-    private var slots: [Slot] = []
+    /// Its size is a power of two, which doubles whenever an entry would be overwritten before it expires.
+    private var slots: [Slot] = [Slot(id: .absent, previous: 0)]
     private var last: UInt64 = 0
     private var expiredThrough: UInt64 = 0
     private var lastWhenAged: UInt64 = 0
@@ -24,12 +25,10 @@ struct RecentAcknowledgements: Sendable {
     /// - Returns: the position of the new entry.
     @inline(__always)
     mutating func append(_ id: MessageID, after previous: UInt64) -> UInt64 {
-        let slot: Slot = Slot(id: id, previous: previous)
-        if self.last < Self.capacity {
-            self.slots.append(slot)
-        } else {
-            self.slots[Int(self.last % Self.capacity)] = slot
-        }
+        let size = UInt64(self.slots.count)
+        // Each entry is then at both of the indices that its position can have.
+        if size < Self.capacity, self.last - self.expiredThrough >= size { self.slots += self.slots }
+        self.slots[self.index(after: self.last)] = Slot(id: id, previous: previous)
         self.last &+= 1
         return self.last
     }
@@ -39,7 +38,7 @@ struct RecentAcknowledgements: Sendable {
         var ids: [MessageID] = []
         var position: UInt64 = end
         while position > self.expiredThrough, self.last - position < Self.capacity {
-            let slot: Slot = self.slots[Int((position - 1) % Self.capacity)]
+            let slot: Slot = self.slots[self.index(after: position - 1)]
             ids.append(slot.id)
             position = slot.previous
         }
@@ -52,6 +51,9 @@ struct RecentAcknowledgements: Sendable {
         self.expiredThrough = self.lastWhenAged
         self.lastWhenAged = self.last
     }
+
+    @inline(__always)
+    private func index(after position: UInt64) -> Int { Int(truncatingIfNeeded: position) & (self.slots.count - 1) }
 }
 
 extension Shard {

@@ -24,8 +24,15 @@ package enum StableHash {
         return Self.finalize(hash)
     }
 
+    /// The hash of the text's UTF-8 bytes.
+    package static func hash(_ text: String) -> UInt64 {
+        var text: String = text
+        // Hashing in place avoids a copy. The pointer does not leave the closure.
+        return text.withUTF8 { Self.hash(UnsafeRawBufferPointer($0)) }
+    }
+
     /// Combines the parts of a digest. The order matters.
-    static func combine(_ first: UInt64, _ second: UInt64) -> UInt64 {
+    package static func combine(_ first: UInt64, _ second: UInt64) -> UInt64 {
         Self.finalize(Self.mix(first, second))
     }
 

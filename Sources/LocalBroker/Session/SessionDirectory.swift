@@ -109,6 +109,8 @@ final class SessionDirectory: Sendable {
         }
     }
 
+    var clientHashes: [UInt64] { self.state.withLock { $0.entries.keys.map { StableHash.hash($0.text) } } }
+
     /// Sessions that exist, connected or not.
     var count: Int { self.state.withLock { $0.entries.count } }
 }

@@ -9,9 +9,10 @@ package struct FreedIdentifiers: Sendable {
     /// How many a session takes along.
     fileprivate static let countOfSession = 1_000
 
-    private struct Key: Hashable {
+    private struct Event {
         var session: UInt64
         var packetID: UInt16
+        var batch: UInt64
     }
 
     fileprivate struct Receipt: Sendable {
@@ -24,8 +25,11 @@ package struct FreedIdentifiers: Sendable {
     /// The stored receipts, by session and packet identifier. They keep their meaning when a session is written again
     /// because its client has disconnected or reconnected.
     private var receipts: [UInt64: [UInt16: Receipt]] = [:]
-    private var batches: [Key: UInt64] = [:]
-    private var order = CircularBuffer<(key: Key, batch: UInt64)>()
+    /// By session and packet identifier. `Shard.confirmationID` stands for the session's last write.
+    private var batches: [UInt64: [UInt16: UInt64]] = [:]
+    /// Oldest first. Obsolete events remain until the count reaches `compactionCount`.
+    private var order = CircularBuffer<Event>()
+    private var compactionCount: Int = 0
     /// What became free up to this batch is not known.
     private var unknownThrough: UInt64
 
@@ -38,19 +42,20 @@ package struct FreedIdentifiers: Sendable {
     package mutating func note(_ change: StorageChange, in batch: UInt64) {
         switch change {
         case .put(.receipt(let receipt)):
-            let freed: UInt64 = self.batches[Key(session: receipt.session, packetID: receipt.packetID)] ?? 0
-            let written: UInt64 = self.batches[Key(session: receipt.session, packetID: Shard.confirmationID)] ?? 0
+            let freed: UInt64 = self.batches[receipt.session]?[receipt.packetID] ?? 0
+            let written: UInt64 = self.batches[receipt.session]?[Shard.confirmationID] ?? 0
             let since: UInt64 = max(freed, written, self.unknownThrough)
             self.receipts[receipt.session, default: [:]][receipt.packetID] = Receipt(batch: batch, since: since)
         case .delete(.session(let session)):
             self.receipts[session] = nil
+            self.batches[session] = nil
         case .delete(.receipt(let session, let packetID)):
             self.receipts[session]?[packetID] = nil
             if self.receipts[session]?.isEmpty == true { self.receipts[session] = nil }
-            self.note(Key(session: session, packetID: packetID), batch)
+            self.note(Event(session: session, packetID: packetID, batch: batch))
         case .put(.session(let session)):
             // It may have been at another node meanwhile, with the same identifiers.
-            self.note(Key(session: session.number, packetID: Shard.confirmationID), batch)
+            self.note(Event(session: session.number, packetID: Shard.confirmationID, batch: batch))
             // Receipts of the same batch may have come with it.
             if let receipts = self.receipts[session.number] {
                 let earlier: [UInt16: Receipt] = receipts.filter { $0.value.batch < batch }
@@ -60,32 +65,35 @@ package struct FreedIdentifiers: Sendable {
         }
     }
 
-    private mutating func note(_ key: Key, _ batch: UInt64) {
-        self.batches[key] = batch
-        self.order.append((key, batch))
-        while self.order.count > Self.countMax, let (key, batch) = self.order.popFirst() {
-            self.unknownThrough = max(self.unknownThrough, batch)
-            if self.batches[key] == batch { self.batches[key] = nil }
+    private mutating func note(_ event: Event) {
+        self.batches[event.session, default: [:]][event.packetID] = event.batch
+        self.order.append(event)
+        if self.order.count >= self.compactionCount {
+            self.order = CircularBuffer(self.order.filter(self.isCurrent))
+            self.compactionCount = 2 * self.order.count + 64
         }
+        guard self.order.count > Self.countMax, let oldest = self.order.popFirst(), self.isCurrent(oldest) else {
+            return
+        }
+        self.unknownThrough = max(self.unknownThrough, oldest.batch)
+        self.batches[oldest.session]?[oldest.packetID] = nil
+        if self.batches[oldest.session]?.isEmpty == true { self.batches[oldest.session] = nil }
     }
+
+    private func isCurrent(_ event: Event) -> Bool { self.batches[event.session]?[event.packetID] == event.batch }
 
     /// For each session what its client's messages are known by, if they come again.
     ///
     /// - Parameter node: the boot epoch of the node that died.
     package func formerNodes(_ node: UInt64) -> FormerNodes {
-        var lists: [UInt64: [FormerNode.Message]] = [:]
-        for (key, batch) in self.batches where key.packetID != Shard.confirmationID {
-            lists[key.session, default: []].append(
-                FormerNode.Message(packetID: key.packetID, batch: batch)
-            )
-        }
         var former = FormerNodes(node: node, batch: self.unknownThrough)
         former.receipts = self.receipts
-        for (key, batch) in self.batches where key.packetID == Shard.confirmationID {
-            former.sessions[key.session] = FormerNode(node: node, batch: max(batch, self.unknownThrough), messages: [])
-        }
-        for (session, list) in lists {
-            former.sessions[session, default: former.other].messages = list
+        former.sessions = self.batches.mapValues { batches in
+            let messages: [FormerNode.Message] = batches.filter { $0.key != Shard.confirmationID }.map {
+                FormerNode.Message(packetID: $0.key, batch: $0.value)
+            }
+            let written: UInt64 = batches[Shard.confirmationID] ?? 0
+            return FormerNode(node: node, batch: max(written, self.unknownThrough), messages: messages)
         }
         return former
     }

@@ -23,10 +23,13 @@ final class DatabaseLog: Sendable {
         var checkpointed = 0
         /// The flag is set in the database, and cleared in the log.
         var isFlagged = false
+        var lastCheckpoint: ContinuousClock.Instant = .now
     }
 
     /// SQLite's own default.
     private static let pagesMax = 1000
+    /// With few writes, the file would otherwise grow for hours, and one damaged page would hide all later ones.
+    private static let intervalMax: Duration = .seconds(600)
 
     private let state = Mutex(State())
     /// The number of pages after which a checkpoint is due.
@@ -61,6 +64,7 @@ final class DatabaseLog: Sendable {
             // The log has begun again since.
             if state.pages < state.checkpointed { state.checkpointed = 0 }
             return !state.isFlagged || state.pages - state.checkpointed >= self.checkpointPages
+                || ContinuousClock.now - state.lastCheckpoint >= Self.intervalMax
         }
     }
 
@@ -71,6 +75,7 @@ final class DatabaseLog: Sendable {
         self.state.withLock { state in
             state.checkpointed = state.pages
             state.isFlagged = false
+            state.lastCheckpoint = .now
         }
         try database.execute(sql: "CREATE TABLE IF NOT EXISTS log (is_apart INTEGER NOT NULL)")
         try self.setFlag(true, database)

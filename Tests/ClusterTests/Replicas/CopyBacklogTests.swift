@@ -37,7 +37,7 @@ struct CopyBacklogTests {
         _ = backlog.add(self.batch(2), isOfWholeCopy: true, now: self.late)
         #expect(backlog.takeLate(now: self.late) == self.batch(2))
         #expect(backlog.onWritten(first) == true)
-        #expect(backlog.hasSession(of: ClientIndex.hash("c2")) && !backlog.hasSession(of: ClientIndex.hash("c1")))
+        #expect(backlog.hasSession(of: StableHash.hash("c2")) && !backlog.hasSession(of: StableHash.hash("c1")))
         #expect(backlog.lastConfirmed == 2)
     }
 
@@ -46,7 +46,7 @@ struct CopyBacklogTests {
         var backlog = CopyBacklog()
         let numbers = [1, 1].map { backlog.add(self.batch($0), isOfWholeCopy: true, now: self.start) }
         backlog.onWritten(numbers[0])
-        #expect(Array(backlog.clients) == [ClientIndex.hash("c1")])
+        #expect(Array(backlog.clients) == [StableHash.hash("c1")])
         backlog.onWritten(numbers[1])
         #expect(Array(backlog.clients).isEmpty)
     }

@@ -61,6 +61,16 @@ struct TableTests {
         }
     }
 
+    @Test("a small table keeps a short log, and a large one a log of its own length", arguments: [10, 5_000])
+    func logLength(size: Int) {
+        var owner = OwnTable()
+        owner.apply((0..<size).map { TableChange(filter: Array("f/\($0)".utf8), interest: 1) })
+        for number in 0..<30_000 { owner.apply([TableChange(filter: Array("f/0".utf8), interest: UInt8(number % 2))]) }
+        let kept = UInt64(max(size, 1_024))
+        #expect(owner.catching(after: owner.sequence - kept, bytesMax: .max) != .snapshot)
+        #expect(owner.catching(after: owner.sequence - 2 * kept - 1, bytesMax: .max) == .snapshot)
+    }
+
     /// One owner and one replica, with connections that break, frames that are lost, and heartbeats.
     private struct Run {
         var generator: SplitMix64

@@ -185,6 +185,30 @@ struct SilentOwnerTests {
         )
     }
 
+    @Test("a census removes its sender from the entries of ended sessions, and from no others")
+    func census() throws {
+        var directory = OwnerDirectory()
+        let live = (0..<100).map { "live \($0)" }
+        for client in live + (0..<2_000).map({ "ended \($0)" }) { directory.note(client, at: "a", epoch: 1) }
+        directory.note("ended 0", at: "b", epoch: 2)
+        directory.note("other", at: "b", epoch: 2)
+        directory.note("other", at: "a", epoch: 3)
+        for seed in UInt64(1)...8 {
+            for client in live { directory.note(client, at: "a", epoch: 1) }
+            let message = TakeoverMessage.census(ClientCensus(of: live.map(StableHash.hash(_:)), seed: seed))
+            #expect(try TakeoverMessage.forVersion3(message.encode()) == RecordBatch.voidControl)
+            guard case .census(let census) = try TakeoverMessage.decode(message.encode()) else {
+                throw CancellationError()
+            }
+            directory.prune("a", by: census)
+        }
+        #expect(live.allSatisfy { directory.owners(of: $0)?.last == "a" })
+        #expect(directory.owners(of: "ended 0") == .init(last: "b", epoch: 2, previous: nil))
+        #expect(directory.owners(of: "other") == .init(last: "b", epoch: 3, previous: nil))
+        #expect(directory.count == live.count + 2)
+        #expect(throws: LinkError.self) { try TakeoverMessage.decode(ByteBuffer(bytes: [41, 1])) }
+    }
+
     @Test("the directory knows the last node and the one before, in whatever order it hears of them, and is bounded")
     func directory() {
         var directory = OwnerDirectory(countMin: 100)

@@ -33,6 +33,20 @@ struct DeliveryHistoryTests {
         #expect(ring.chain(endingAt: last) == [self.id(7)])
     }
 
+    @Test("a small ring keeps all unexpired entries when it has to grow after wrapping")
+    func growth() {
+        var ring = RecentAcknowledgements()
+        var head: UInt64 = 0
+        var previous: [MessageID] = []
+        for count in [3, 3, 3, 3, 40, 5, 700] {
+            let ids = (0..<count).map { self.id(head + UInt64($0)) }
+            for id in ids { head = ring.append(id, after: head) }
+            #expect(ring.chain(endingAt: head) == previous + ids)
+            ring.age()
+            previous = ids
+        }
+    }
+
     @Test("a record's identity is found whatever precedes it", arguments: [0, 9] as [UInt64], [false, true])
     func identity(expiry: UInt64, hasIdentity: Bool) {
         let expected: MessageID = hasIdentity ? self.id(5) : .absent

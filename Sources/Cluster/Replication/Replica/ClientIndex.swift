@@ -1,16 +1,9 @@
-import LocalBroker
 import Synchronization
 
 /// Which clients have sessions in a copy, by hashes of their identifiers. If two share a hash, a client waits for a copy in
 /// vain.
 final class ClientIndex: Sendable {
     private let counts = Mutex<[UInt64: Int]>([:])
-
-    static func hash(_ clientID: String) -> UInt64 {
-        var text: String = clientID
-        // Hashing in place avoids a copy. The pointer does not leave the closure.
-        return text.withUTF8 { StableHash.hash(UnsafeRawBufferPointer($0)) }
-    }
 
     func add(_ client: UInt64) {
         self.counts.withLock { $0[client, default: 0] += 1 }

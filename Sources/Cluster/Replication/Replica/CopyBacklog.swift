@@ -52,7 +52,7 @@ struct CopyBacklog: Sendable {
         for change in batch.changes {
             switch change {
             case .put(.message(let message)): bytes += message.record.count
-            case .put(.session(let session)) where isOfWholeCopy: clients.append(ClientIndex.hash(session.clientID))
+            case .put(.session(let session)) where isOfWholeCopy: clients.append(StableHash.hash(session.clientID))
             default: break
             }
         }

@@ -262,7 +262,7 @@ final class ReplicaKeeper: CopyLaneReceiver {
     /// The owners whose whole copies have a session of the client.
     func owners(of clientID: String) -> [NodeID] {
         guard !self.owners.isEmpty else { return [] }
-        let client = ClientIndex.hash(clientID)
+        let client = StableHash.hash(clientID)
         return self.owners.values.filter {
             !$0.isOutdated && ($0.store.wholeClients?.contains(client) == true || $0.backlog.hasSession(of: client))
         }

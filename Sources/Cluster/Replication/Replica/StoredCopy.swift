@@ -215,7 +215,7 @@ struct StoredCopy: Sendable {
     private mutating func note(_ change: StorageChange) {
         switch change {
         case .put(.session(let session)):
-            let client = ClientIndex.hash(session.clientID)
+            let client = StableHash.hash(session.clientID)
             if self.sessions.updateValue(client, forKey: session.number) == nil { self.clients.add(client) }
         case .delete(.session(let number)), .deleteSession(let number):
             if let client = self.sessions.removeValue(forKey: number) { self.clients.remove(client) }

@@ -166,7 +166,7 @@ extension TakeoverCore {
     mutating func onPageSourceGone(_ number: UInt64, _ peer: String, hasCopies: Bool, now: NIODeadline) -> [Action] {
         let hasBegun: Bool = self.claims[number]?.paging.partialHeads.removeValue(forKey: peer) != nil
         guard hasBegun || self.awaitsPagedSession(number, from: peer) else { return [] }
-        self.endings.note(.cancelled(claim: number), to: peer, until: now + self.settings.giveTimeout)
+        self.endings.note(.cancelled(claim: number), to: peer, until: now + self.settings.giveTimeout, now: now)
         if hasCopies { self.awaitStandIn(of: peer, for: number, now: now) }
         return self.exclude(number, peer, .sourceGone)
     }
