@@ -49,6 +49,10 @@ extension MQTTError {
     /// What the server refused, and why.
     static func refused(_ what: String, _ reason: ReasonCode, _ text: String?) -> MQTTError {
         let said = text.map { ": \($0)" } ?? ""
-        return MQTTError(.refused, "the server refused \(what) with reason code \(reason)\(said)", reason: reason)
+        return MQTTError(
+            .refused,
+            "the server refused \(what) with reason code \(reason) (\(reason.meaning))\(said)",
+            reason: reason
+        )
     }
 }

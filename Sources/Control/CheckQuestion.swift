@@ -254,7 +254,7 @@ extension CheckQuestion.Difference {
 
 extension CheckQuestion.Difference.Kind {
     /// What to do about it.
-    fileprivate var advice: String {
+    var advice: String {
         switch self {
         case .rejected: "Give all nodes the same --cluster-key-file or --cluster-secret."
         case .dead:

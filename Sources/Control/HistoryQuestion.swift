@@ -10,6 +10,18 @@ package struct HistoryQuestion: ControlQuestion {
         package var points: [[Double]]
         /// The current values.
         package var totals: [String: Int]
+
+        package init(points: [[Double]], totals: [String: Int]) {
+            self.points = points
+            self.totals = totals
+        }
+
+        /// Fills the points that the node lacks, as after a restart, with those that another node has recorded.
+        package mutating func complete(with recorded: [[Double]]) {
+            for index in self.points.indices where self.points[index].isEmpty && index < recorded.count {
+                self.points[index] = recorded[index]
+            }
+        }
     }
 
     private var range: String

@@ -24,20 +24,38 @@ package struct ReceiversQuestion: ControlQuestion {
         package var items: [Item]
         /// There are more than are listed.
         package var more: Bool
+        /// Subscribers whose ACLs keep the message from them. Earlier releases omit this.
+        package var denied: [Item]?
     }
 
     package struct Item: Codable, Equatable, Sendable {
         package var client: ClientsQuestion.Item
         /// Those of its filters by which it was found.
         package var filters: [String]
+        /// Whether messages are queued while it is offline. Earlier releases omit this and the delay.
+        package var queues: Bool?
+        /// For how long the oldest message has been waiting although the client is connected.
+        package var delaySeconds: Int?
+
+        package enum CodingKeys: String, CodingKey {
+            case client, filters, queues
+            case delaySeconds = "delay_seconds"
+        }
     }
 }
 
 extension ReceiversQuestion.Answer {
     package init(_ receivers: TopicReceivers) {
-        self.init(
-            items: receivers.clients.map { .init(client: ClientsQuestion.Item($0.client), filters: $0.filters) },
-            more: receivers.hasMore
-        )
+        func items(mayRead: Bool) -> [ReceiversQuestion.Item] {
+            receivers.clients.filter { $0.mayRead == mayRead }.map {
+                .init(
+                    client: ClientsQuestion.Item($0.client),
+                    filters: $0.filters,
+                    queues: $0.isQueued,
+                    delaySeconds: $0.delaySeconds
+                )
+            }
+        }
+        self.init(items: items(mayRead: true), more: receivers.hasMore, denied: items(mayRead: false))
     }
 }

@@ -13,6 +13,15 @@ package enum TimeText {
         self.of(Date(timeIntervalSince1970: Double(milliseconds) / 1000))
     }
 
+    /// Accepts times without milliseconds too. Nil if the text is no time, or is before the Unix epoch.
+    static func milliseconds(of text: String) -> UInt64? {
+        let time: Date? = (try? Self.style.parse(text)) ?? (try? Date.ISO8601FormatStyle().parse(text))
+        return time.flatMap { UInt64(exactly: ($0.timeIntervalSince1970 * 1_000).rounded()) }
+    }
+
+    /// The system clock, in milliseconds since the Unix epoch.
+    package static var now: UInt64 { UInt64(max(0, Date().timeIntervalSince1970 * 1_000)) }
+
     static func of(_ time: Date) -> String { time.formatted(Self.style) }
 }
 

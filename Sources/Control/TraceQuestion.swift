@@ -8,10 +8,20 @@ package struct TraceQuestion: ControlQuestion {
     package var id: String
     /// `next` of the answer before.
     package var after: UInt64?
+    /// The same for a request that goes to several nodes.
+    var afterByNode: [String: UInt64]?
 
     package init(id: String, after: UInt64? = nil) {
         self.id = id
         self.after = after
+    }
+
+    package func answer(on status: StatusCollector) async throws -> Answer {
+        let after: UInt64 = self.after ?? self.afterByNode?[status.identity.name] ?? 0
+        guard let part = await status.broker.trace(self.id, after: after) else {
+            throw ControlFailure("four clients are already being traced; stop a trace and try again in 15 seconds")
+        }
+        return Answer(part)
     }
 
     package struct Answer: Codable, Equatable, Sendable {
@@ -38,6 +48,8 @@ package struct TraceQuestion: ControlQuestion {
         package var payloadBase64: String?
         package var payloadSize: Int?
         package var text: String?
+        /// Set by `ClusterTraceQuestion`.
+        package var node: String?
 
         package enum CodingKeys: String, CodingKey {
             case time, direction, type, size
@@ -45,7 +57,7 @@ package struct TraceQuestion: ControlQuestion {
             case topic, qos, retain, dup, payload
             case payloadBase64 = "payload_base64"
             case payloadSize = "payload_size"
-            case text
+            case text, node
         }
     }
 }

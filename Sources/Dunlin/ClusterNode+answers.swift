@@ -16,6 +16,7 @@ extension ClusterNode {
         answers.add(DeadLettersQuestion.self) { [status = self.statusCollector, handler = self.deadLetterHandler] in
             try await $0.answer(on: status, answerLocally: handler)
         }
+        answers.add(QueueQuestion.self) { [status = self.statusCollector] in try await $0.answer(on: status) }
         let handler: ForgetQuestionHandler? = self.forgetHandler
         answers.add(ForgetQuestion.self) { question in
             guard let handler else { throw ControlFailure.isAlone }
@@ -70,49 +71,25 @@ extension ClusterNode {
             DeadMembers.Answer(await status.ring?.members() ?? [], feed.replacements.withLock { $0 })
         }
         answers.add(AccessFilesQuestion.self) { _ in broker.accessFileReport() }
-        let directory: DirectoryService = self.directoryService
         let monitor: AlertMonitor = self.alertMonitor
-        answers.add(AlertsQuestion.self) { try await monitor.answer($0, on: status) }
+        let check: (@Sendable () async throws -> CheckQuestion.Answer)? = self.consistencyCheck
+        answers.add(AlertsQuestion.self) { try await monitor.answer($0, on: status, check: check) }
         answers.add(CheckQuestion.self) { question in
             if status.ring == nil, question.standalone == true {
-                let alerts: [Alert] = try await monitor.answer(AlertsQuestion(), on: status).items
+                let alerts: [Alert] = try await monitor.answer(AlertsQuestion(), on: status, check: nil).items
                 return CheckQuestion.Answer(standalone: try await status.answer(), alerts: alerts)
             }
-            guard let ring = status.ring else { throw ControlFailure.isAlone }
-            guard let cluster = status.cluster else {
-                throw ControlFailure("cluster links are disabled on this node (--link-port off)")
-            }
-            async let bridges: BridgeSurvey = BridgeSurvey.take(from: status)
-            async let files: [CheckQuestion.Difference] = AccessFilesQuestion.differences(
-                of: identity.name,
-                broker: broker,
-                cluster: cluster
-            )
-            async let directories: [CheckQuestion.Difference] = directory.differences()
-            let check: ClusterCheck = await cluster.check()
-            let replacements: MemberReplacements = feed.replacements.withLock { $0 }
-            let dead: [String] = try await DeadMembers.find(ring: ring, cluster: cluster, replacements)
-            let members: [Member] = await ring.members()
-            let isRejected: Bool = await ring.isRejected()
-            var answer: CheckQuestion.Answer = CheckQuestion.Answer(
-                node: identity.name,
-                check,
-                members: members,
-                dead: dead,
-                isRejected: isRejected
-            )
-            answer.add(await bridges.differences)
-            answer.add(await directories)
-            answer.add(try await files)
-            answer.alerts = try await monitor.answer(AlertsQuestion(), on: status).items
+            guard status.ring != nil else { throw ControlFailure.isAlone }
+            guard let check else { throw ControlFailure("cluster links are disabled on this node (--link-port off)") }
+            var answer: CheckQuestion.Answer = try await check()
+            monitor.invalidateCheck()
+            answer.alerts = try await monitor.answer(AlertsQuestion(), on: status) { [answer] in answer }.items
             return answer
         }
-        answers.add(TraceQuestion.self) { question in
-            guard let part = await broker.trace(question.id, after: question.after ?? 0) else {
-                throw ControlFailure("four clients are already being traced; stop a trace and try again in 15 seconds")
-            }
-            return TraceQuestion.Answer(part)
-        }
+        answers.add(TraceQuestion.self) { try await $0.answer(on: status) }
+        answers.add(QueueSizeQuestion.self) { await $0.answer(by: broker) }
+        answers.add(SessionsQuestion.self) { $0.answer(by: broker) }
+        answers.add(SampleQuestion.self) { $0.answer(by: broker) }
         let settings = self.state.withLock(\.settings)
         answers.add(SettingsQuestion.self) { _ in SettingsQuestion.Answer(node: identity.name, settings: settings) }
         if let history = self.history {
@@ -120,6 +97,34 @@ extension ClusterNode {
             answers.add(LogQuestion.self) { $0.answer(from: history.lines) }
         }
         return answers
+    }
+
+    /// Compares the nodes for `node check`. Nil without clustering or links.
+    private var consistencyCheck: (@Sendable () async throws -> CheckQuestion.Answer)? {
+        guard let ring: GossipNode = self.ring, let cluster: ClusterService = self.cluster else { return nil }
+        return { [status = self.statusCollector, directory = self.directoryService, feed = self.memberFeed] in
+            async let bridges: BridgeSurvey = BridgeSurvey.take(from: status)
+            async let files: [CheckQuestion.Difference] = AccessFilesQuestion.differences(
+                of: status.identity.name,
+                broker: status.broker,
+                cluster: cluster
+            )
+            async let directories: [CheckQuestion.Difference] = directory.differences()
+            let check: ClusterCheck = await cluster.check()
+            let replacements: MemberReplacements = feed.replacements.withLock { $0 }
+            let dead: [String] = try await DeadMembers.find(ring: ring, cluster: cluster, replacements)
+            var answer: CheckQuestion.Answer = CheckQuestion.Answer(
+                node: status.identity.name,
+                check,
+                members: await ring.members(),
+                dead: dead,
+                isRejected: await ring.isRejected()
+            )
+            answer.add(await bridges.differences)
+            answer.add(await directories)
+            answer.add(try await files)
+            return answer
+        }
     }
 
     private func addActions(to answers: inout ControlAnswers) {
@@ -184,6 +189,10 @@ extension ClusterNode {
         answers.add(LocalDeadLettersQuestion.self) { [name = self.name, handler = self.deadLetterHandler] question in
             guard isProven || question.request.action == .list else { throw Self.refusal(by: name) }
             return await handler(question)
+        }
+        answers.add(LocalQueueQuestion.self) { [status = self.statusCollector] question in
+            guard isProven || !question.request.purges else { throw Self.refusal(by: status.identity.name) }
+            return try await question.answer(on: status)
         }
         if self.hasAuthenticatedLinks, let add = self.state.withLock({ $0.consoleAnswers }) { add(&answers) }
         self.addBridgePlacement(to: &answers)

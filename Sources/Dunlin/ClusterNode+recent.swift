@@ -28,6 +28,11 @@ extension ClusterNode {
         guard isFirst else { return }
         self.answerOtherNodes()
         self.broker.keepStatusHistory()
+        if self.cluster != nil {
+            self.broker.atEachSample { [weak self] in
+                if let self { await self.peerHistories.update(on: self.statusCollector) }
+            }
+        }
         let events = history.events
         self.broker.onClientChange { events.note(.change($1), of: $0) }
         let clients = self.broker.events([.refused])

@@ -1,7 +1,7 @@
 package import Cluster
 import DunlinBridge
 import DunlinBridgeCore
-import DunlinControl
+package import DunlinControl
 package import Gossip
 public import LocalBroker
 import Logging
@@ -32,6 +32,7 @@ public final class ClusterNode: Service {
     let bridgeService: BridgeService
     let directoryService: DirectoryService
     let alertMonitor: AlertMonitor
+    package let peerHistories = PeerHistories()
     let state = Mutex(State())
 
     struct State {

@@ -36,8 +36,12 @@ package final class FileReloader: Sendable {
     /// Reads the files that have changed, or all with `always`.
     ///
     /// A file may still be being written. So it is read only when two checks in a row find it the same.
-    package func check(always: Bool) {
+    ///
+    /// - Returns: the errors that were logged.
+    @discardableResult
+    package func check(always: Bool) -> [String] {
         self.entries.withLock { entries in
+            var errors: [String] = []
             for index in entries.indices {
                 let stamps = entries[index].files.map(FileStamp.init)
                 let isSettled = stamps == entries[index].seen
@@ -50,11 +54,13 @@ package final class FileReloader: Sendable {
                     try entries[index].reload()
                     self.logger.notice("reloaded \(what)")
                 } catch {
-                    self.logger.error(
+                    let text: String =
                         "cannot reload \(what); keeping the previous version: \(plainDescription(of: error))"
-                    )
+                    self.logger.error("\(text)")
+                    errors.append(text)
                 }
             }
+            return errors
         }
     }
 }

@@ -26,23 +26,28 @@ final class LogStream: TextOutputStream, Sendable {
 
     /// The last lines, for who asks the node.
     let recent = RecentHistory.makeLines()
-    let format: LogFormat
+    private let isJSON: Atomic<Bool>
+    /// The index of the lowest level that is logged, in `levels`. Each log statement reads it.
+    private let levelIndex: Atomic<Int> = Atomic(0)
+    private static let levels: [Logger.Level] = Logger.Level.allCases
     private let descriptor: Int32
     private let state = Mutex(State())
     private let queue = DispatchQueue(label: "dunlin.log")
 
-    init(_ descriptor: Int32, format: LogFormat = .text) {
+    init(_ descriptor: Int32, format: LogFormat = .text, level: Logger.Level = .info) {
         self.descriptor = descriptor
-        self.format = format
+        self.isJSON = Atomic(false)
+        self.set(format, level)
     }
 
-    /// Creates a handler that logs to this stream in its format.
-    func makeHandler(label: String) -> any LogHandler {
-        let text: StreamLogHandler = StreamLogHandler(label: label, stream: self)
-        switch self.format {
-        case .text: return text
-        case .json: return MultiplexLogHandler([text, JSONLogHandler(stream: self)])
-        }
+    var format: LogFormat { self.isJSON.load(ordering: .relaxed) ? .json : .text }
+
+    var level: Logger.Level { Self.levels[self.levelIndex.load(ordering: .relaxed)] }
+
+    /// Applies to all existing loggers too.
+    func set(_ format: LogFormat, _ level: Logger.Level) {
+        self.isJSON.store(format == .json, ordering: .relaxed)
+        self.levelIndex.store(Self.levels.firstIndex(of: level) ?? 0, ordering: .relaxed)
     }
 
     /// Accepts a text line. It is added to `recent` in either format, because the API and web console expect text.
@@ -80,8 +85,10 @@ final class LogStream: TextOutputStream, Sendable {
     }
 
     /// Later lines go to this file. If it cannot be opened, they go where they went before.
-    func continueIn(_ file: LogFile) throws(NodeError) {
-        let opened = try file.openForAppending()
+    ///
+    /// - Parameter file: nil for the first descriptor.
+    func continueIn(_ file: LogFile?) throws(NodeError) {
+        let opened: Int32? = try file?.openForAppending()
         self.queue.async {
             if let earlier = self.state.withLock({ exchange(&$0.file, with: opened) }) { close(earlier) }
         }

@@ -34,8 +34,8 @@ struct Node: AsyncParsableCommand {
     private static var administrationCommands: [any ParsableCommand.Type] {
         [
             ConfigCommand.self, MembersCommand.self, StatusCommand.self, ClientsCommand.self, TopCommand.self,
-            TraceCommand.self, BridgesCommand.self, DeadLettersCommand.self, CheckCommand.self, DrainCommand.self,
-            ForgetCommand.self,
+            TraceCommand.self, QueueCommand.self, RetainedCommand.self, BridgesCommand.self, DeadLettersCommand.self,
+            CheckCommand.self, ReloadCommand.self, DrainCommand.self, ForgetCommand.self, ImportCommand.self,
             BackupCommand.self, UserCommand.self, RoleCommand.self, BanCommand.self, PasswdCommand.self,
             KeyCommand.self, TokenCommand.self, ConsoleCommand.self,
         ]

@@ -34,14 +34,16 @@ extension NodeProcess {
 
     /// - Returns: nil if no socket is wanted, or if none of the usual places works: a broker can serve its clients
     ///   without it.
-    func startControl(_ node: ClusterNode, _ console: Console?) async throws -> ControlServer? {
+    func startControl(_ node: ClusterNode, _ console: Console?, _ reloader: NodeReloader) async throws -> ControlServer?
+    {
         guard let place = self.controlPlace() else { return nil }
         let status = node.statusCollector
         let addresses = status.identity.addresses.filter { !$0.value.hasPrefix("/") }
         // Gossip's address is unique on this host, even if several nodes listen on all addresses.
         let name = addresses["gossip"] ?? addresses["mqtt"] ?? addresses.values.min() ?? "node-\(getpid())"
         do {
-            let answers = self.answers(node, console)
+            var answers = self.answers(node, console)
+            answers.add(ReloadQuestion.self) { _ in await reloader.reload(cause: "a reload command") }
             let server = try await ControlServer.start(at: place, name: name, answers: answers)
             self.logger.info("control socket listening at \(server.path)")
             return server
@@ -61,6 +63,10 @@ extension NodeProcess {
         var answers = node.answers
         let data = DataQuestion.Answer(node: name, data: self.options.storage.data?.path)
         answers.add(DataQuestion.self) { _ in data }
+        let importer = ImportReceiver(node.statusCollector)
+        answers.add(ImportQuestion.self) { try await importer.answer($0) }
+        answers.add(RetainedQuestion.self) { [broker = node.broker] in try await $0.answer(by: broker) }
+        answers.add(ClusterTraceQuestion.self) { [status = node.statusCollector] in try await $0.answer(on: status) }
         let hasSecret: Bool = self.options.cluster.clusterSecret != nil
         answers.add(KeyQuestion.self) { [ring = node.ring] question in
             guard let ring else { throw ControlFailure.isAlone }

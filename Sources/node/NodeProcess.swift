@@ -64,16 +64,23 @@ struct NodeProcess {
             console.attach(node)
         }
         self.stopping.onKnown()
+        let reloader = NodeReloader(
+            node,
+            self.settings,
+            log: self.log,
+            logger: self.logger,
+            showsSettings: console != nil
+        )
         let control: ControlServer?
         do {
-            control = try await self.startControl(node, console)
+            control = try await self.startControl(node, console, reloader)
         } catch {
             await console?.stop()
             await node.stop()
             throw error
         }
         do {
-            try await self.serve(node, control, console, hangups)
+            try await self.serve(node, control, console, HangupService(hangups: hangups, reloader: reloader))
         } catch {
             await console?.stop()
             throw error
@@ -128,7 +135,7 @@ struct NodeProcess {
         _ node: ClusterNode,
         _ control: ControlServer?,
         _ console: Console?,
-        _ hangups: UnixSignalsSequence
+        _ hangups: HangupService
     ) async throws {
         var conduct = ClusterNode.Conduct()
         conduct.onServing = {
@@ -142,20 +149,11 @@ struct NodeProcess {
         let member = Member(node: node, conduct: conduct)
         // At the debug level, the service group logs a dump of each service's internal state.
         var groupLogger: Logger = self.logger
-        groupLogger.logLevel = max(groupLogger.logLevel, .info)
+        groupLogger.logLevel = .info
         let group = ServiceGroup(
             configuration: .init(
                 services: [
-                    .init(
-                        service: Reload(
-                            node: node,
-                            hangups: hangups,
-                            logger: self.logger,
-                            log: self.log,
-                            file: self.logFile,
-                            bridges: BridgeReload(self.settings, showsSettings: console != nil)
-                        )
-                    ),
+                    .init(service: hangups),
                     .init(service: member, failureTerminationBehavior: .gracefullyShutdownGroup),
                 ],
                 logger: groupLogger
@@ -199,27 +197,4 @@ private struct Member: Service {
     let conduct: ClusterNode.Conduct
 
     func run() async throws { try await self.node.run(self.conduct) }
-}
-
-/// Reads files again at each SIGHUP.
-private struct Reload: Service {
-    let node: ClusterNode
-    let hangups: UnixSignalsSequence
-    let logger: Logger
-    let log: LogStream
-    let file: LogFile?
-    let bridges: BridgeReload?
-
-    func run() async throws {
-        for await _ in self.hangups.cancelOnGracefulShutdown() {
-            do {
-                if let file = self.file { try self.log.continueIn(file) }
-            } catch {
-                self.logger.error("\(error)")
-            }
-            self.logger.notice("received SIGHUP; reloading certificates, passwords, ACLs and keys")
-            await self.node.broker.reload()
-            await self.bridges?.apply(to: self.node, logger: self.logger)
-        }
-    }
 }

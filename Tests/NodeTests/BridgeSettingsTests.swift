@@ -162,7 +162,7 @@ struct BridgeSettingsTests {
     func reload() throws {
         let initial = try Self.settings(Self.minimal + "    retain: false\n").items
         let edited = try Self.settings(Self.minimal + "    keep-alive: 5\nmqtt-port: 1884\n")
-        let update = BridgeReload.Update(edited, initial: initial)
+        let update = SettingsChange(edited, current: initial)
         func value(_ key: String) -> String? { update.items.first { $0.setting == key }?.value }
         #expect(update.ignoredKeys == ["mqtt-port"])
         #expect(value("mqtt-port") == "1883")

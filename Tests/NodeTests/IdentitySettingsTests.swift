@@ -114,7 +114,7 @@ struct IdentitySettingsTests {
         let old = try Self.settings(yaml: "cluster-secret: \(Self.secret)")
         let new = try Self.settings(yaml: "cluster-secret: \(Self.secret)0")
         let secrets = SecretSettings.values(in: old.options)
-        #expect(BridgeReload.Update(old, initial: old.items, initialSecrets: secrets).ignoredKeys == [])
-        #expect(BridgeReload.Update(new, initial: old.items, initialSecrets: secrets).ignoredKeys == ["cluster-secret"])
+        #expect(SettingsChange(old, current: old.items, currentSecrets: secrets).ignoredKeys == [])
+        #expect(SettingsChange(new, current: old.items, currentSecrets: secrets).ignoredKeys == ["cluster-secret"])
     }
 }

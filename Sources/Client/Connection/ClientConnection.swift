@@ -216,7 +216,7 @@ final class ClientConnection: ChannelInboundHandler {
         if answer.reason.isError || version != self.connect.version {
             let text = answer.properties.reasonString.map { ": \($0)" } ?? ""
             var ending = ConnectionEnding(
-                "the server refused the connection with reason code \(answer.reason)\(text)",
+                "the server refused the connection with reason code \(answer.reason) (\(answer.reason.meaning))\(text)",
                 reason: answer.reason
             )
             ending.reference = answer.properties.serverReference

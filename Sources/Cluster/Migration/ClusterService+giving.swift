@@ -1,5 +1,5 @@
 import DunlinClusterCore
-import LocalBroker
+package import LocalBroker
 package import NIOCore
 
 /// Giving sessions to other nodes before this one ends.
@@ -12,6 +12,16 @@ extension ClusterService {
     private static let offersMax = 3
     /// How far each page of a queue extends a deadline.
     private static let timePerPage: TimeAmount = .seconds(15)
+
+    /// Tells the peers of sessions that were created without a claim, so that they look for them here.
+    package func announce(_ sessions: [HeldSession]) {
+        self.loop.execute {
+            let hub: LinkHub = self.state.value.hub
+            for body in TakeoverMessage.owned(all: sessions).map({ $0.encode() }) {
+                for peer in hub.peers.keys { hub.send(control: body, to: peer) }
+            }
+        }
+    }
 
     /// Gives away the sessions of clients that are not connected, and waits for those that are on their way. Ends when
     /// the task is cancelled.

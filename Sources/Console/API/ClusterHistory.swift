@@ -20,7 +20,9 @@ struct ClusterHistory: Encodable, Sendable {
     private(set) var totals: [String: Int] = [:]
     let nodes: [NodeNote]
 
-    init(_ range: HistoryRange, end: Int, answers: [HistoryQuestion.Answer], missing: [NodeNote]) {
+    /// - Parameter nodeCount: how many nodes should contribute; nil if no missing node has an answer.
+    init(_ range: HistoryRange, end: Int, answers: [HistoryQuestion.Answer], missing: [NodeNote], nodeCount: Int? = nil)
+    {
         self.intervalSeconds = range.intervalSeconds
         self.end = end
         self.nodes = missing
@@ -37,7 +39,7 @@ struct ClusterHistory: Encodable, Sendable {
                 let point: [Double] = answer.points[index]
                 if point.count == names.count + 1, point[names.count] > 0 { points.append(point) }
             }
-            if !points.isEmpty, points.count < answers.count + missing.count { self.partial.append(index) }
+            if !points.isEmpty, points.count < nodeCount ?? answers.count + missing.count { self.partial.append(index) }
             for (column, name) in names.enumerated() {
                 self.series[name, default: []].append(Self.value(name, column, of: points))
             }

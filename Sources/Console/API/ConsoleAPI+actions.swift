@@ -2,6 +2,7 @@ import Dunlin
 import DunlinControl
 import LocalBroker
 import NIOHTTP1
+import Protocol
 import Support
 
 /// What changes something. Who has done it is for the caller to log.
@@ -26,6 +27,7 @@ extension ConsoleAPI {
     ) async throws(ConsoleProblem) -> ConsoleResponse {
         switch route {
         case .client: return ConsoleResponse(json: try await self.disconnect(parameters))
+        case .queue: return try await self.queue(parameters, purges: true)
         case .message: return ConsoleResponse(json: try await self.deleteMessage(parameters))
         case .deadLetters: return try await self.deadLetters(request.method == .DELETE ? .purge : .retry, parameters)
         case .user, .role, .ban:
@@ -64,6 +66,20 @@ extension ConsoleAPI {
             action: action,
             limit: try parameters.number("limit", in: DeadLettersQuestion.limits) ?? DeadLettersQuestion.limitDefault
         )
+        return ConsoleResponse(json: try await self.questions.ask(question))
+    }
+
+    func queue(_ parameters: RouteParameters, purges: Bool) async throws(ConsoleProblem) -> ConsoleResponse {
+        var question = QueueQuestion(
+            queue: try parameters.required("id", "a client ID, $bridge/NAME or $share/GROUP"),
+            purges: purges,
+            topic: try parameters.value("topic", "a topic filter such as plant/#") {
+                TopicFilter.isValid($0, shared: false) ? $0 : nil
+            },
+            olderThanSeconds: try parameters.number("older-than", in: QueueQuestion.ages)
+        )
+        question.limit = try parameters.number("limit", in: QueueQuestion.limits) ?? QueueQuestion.limitDefault
+        question.after = parameters["after"]
         return ConsoleResponse(json: try await self.questions.ask(question))
     }
 

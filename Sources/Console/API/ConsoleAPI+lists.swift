@@ -19,13 +19,29 @@ extension ConsoleAPI {
         let question: HistoryQuestion = HistoryQuestion(range, ageSeconds: now - Double(end))
         var (answers, missing) = try await self.questions.reportingOldPeers.askEach(question, names)
         if parameters["node"] == nil {
-            // A dead member's share of the past is missing, even once there is no link to it.
+            // A dead member's share is missing, even once there is no link to it.
             for member in await self.questions.node.ring?.members() ?? []
             where member.state == .dead && member.tags["role"] == "dunlin" && !names.contains(member.name) {
                 missing.append(NodeNote(name: member.name, answer: .unlinked))
             }
         }
-        return ClusterHistory(range, end: end, answers: answers.map { $0.body }, missing: missing)
+        var recorded: [String: [[Double]]] = self.questions.node.peerHistories.points(
+            range,
+            ageSeconds: now - Double(end)
+        )
+        for index in answers.indices {
+            answers[index].body.complete(with: recorded.removeValue(forKey: answers[index].node) ?? [])
+        }
+        if parameters["node"] != nil { recorded = [:] }
+        let absent: [HistoryQuestion.Answer] = recorded.values.map { HistoryQuestion.Answer(points: $0, totals: [:]) }
+        let nodeCount: Int = answers.count + Set(missing.map(\.name)).union(recorded.keys).count
+        return ClusterHistory(
+            range,
+            end: end,
+            answers: answers.map { $0.body } + absent,
+            missing: missing,
+            nodeCount: nodeCount
+        )
     }
 
     func subscriptionList(

@@ -12,6 +12,12 @@ struct ConsoleAPI: Sendable {
         var nodes: [NodeNote]
     }
 
+    struct Receivers: Encodable {
+        var items: [NodeItem<ReceiversQuestion.Item>]
+        var denied: [NodeItem<ReceiversQuestion.Item>]
+        var nodes: [NodeNote]
+    }
+
     let questions: ClusterQuestions
 
     init(_ node: ClusterNode) {
@@ -40,6 +46,7 @@ struct ConsoleAPI: Sendable {
         case .drain: return ConsoleResponse(json: try await self.drainVerdict(parameters["node"]))
         case .clients: return ConsoleResponse(json: try await self.clients(parameters))
         case .client: return ConsoleResponse(json: try await self.client(parameters))
+        case .queue: return try await self.queue(parameters, purges: false)
         case .access: return ConsoleResponse(json: try await self.access(parameters))
         case .subscriptions: return ConsoleResponse(json: try await self.receivers(parameters))
         case .subscriptionList: return ConsoleResponse(json: try await self.subscriptionList(parameters))
@@ -132,9 +139,7 @@ struct ConsoleAPI: Sendable {
         return ["access": access]
     }
 
-    private func receivers(
-        _ parameters: RouteParameters
-    ) async throws(ConsoleProblem) -> ItemPage<NodeItem<ReceiversQuestion.Item>> {
+    private func receivers(_ parameters: RouteParameters) async throws(ConsoleProblem) -> Receivers {
         let question =
             if let filter = parameters["filter"] {
                 ReceiversQuestion(filter: filter)
@@ -142,8 +147,10 @@ struct ConsoleAPI: Sendable {
                 ReceiversQuestion(topic: try parameters.required("topic", "a topic name, or use 'filter' instead"))
             }
         let (answers, missing) = try await self.questions.askAll(question)
-        return ItemPage(
+        return Receivers(
             items: answers.flatMap { answer in answer.body.items.map { NodeItem(node: answer.node, body: $0) } },
+            denied: answers.flatMap { answer in (answer.body.denied ?? []).map { NodeItem(node: answer.node, body: $0) }
+            },
             nodes: missing
         )
     }

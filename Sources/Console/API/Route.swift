@@ -4,7 +4,7 @@ import Support
 /// What can be asked below `/api/v1`. `OpenAPI` describes it in full, and a test compares the two.
 enum Route: String, CaseIterable, Sendable {
     case nodes, status, settings, members, check, drain, bridges, alerts
-    case clients, client, access, subscriptions, groups
+    case clients, client, queue, access, subscriptions, groups
     case subscriptionList = "subscription-list"
     case deadLetters = "dead-letters"
     case history
@@ -41,6 +41,7 @@ enum Route: String, CaseIterable, Sendable {
         case (.retained, .get), (.message, .get), (.trace, .get): .operate
         case (.client, .delete), (.message, .delete), (.members, .delete), (.drain, .post): .operate
         case (.message, .post), (.deadLetters, .post), (.deadLetters, .delete): .operate
+        case (.queue, .get), (.queue, .delete): .operate
         case (.user, _), (.role, _), (.ban, _): method == .get ? nil : .operate
         // Anybody may log in, and out.
         case (.session, _): .metrics
@@ -70,6 +71,7 @@ enum Route: String, CaseIterable, Sendable {
         case .status, .settings, .drain: ["node"]
         case .clients: ["search", "user", "address", "any", "state", "sort", "node", "limit", "after"]
         case .client: method == .get ? ["id"] : ["id", "keep-out", "session"]
+        case .queue: Set(["id", "topic", "older-than", "after"] + (method == .get ? ["limit"] : []))
         case .access: ["id", "publish", "subscribe"]
         case .subscriptions: ["topic", "filter"]
         case .subscriptionList: ["search", "node", "limit", "after"]

@@ -6,6 +6,7 @@ package struct Alert: Codable, Equatable, Sendable {
     package enum Kind: String, CaseIterable, Sendable {
         case memberDead = "member_dead"
         case memberUnresponsive = "member_unresponsive"
+        case memberStopped = "member_stopped"
         case memberRejected = "member_rejected"
         case usersIgnored = "users_ignored"
         case authServiceFailing = "auth_service_failing"
@@ -29,6 +30,7 @@ package struct Alert: Codable, Equatable, Sendable {
         case messagesDropped = "messages_dropped"
         case certificateExpiring = "certificate_expiring"
         case clockSkew = "clock_skew"
+        case checkFailed = "check_failed"
     }
 
     package enum Severity: String, CaseIterable, Sendable {
@@ -85,6 +87,17 @@ extension Alert {
                 Restart it or repair its network. If it is gone for good, remove it with '\(ProgramName.current) \
                 forget'.
                 """
+        )
+    }
+
+    static func stopped(_ name: String) -> Alert {
+        Alert(
+            .memberStopped,
+            .warning,
+            node: name,
+            "Node \(name) was stopped and has not returned.",
+            advice:
+                "Start it, or see its log if it fails to start. If it is retired, remove it with '\(ProgramName.current) forget'."
         )
     }
 

@@ -13,7 +13,10 @@ import Foundation
 /// Collects the facts from which alerts are computed. It works only on demand, and has no timer.
 package final class AlertMonitor: Sendable {
     private static let peerTimeout: TimeAmount = .seconds(2)
+    /// Every open console polls the alerts, and a check involves all nodes.
+    private static let checkInterval: TimeAmount = .seconds(3)
 
+    private let lastCheck: Mutex<(start: NIODeadline, task: Task<CheckQuestion.Answer, any Error>)?> = Mutex(nil)
     private let startedAt: NIODeadline = .now()
     private let linkLosses: Mutex<CounterIncrease> = Mutex(CounterIncrease(start: .now()))
     private let bridgeRejections: Mutex<[String: CounterIncrease]> = Mutex([:])
@@ -31,6 +34,7 @@ package final class AlertMonitor: Sendable {
         let members: [Member] = await node.ring?.members() ?? []
         condition.dead = DeadMembers.Answer(members, self.replacements()).dead
         condition.suspect = members.filter { $0.state == .suspect && $0.tags["role"] == "dunlin" }.map { $0.name }
+        condition.stopped = await node.ring?.stoppedMembers() ?? []
         condition.losses = node.broker.recentLosses
         condition.isMemoryShort = node.broker.isMemoryShort
         condition.ignoresUsers = node.broker.ignoresUsers
@@ -56,11 +60,17 @@ package final class AlertMonitor: Sendable {
         return condition.alerts
     }
 
-    package func answer(_ question: AlertsQuestion, on node: StatusCollector) async throws -> AlertsQuestion.Answer {
+    /// - Parameter check: compares the nodes, unless that was done a moment ago. Nil for a node without links.
+    package func answer(
+        _ question: AlertsQuestion,
+        on node: StatusCollector,
+        check: (@Sendable () async throws -> CheckQuestion.Answer)?
+    ) async throws -> AlertsQuestion.Answer {
         let own: [Alert] = await self.localAlerts(try await node.answer(), of: node)
         if question.local == true { return AlertsQuestion.Answer(items: own, nodes: []) }
         async let survey: BridgeSurvey = BridgeSurvey.take(from: node)
-        async let others: AlertsQuestion.Answer = Self.askPeers(node.cluster)
+        async let others: AlertsQuestion.Answer = Self.askPeers(of: node)
+        let comparison: Task<CheckQuestion.Answer, any Error>? = check.map(self.recentCheck)
         var dead: [String] = own.filter { $0.knownKind == .memberDead }.map { $0.node }
         if let ring: GossipNode = node.ring, let cluster: ClusterService = node.cluster {
             dead = try await DeadMembers.find(ring: ring, cluster: cluster, self.replacements())
@@ -72,47 +82,38 @@ package final class AlertMonitor: Sendable {
             dead: dead,
             missing: peers.nodes,
             // A node that did not respond may be running a bridge that appears to be down.
-            bridges: bridges.nodes.isEmpty ? bridges.items : []
+            bridges: bridges.nodes.isEmpty ? bridges.items : [],
+            differences: try await comparison?.value.differences ?? []
         )
     }
 
-    private static func askPeers(_ cluster: ClusterService?) async throws -> AlertsQuestion.Answer {
-        var result: AlertsQuestion.Answer = AlertsQuestion.Answer(items: [], nodes: [])
-        guard let cluster else { return result }
+    /// Forgets the last check, so that the next alerts reflect a newer one.
+    package func invalidateCheck() {
+        self.lastCheck.withLock { $0 = nil }
+    }
+
+    private func recentCheck(
+        _ check: @escaping @Sendable () async throws -> CheckQuestion.Answer
+    ) -> Task<CheckQuestion.Answer, any Error> {
+        self.lastCheck.withLock { last in
+            if let last, .now() < last.start + Self.checkInterval { return last.task }
+            let task: Task<CheckQuestion.Answer, any Error> = Task { try await check() }
+            last = (.now(), task)
+            return task
+        }
+    }
+
+    private static func askPeers(of node: StatusCollector) async throws -> AlertsQuestion.Answer {
         var question: AlertsQuestion = AlertsQuestion()
         question.local = true
-        var old: Set<String> = []
-        for peer in await cluster.ask(try Self.request(question), within: Self.peerTimeout) {
-            let response: ControlMessage.Answer<AlertsQuestion.Answer>? = Self.response(of: peer)
-            if let items: [Alert] = response?.body?.items {
-                result.items += items
-                continue
-            }
-            let reason: String =
-                switch peer.outcome {
-                case .silent: "silent"
-                case .unlinked: "unlinked"
-                case .answer: response?.error?.hasSuffix("'\(AlertsQuestion.command)'") == true ? "old" : "failed"
-                }
-            if reason == "old" { old.insert(peer.name) }
-            result.nodes.append(BridgeListQuestion.MissingNode(name: peer.name, answer: reason))
-        }
+        let (answers, missing) = try await node.askPeers(question, within: Self.peerTimeout)
+        var result = AlertsQuestion.Answer(items: answers.flatMap(\.body.items), nodes: missing)
+        let old: Set<String> = Set(missing.filter { $0.answer == "old" }.map(\.name))
         guard !old.isEmpty else { return result }
         // Most alerts of a release that does not compute them follow from its status.
-        for peer in await cluster.ask(try Self.request(StatusQuestion())) where old.contains(peer.name) {
-            let response: ControlMessage.Answer<StatusQuestion.Answer>? = Self.response(of: peer)
-            if let status = response?.body { result.items += NodeCondition(status: status, time: Self.time).alerts }
+        for (name, status) in try await node.askPeers(StatusQuestion()).answers where old.contains(name) {
+            result.items += NodeCondition(status: status, time: Self.time).alerts
         }
         return result
-    }
-
-    private static func request<Question: ControlQuestion>(_ question: Question) throws -> ByteBuffer {
-        ByteBuffer(bytes: try ControlMessage.encode(ControlMessage.Question(command: Question.command, body: question)))
-    }
-
-    /// Nil if there is no response or it is unreadable.
-    private static func response<Body: Codable>(of peer: PeerAnswer) -> ControlMessage.Answer<Body>? {
-        guard case .answer(let line) = peer.outcome else { return nil }
-        return try? JSONDecoder().decode(ControlMessage.Answer<Body>.self, from: Data(line.readableBytesView))
     }
 }

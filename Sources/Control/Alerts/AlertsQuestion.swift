@@ -20,11 +20,13 @@ extension AlertsQuestion.Answer {
     ///
     /// - Parameter dead: The result of `DeadMembers.find`, which overrides the views of single nodes.
     /// - Parameter bridges: One item per bridge of the cluster. It reveals bridges that no node runs.
+    /// - Parameter differences: The result of `node check`. Each becomes an alert unless another alert explains it.
     init(
         merging reported: [Alert],
         dead: [String],
         missing: [BridgeListQuestion.MissingNode],
-        bridges: [BridgesQuestion.Item]
+        bridges: [BridgesQuestion.Item],
+        differences: [CheckQuestion.Difference] = []
     ) {
         var items: [Alert] = dead.map(Alert.dead)
         for node in missing where node.answer != "old" && !dead.contains(node.name) {
@@ -39,6 +41,7 @@ extension AlertsQuestion.Answer {
         for alert in reported.sorted(by: { $0.precedes($1) }) {
             switch alert.knownKind {
             case .memberDead, .memberUnresponsive: continue
+            case .memberStopped: if dead.contains(alert.node) || items.contains(alert) { continue }
             case .linkDown, .linkBehind, .linkCongested: if dead.contains(alert.subject) { continue }
             case .bridgeDown: if down.contains(alert.subject) { continue }
             case .clockSkew:
@@ -48,7 +51,33 @@ extension AlertsQuestion.Answer {
             }
             items.append(alert)
         }
+        let known: Set<Alert.Kind> = Set(items.compactMap(\.knownKind))
+        items += differences.filter { known.isDisjoint(with: $0.kind.alerts) }.map { difference in
+            Alert(
+                .checkFailed,
+                .warning,
+                node: difference.node,
+                subject: [difference.kind.rawValue, difference.other].compactMap(\.self).joined(separator: " "),
+                "The cluster check fails: \(difference.message).",
+                advice: difference.kind.advice
+            )
+        }
         items.sort { $0.precedes($1) }
         self.init(items: Array(items.prefix(AlertsQuestion.itemsMax)), nodes: missing)
+    }
+}
+
+extension CheckQuestion.Difference.Kind {
+    /// The alerts that report the same problem, or its cause.
+    fileprivate var alerts: [Alert.Kind] {
+        switch self {
+        case .rejected: [.memberRejected]
+        case .dead, .silent: [.memberDead, .memberUnresponsive]
+        case .unlinked, .link: [.linkDown, .memberDead, .memberUnresponsive]
+        case .behind: [.linkBehind, .linkDown]
+        case .clock: [.clockSkew]
+        case .backup, .replicas, .backlog: [.noReplica]
+        case .unknown, .table, .retained, .bridge, .files, .directory: []
+        }
     }
 }

@@ -14,6 +14,7 @@ struct NodeCondition: Sendable {
     var time: Int
     var dead: [String] = []
     var suspect: [String] = []
+    var stopped: [String] = []
     var losses: [RecentLosses.Entry] = []
     var linkLosses: CounterIncrease?
     var bridgeRejections: [String: CounterIncrease] = [:]
@@ -30,6 +31,7 @@ struct NodeCondition: Sendable {
 
     var alerts: [Alert] {
         var alerts: [Alert] = self.dead.map(Alert.dead) + self.suspect.map(Alert.unresponsive)
+        alerts += self.stopped.map(Alert.stopped)
         let report: Report = { kind, severity, subject, message, advice in
             alerts.append(Alert(kind, severity, node: self.name, subject: subject, message, advice: advice))
         }

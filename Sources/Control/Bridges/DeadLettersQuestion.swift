@@ -1,14 +1,6 @@
-import Cluster
 package import LocalBroker
-import NIOCore
 import Protocol
 import Support
-
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
-import Foundation
-#endif
 
 /// Lists, retries or purges a bridge's dead letters, at whichever nodes that takes.
 package struct DeadLettersQuestion: ControlQuestion {
@@ -92,7 +84,7 @@ package struct DeadLettersQuestion: ControlQuestion {
         let question: LocalDeadLettersQuestion = LocalDeadLettersQuestion(request: self)
         for node in nodes {
             let isLocal: Bool = node == status.identity.name
-            answer.items += try await (isLocal ? answerLocally(question) : question.ask(node, through: status.cluster))
+            answer.items += try await (isLocal ? answerLocally(question) : status.ask(question, ofPeer: node))
                 .items
         }
         answer.items = Array(answer.items.prefix(self.limit))
@@ -121,18 +113,4 @@ package struct LocalDeadLettersQuestion: ControlQuestion {
     }
 
     package var request: DeadLettersQuestion
-
-    fileprivate func ask(_ node: String, through cluster: ClusterService?) async throws -> Answer {
-        let line: [UInt8] = try ControlMessage.encode(ControlMessage.Question(command: Self.command, body: self))
-        guard
-            case .answer(let bytes)? = await cluster?.askPatiently(
-                ByteBuffer(bytes: line),
-                of: node,
-                within: .seconds(8)
-            )
-        else { throw ControlFailure("\(node.logged) did not respond; try again") }
-        let response = try JSONDecoder().decode(ControlMessage.Answer<Answer>.self, from: Data(bytes.readableBytesView))
-        guard let body: Answer = response.body else { throw ControlFailure(response.error ?? "\(node.logged) failed") }
-        return body
-    }
 }

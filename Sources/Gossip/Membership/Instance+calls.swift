@@ -77,12 +77,21 @@ extension Instance {
                 Acquaintance(name: absentee.name, address: absentee.address, hasLeft: self.hasLeft(absentee.name))
             )
         }
+        all += self.stopped.reversed().filter { self.absentees[$0.name] == nil }
         return Array(all.prefix(Self.acquaintancesMax))
     }
 
     /// The members from before this node's restart that had not left and have not responded since.
     var missingStoredMembers: [String] {
         self.absentees.all.map(\.name).filter { self.peers[$0] == nil && !self.hasLeft($0) }
+    }
+
+    /// A node that takes over the address of a stopped member replaces it.
+    mutating func updateStopped(_ peer: Peer) {
+        self.stopped.removeAll { $0.name == peer.name || peer.isActive && $0.address == peer.address }
+        guard peer.state == .left, peer.bootEpoch != nil else { return }
+        self.stopped.append(Acquaintance(name: peer.name, address: peer.address, hasLeft: true))
+        if self.stopped.count > Self.acquaintancesMax { self.stopped.removeFirst() }
     }
 
     private func hasLeft(_ name: String) -> Bool {

@@ -22,7 +22,7 @@ extension Instance {
     func presence(of name: String) -> MemberPresence {
         if name == self.name { return .live }
         if let peer: Peer = self.peers[name] { return peer.isActive ? .live : .departed }
-        return self.absentees[name] == nil ? .unknown : .departed
+        return self.absentees[name] == nil && !self.stopped.contains { $0.name == name } ? .unknown : .departed
     }
 
     /// Removes a member from the table and stops probing it. Does nothing unless the member has departed.
@@ -34,6 +34,7 @@ extension Instance {
             if self.tombstones.count >= Self.tombstonesMax { self.tombstones.removeFirst() }
             self.tombstones.append(tombstone)
         }
+        self.stopped.removeAll { $0.name == name }
         self.forget(name)
         return self.finish()
     }

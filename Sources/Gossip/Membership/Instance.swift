@@ -98,6 +98,8 @@ struct Instance: Sendable {
 
     /// Members that are gone and are called.
     var absentees: Absentees
+    /// The members that have left, and have not returned or been removed by an operator. Unlike absentees, they do not expire.
+    var stopped: [Acquaintance] = []
     /// Calls that may still be answered, by their sequence numbers.
     var calls: [UInt32: Call] = [:]
     /// Counts the changes that may have changed `acquaintances`.
@@ -151,6 +153,7 @@ struct Instance: Sendable {
         self.absentees = Absentees(interval: settings.profile.callInterval, randomSeed: ~settings.randomSeed)
         for acquaintance in settings.acquaintances where acquaintance.name != settings.name {
             self.absentees.add(acquaintance.name, at: acquaintance.address, now: now)
+            if acquaintance.hasLeft { self.stopped.append(acquaintance) }
         }
         // A random start within the interval, so that nodes started together do not act together.
         self.nextProbe = now + settings.profile.probeInterval.scaled(.random(in: 0...1, using: &generator))
@@ -288,6 +291,7 @@ struct Instance: Sendable {
         self.uncount(known)
         if known?.isActive != peer.isActive || known?.address != peer.address { self.onMoved(peer) }
         if known?.state == .dead, peer.state == .left { self.acquaintancesChanges += 1 }
+        if known?.state != peer.state || known?.address != peer.address { self.updateStopped(peer) }
         if peer.state == .alive { self.aliveCount += 1 }
         if peer.isActive { self.activeCount += 1 }
         if peer.state == .dead { self.deadCount += 1 }

@@ -124,6 +124,11 @@ package final class GossipNode: Sendable {
         return names ?? []
     }
 
+    /// The members that have left gracefully, and have not returned or been forgotten.
+    package func stoppedMembers() async -> [String] {
+        await self.onLoop { (shell: GossipShell) -> [String] in shell.instance?.stopped.map(\.name) ?? [] } ?? []
+    }
+
     /// Whether this node is alone because its cluster key does not match the cluster's.
     package func isRejected() async -> Bool {
         let isRejected: Bool? = await self.onLoop { (shell: GossipShell) -> Bool in

@@ -33,7 +33,7 @@ final class PressureMonitor {
 
     /// Whether a full queue takes further messages, because publishers are being slowed down or rejected instead.
     func allowsExcess(in session: Session) -> Bool {
-        let configuration: BrokerConfiguration = self.shard.shared.configuration
+        let configuration: BrokerConfiguration = self.shard.configuration
         guard session.state.log.byteCount - Self.excessBytesMax < configuration.maximumQueuedBytes,
             self.shard.limits.memoryLevel == 0 || session.state.log.tail.count > 0
         else { return false }
@@ -43,7 +43,7 @@ final class PressureMonitor {
     /// The message has found the session slow or full.
     @inline(never)
     func watch(_ session: Session, receiving message: MessageView) {
-        guard self.shard.shared.configuration.rejectsWhenQueueFull || self.isSlow(session) else { return }
+        guard self.shard.configuration.rejectsWhenQueueFull || self.isSlow(session) else { return }
         var isNew: Bool = self.entries[session.slot]?.session !== session
         if isNew { self.entries[session.slot] = Entry(session: session) }
         if !session.readsAll, let count: Int = self.entries[session.slot]?.topics.count, count < Self.topicsMax {
@@ -60,7 +60,7 @@ final class PressureMonitor {
     }
 
     private func condition(of session: Session) -> PressuredFilter.Condition? {
-        if self.shard.shared.configuration.rejectsWhenQueueFull, !self.shard.hasRoom(for: 0, in: session) {
+        if self.shard.configuration.rejectsWhenQueueFull, !self.shard.hasRoom(for: 0, in: session) {
             return .full
         }
         return self.isSlow(session) ? .slow : nil

@@ -46,6 +46,8 @@ final class BridgeSession {
         self.registry.addDropped(count, of: self.name)
     }
 
+    var mayHaveSentWaiting: Bool { self.possiblySent > 0 }
+
     /// Whether the waiting QoS 2 message that is being discarded needs a PUBREL. Without one, the remote could mistake a
     /// later message with the same identifier for a duplicate.
     func needsRelease() -> Bool {

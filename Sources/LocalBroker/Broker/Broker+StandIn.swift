@@ -1,4 +1,5 @@
 package import NIOCore
+import Synchronization
 
 extension Broker {
     /// Makes another broker in this process, with the sessions of a dead node. It has no listeners: its sessions stay
@@ -66,7 +67,7 @@ extension Broker {
         turn: Int = 0,
         lastContact: NIODeadline? = nil
     ) -> BrokerConfiguration {
-        var configuration = self.shared.configuration
+        var configuration = self.shared.current.withLock { $0 }
         configuration.listeners = []
         configuration.shards = 1
         configuration.name = name

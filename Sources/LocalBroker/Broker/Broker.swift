@@ -152,7 +152,7 @@ public final class Broker: Sendable {
         if !directoryKeys.isEmpty { await broker.directoryDidChange(directoryKeys) }
         broker.periodicWork.add(every: Self.reloadInterval, mayHang: true) {
             // This fails only if the thread pool is shut down, and then the process is ending.
-            try? await NIOThreadPool.singleton.runIfActive { shared.reloader.check(always: false) }
+            _ = try? await NIOThreadPool.singleton.runIfActive { shared.reloader.check(always: false) }
         }
         return broker
     }
@@ -297,9 +297,9 @@ public final class Broker: Sendable {
                 channel.eventLoop.makeCompletedFuture {
                     try AcceptPause.add(to: channel, logger: logger)
                     let pipeline: ChannelPipeline.SynchronousOperations = channel.pipeline.syncOperations
-                    if let rate: BrokerConfiguration.Rate = listener.configuration.connectRate {
-                        try pipeline.addHandler(ConnectPacer(rate, shard: shard(of: channel)))
-                    }
+                    try pipeline.addHandler(
+                        ConnectPacer(shard: shard(of: channel)) { listener.connectRate.withLock { $0 } }
+                    )
                     if let balancer = ShardBalancer(group: group, shared: shared) { try pipeline.addHandler(balancer) }
                 }
             }
@@ -317,9 +317,16 @@ public final class Broker: Sendable {
     /// Reads all files of the configuration again, changed or not. If one is wrong, that is logged and its earlier
     /// content stays in force. Connections stay open.
     public func reload() async {
-        // This fails only if the thread pool is shut down, and then the process is ending.
-        try? await NIOThreadPool.singleton.runIfActive { [shared] in shared.reloader.check(always: true) }
+        _ = await self.reloadFiles()
     }
+
+    /// Does the same as `reload()`, and returns the errors that it has logged.
+    package func reloadFiles() async -> [String] {
+        // This fails only if the thread pool is shut down, and then the process is ending.
+        (try? await NIOThreadPool.singleton.runIfActive { [shared] in shared.reloader.check(always: true) }) ?? []
+    }
+
+    var listenerContexts: [ListenerContext] { self.listeners.withLockedValue { $0.map(\.context) } }
 
     /// Also reads other files of this process again, when they change and in `reload()`.
     ///

@@ -11,7 +11,9 @@ import Darwin
 /// What the shards of one broker share. All of it is safe to use from any loop. An ordinary message touches only the
 /// routing table, which is read without locks.
 final class BrokerShared: Sendable {
+    /// As of the start. The limits that can change are in `current`, and in each `Shard.configuration`.
     let configuration: BrokerConfiguration
+    let current: Mutex<BrokerConfiguration>
     let mailboxes: [ShardMailbox]
     /// Each shard's queue of requests from the embedding application.
     let entrances: [LocalEntrance]
@@ -107,6 +109,7 @@ final class BrokerShared: Sendable {
         seed: UInt64 = .random(in: 0 ... .max)
     ) {
         self.configuration = configuration
+        self.current = Mutex(configuration)
         self.clock = clock
         self.wallClock = wallClock
         self.boot = boot
@@ -121,14 +124,7 @@ final class BrokerShared: Sendable {
         self.mailboxes = eventLoops.map { ShardMailbox(eventLoop: $0) }
         self.entrances = eventLoops.map { _ in LocalEntrance() }
         self.routes = Self.makeRoutes(eventLoops, seed: seed)
-        let budget = MemoryBudget(markBytes: configuration.memoryMark.bytes(ofLimit: ProcessMemory.limitBytes()) ?? 0)
-        self.retained = RetainedStore(
-            limits: budget.retainedLimits(
-                count: configuration.maximumRetainedMessages,
-                bytes: configuration.maximumRetainedBytes
-            ),
-            notesRemovals: storage != nil
-        )
+        self.retained = RetainedStore(limits: configuration.retainedLimits, notesRemovals: storage != nil)
         self.assignedPrefix = String(UInt64.random(in: SessionClaim.assignedPrefixes), radix: 36) + "-"
     }
 

@@ -5,6 +5,12 @@ package struct TopicReceiver: Sendable {
     package var client: ClientStatus
     /// Those of its filters by which it was found.
     package var filters: [String]
+    /// False if its ACL keeps it from receiving the topic's messages.
+    package var mayRead: Bool
+    /// Whether the topic's messages are queued while it is offline.
+    package var isQueued: Bool
+    /// For how long the oldest message has been waiting although the client is connected.
+    package var delaySeconds: Int
 }
 
 /// Who gets the messages of a topic, or has a filter.
@@ -19,7 +25,7 @@ package struct TopicReceivers: Sendable {
 }
 
 extension Broker {
-    /// The clients of this node that get a message to a topic. Of a share group all members are among them, of which one gets it.
+    /// The clients of this node that subscribe to a topic. Of a share group all members are among them, of which one gets it.
     ///
     /// - Parameter topic: nobody gets one that is not valid.
     package func receivers(of topic: String) async -> TopicReceivers {
@@ -93,17 +99,26 @@ extension Shard {
         reading topic: [UInt8]?,
         by isWanted: ([UInt8]) -> Bool
     ) -> [TopicReceiver] {
+        self.beginTick()
         var receivers: [TopicReceiver] = []
         for place in places where receivers.count <= TopicReceivers.countMax {
             // The session may have ended meanwhile.
             guard Int(place.slot) < self.delivery.slots.count, let session = self.delivery.slots[Int(place.slot)] else {
                 continue
             }
-            if topic?.withUnsafeBytes({ self.mayRead($0, session) }) == false { continue }
             let filters = session.state.subscriptions.keys.filter { isWanted($0.bytes) }
             guard !filters.isEmpty, let client = self.describe(session, ClientSelection.Filter()) else { continue }
             let texts = filters.map { String(decoding: $0.bytes, as: UTF8.self) }
-            receivers.append(TopicReceiver(client: client, filters: texts.sorted()))
+            let hasQoS: Bool = filters.contains { session.state.subscriptions[$0]?.options.qos != 0 }
+            receivers.append(
+                TopicReceiver(
+                    client: client,
+                    filters: texts.sorted(),
+                    mayRead: topic?.withUnsafeBytes { self.mayRead($0, session) } ?? true,
+                    isQueued: hasQoS || self.limits.queuesAtMostOnce,
+                    delaySeconds: session.delaySeconds(on: self)
+                )
+            )
         }
         return receivers
     }

@@ -26,7 +26,7 @@ extension Connection {
             return
         }
         let requested = self.requestedExpiry(connect)
-        let expiry = min(requested, shared.configuration.maximumSessionExpiry)
+        let expiry = min(requested, self.shard.configuration.maximumSessionExpiry)
         let isAnonymous = connect.clientIdentifier.isEmpty
         let clientID =
             isAnonymous
@@ -37,7 +37,7 @@ extension Connection {
         self.connect = AcceptedConnect(
             keepAlive: keepAlive,
             isKeepAliveOurs: keepAlive != connect.keepAlive,
-            window: min(receiveMaximum, shared.configuration.maximumInflight),
+            window: min(receiveMaximum, self.shard.configuration.maximumInflight),
             assignedClientID: isAnonymous ? clientID : nil,
             requestedSessionExpiry: requested,
             grantedSessionExpiry: expiry,
@@ -110,7 +110,7 @@ extension Connection {
     /// The keep-alive that holds: the client's own, unless that is none or longer than the configured maximum.
     /// [MQTT-3.1.2-21], [MQTT-3.2.2-21]
     private func grantedKeepAlive(_ connect: Connect) -> UInt16 {
-        guard connect.version == .v5, let most = self.shard.shared.configuration.maximumKeepAlive else {
+        guard connect.version == .v5, let most = self.shard.configuration.maximumKeepAlive else {
             return connect.keepAlive
         }
         return connect.keepAlive == 0 ? most : min(connect.keepAlive, most)

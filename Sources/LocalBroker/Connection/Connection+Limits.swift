@@ -68,7 +68,7 @@ extension Connection {
     /// Whether a message may be added although the limit is reached: if that is lower only because memory is short and
     /// the client keeps up, or if older messages can be dropped.
     func hasRoom(for size: Int) -> Bool {
-        let configuration = self.shard.shared.configuration
+        let configuration = self.shard.configuration
         if self.isWritable, self.backlog + size <= configuration.maximumQueuedBytes { return true }
         switch configuration.queueFullPolicy {
         case .dropNewest: break
@@ -83,6 +83,11 @@ extension Connection {
         self.noteDropped(.slow)
         self.logDrop("its send buffer is full (setting: --max-queued-bytes)")
         return false
+    }
+
+    /// Applies the configured message and byte rates, starting with a full burst.
+    func resetRate() {
+        self.rate = self.isBridgeLink ? nil : ClientRate(self.shard.configuration, now: self.shard.now)
     }
 
     /// Messages for the client were dropped.

@@ -11,8 +11,8 @@ extension Connection {
         if connect.clientIdentifier.isEmpty, !self.listener.configuration.allowsEmptyClientID {
             return (.clientIdentifierNotValid, "empty client IDs are not allowed (setting: --empty-client-id)")
         }
-        if connect.version != .v5, self.shard.shared.configuration.limitsMQTT3KeepAlive,
-            let most = self.shard.shared.configuration.maximumKeepAlive,
+        if connect.version != .v5, self.shard.configuration.limitsMQTT3KeepAlive,
+            let most = self.shard.configuration.maximumKeepAlive,
             connect.keepAlive == 0 || connect.keepAlive > most
         {
             // MQTT 3 has no code for that. mosquitto answers with this one.

@@ -108,7 +108,7 @@ extension Connection {
         )
         let hasManyMessages: Bool = self.messageCongestion.update(
             backlog: session.state.log.waitingCount,
-            limit: self.shard.shared.configuration.maximumQueuedMessages,
+            limit: self.shard.configuration.maximumQueuedMessages,
             taken: self.messagesTaken,
             lastTaken: self.lastProgress,
             now: self.shard.now

@@ -168,7 +168,7 @@ final class Connection: ChannelInboundHandler {
         self.descriptor = self.socket(context)
         self.id = self.shard.add(self)
         self.enter()
-        self.check(at: self.shard.due(afterSeconds: self.shard.shared.configuration.connectTimeoutSeconds))
+        self.check(at: self.shard.due(afterSeconds: self.shard.configuration.connectTimeoutSeconds))
     }
 
     func handlerRemoved(context: ChannelHandlerContext) {
@@ -232,7 +232,7 @@ final class Connection: ChannelInboundHandler {
 
     /// A client that sends requests and never reads the answers would make its buffer grow without end.
     private func checkBacklog() {
-        let limit = self.shard.shared.configuration.maximumQueuedBytes + Self.maximumAnswerBytes
+        let limit = self.shard.configuration.maximumQueuedBytes + Self.maximumAnswerBytes
         guard self.backlog > limit, self.isOpen, !self.isBridgeLink else { return }
         self.log(.info, "disconnecting client: it is not reading responses, and its send buffer is full")
         self.disconnect(.quotaExceeded)
@@ -384,7 +384,7 @@ final class Connection: ChannelInboundHandler {
         guard self.isOpen else { return }
         self.logConnected()
         self.scheduleSilenceCheck()
-        if self.listener.limitsRate { self.rate = ClientRate(self.shard.shared.configuration, now: self.shard.now) }
+        self.resetRate()
         session.state.log.onReconnect()
         BridgeReceipts(shard: self.shard, session: session).onConnected()
         self.restoreGate(of: session)

@@ -24,8 +24,8 @@ public enum ConnectionEnding: Hashable, Sendable, CustomStringConvertible {
     public var description: String {
         switch self {
         case .lost: "connection lost without DISCONNECT"
-        case .goodbye(let reason): "by the client, \(reason) \(reason.words)"
-        case .ended(let reason): "by the broker, \(reason) \(reason.words)"
+        case .goodbye(let reason): "by the client, \(reason) \(reason.meaning)"
+        case .ended(let reason): "by the broker, \(reason) \(reason.meaning)"
         case .broken: "by the broker, after a TLS or WebSocket error"
         }
     }
@@ -48,37 +48,6 @@ enum Newcomer: Sendable, CustomStringConvertible {
         case .node(let name): "to node \(name.nodeDisplayName.logged)"
         case .earlier: "to another node"
         case .application: "nowhere"
-        }
-    }
-}
-
-extension ReasonCode {
-    /// What the reason code says in DISCONNECT. (MQTT 5, section 3.14.2.1)
-    fileprivate var words: String {
-        switch self {
-        case .normalDisconnection: "normal disconnection"
-        case .disconnectWithWillMessage: "disconnect with will message"
-        case .unspecifiedError: "unspecified error"
-        case .malformedPacket: "malformed packet"
-        case .protocolError: "protocol error"
-        case .implementationSpecificError: "implementation specific error"
-        case .notAuthorized: "not authorized"
-        case .serverBusy: "server busy"
-        case .serverShuttingDown: "server shutting down"
-        case .keepAliveTimeout: "keep alive timeout"
-        case .sessionTakenOver: "session taken over"
-        case .topicFilterInvalid: "topic filter invalid"
-        case .topicNameInvalid: "topic name invalid"
-        case .receiveMaximumExceeded: "receive maximum exceeded"
-        case .topicAliasInvalid: "topic alias invalid"
-        case .packetTooLarge: "packet too large"
-        case .messageRateTooHigh: "message rate too high"
-        case .quotaExceeded: "quota exceeded"
-        case .administrativeAction: "administrative action"
-        case .payloadFormatInvalid: "payload format invalid"
-        case .useAnotherServer: "use another server"
-        case .serverMoved: "server moved"
-        default: "other reason"
         }
     }
 }

@@ -117,8 +117,8 @@ extension Shard {
     /// The limit that keeps a session from one more subscription; nil if there is none.
     private func refusal(of filter: [UInt8], for session: Session) -> ReasonCode? {
         guard !session.isBridge else { return nil }
-        let limit = self.shared.configuration.maximumSubscriptions
-        let bytesMax = self.shared.configuration.maximumSubscriptionBytes
+        let limit = self.configuration.maximumSubscriptions
+        let bytesMax = self.configuration.maximumSubscriptionBytes
         let isMemoryShort = self.limits.refusesClients
         let isFull =
             session.state.subscriptions.count >= limit || session.state.filterBytes + filter.count > bytesMax

@@ -31,7 +31,8 @@ extension Delivery {
         if message.retain, scope != .status {
             self.awaited.storage = self.shared.storage != nil
             self.shard.addPublisher(publisher, to: &message)
-            outcome.isTaken = self.shard.storeRetained(&message, isOwnWill: scope == .everyone && message.id.isWill)
+            let isOwn: Bool = scope == .everyone && (message.id.isWill || publisher?.isApplication == true)
+            outcome.isTaken = self.shard.storeRetained(&message, isOwn: isOwn)
             // A bridge would retry a refused message forever, so it is delivered without being retained.
             if publisher?.isBridge == true { outcome.isTaken = true }
             // MQTT 5 can tell the publisher that the message was refused, and so can the application be. Then nobody gets it.

@@ -125,6 +125,23 @@ extension Delivery {
             self.shard.migration.leave(message, to: crossing, session, qos, retain, subscriptionIdentifier, share)
             return
         }
+        // Whether an arriving session has had a repeated message is known only when the session is here.
+        guard !message.hasOnlyTime, session.phase != .arriving || share != 0 || !message.isSentAgain else {
+            return self.append(message, to: session, qos, retain, subscriptionIdentifier, share)
+        }
+        PublicationTime.with(self.shard.wallMilliseconds, asOriginOf: message) {
+            self.append($0, to: session, qos, retain, subscriptionIdentifier, share)
+        }
+    }
+
+    private func append(
+        _ message: MessageView,
+        to session: Session,
+        _ qos: QoS,
+        _ retain: Bool,
+        _ subscriptionIdentifier: UInt32,
+        _ share: UInt16
+    ) {
         if message.id.isWill, self.shared.reconciliation.isRecording.load(ordering: .relaxed) {
             // Both a primary and its replica may publish the will, so even a clean session needs a ledger.
             self.shard.reconciler.histories.startLedger(of: session)
@@ -158,8 +175,7 @@ extension Delivery {
                 subscriptionIdentifier: subscriptionIdentifier,
                 share: share,
                 storedAs: session.state.storedNumber == 0 ? 0 : self.storedNumber(for: session),
-                // Whether the session has had it is known when it is here.
-                keepsOrigin: session.phase == .arriving && share == 0 && message.isSentAgain
+                keepsOrigin: true
             )
             if session.state.storedNumber != 0 {
                 self.shard.storeLastDelivery(message, of: session)

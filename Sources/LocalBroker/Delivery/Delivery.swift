@@ -95,7 +95,7 @@ final class Delivery {
         self.reader = shard.reader
         self.lastID = MessageID(stream: shard.shared.firstStream + UInt64(shard.index), sequence: 0)
         self.outboxes = Array(repeating: Outbox(), count: shard.shared.shardCount)
-        self.shareChooser = ShareChooser(strategy: shard.shared.configuration.shareStrategy, start: shard.index)
+        self.shareChooser = ShareChooser(strategy: shard.configuration.shareStrategy, start: shard.index)
         self.hook = DeliveryHook(shard.shared.configuration.hooks)
         self.hookTopics = shard.shared.configuration.hooks.publish?.topics ?? HookTopics([])
         self.copiedShares = shard.shared.configuration.standsIn == nil ? nil : CopiedShares()

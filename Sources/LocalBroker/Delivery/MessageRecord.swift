@@ -14,8 +14,8 @@ package import Protocol
 /// payload         to the end of the record
 /// ```
 ///
-/// A record does not contain its own length. Of the origin, queues keep only the `MessageID` and retained messages only
-/// their `RetainedPublisher` and `PublicationTime`.
+/// A record does not contain its own length. Of the origin, queues keep only the `PublicationTime` and `MessageID`, and
+/// retained messages only their `RetainedPublisher` and `PublicationTime`.
 /// `docs/internals/link-protocol.md` describes the format.
 package enum MessageRecord {
     package static let retainFlag: UInt8 = 0x04
@@ -44,7 +44,7 @@ package enum MessageRecord {
 
     @inline(__always)
     private static func originSize(of message: MessageView, _ keepsOrigin: Bool) -> Int {
-        (keepsOrigin ? message.origin.count : 0) &+ (message.id.isPresent ? MessageID.size : 0)
+        (keepsOrigin || message.hasOnlyTime ? message.origin.count : 0) &+ (message.id.isPresent ? MessageID.size : 0)
     }
 
     /// Appends the record of a message, with `qos` in place of the message's own.
@@ -104,7 +104,7 @@ package enum MessageRecord {
         if message.groups.count > 0 { Self.copyWithLength(message.groups, to: target, at: &at) }
         if hasOrigin {
             at += Self.writeInteger(originSize, to: UnsafeMutableRawBufferPointer(rebasing: target[at...]))
-            if keepsOrigin { Self.copy(message.origin, to: target, at: &at) }
+            if keepsOrigin || message.hasOnlyTime { Self.copy(message.origin, to: target, at: &at) }
             if message.id.isPresent {
                 target.storeBytes(of: message.id.stream.bigEndian, toByteOffset: at, as: UInt64.self)
                 target.storeBytes(of: message.id.sequence.bigEndian, toByteOffset: at + 8, as: UInt64.self)
@@ -205,12 +205,13 @@ package enum MessageRecord {
         }
     }
 
-    /// Reads only the identity. In most queued records, it directly follows the flags and its length.
+    /// Reads only the identity. In most queued records, the origin field directly follows the flags.
     @inline(__always)
     static func identity(of record: UnsafeRawBufferPointer) -> MessageID {
-        let end: Int = 2 + MessageID.size
+        let size: Int = PublicationTime.size + MessageID.size
+        let end: Int = 2 + size
         let leadingFields: UInt8 = Self.stampFlag | Self.expiryFlag | Self.groupsFlag | Self.originFlag
-        guard record.count >= end, record[0] & leadingFields == Self.originFlag, Int(record[1]) == MessageID.size else {
+        guard record.count >= end, record[0] & leadingFields == Self.originFlag, Int(record[1]) == size else {
             return Self.read(record)?.id ?? .absent
         }
         var origin: UnsafeRawBufferPointer = UnsafeRawBufferPointer(rebasing: record[2..<end])
@@ -229,6 +230,7 @@ package enum MessageRecord {
     ) -> Result {
         guard Self.hasOrigin(record), var message = Self.read(record) else { return body(record) }
         message.id = .absent
+        message.origin = UnsafeRawBufferPointer(start: nil, count: 0)
         var plain = ByteBuffer()
         Self.append(message, qos: message.qos, to: &plain)
         return plain.withUnsafeReadableBytes(body)

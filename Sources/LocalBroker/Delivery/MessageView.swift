@@ -46,6 +46,10 @@ package struct MessageView {
     @inline(__always)
     var isSentAgain: Bool { MessageOrigin.hasEarlier(self.origin) }
 
+    /// Whether `origin` is a `PublicationTime`, as in a queue.
+    @inline(__always)
+    var hasOnlyTime: Bool { self.origin.count == PublicationTime.size && self.origin[0] == 0 }
+
     /// Whether the topic is one of the broker's own. Clients may only read these, apart from `ConnectionState`.
     var isSystemTopic: Bool {
         guard self.topic.count >= 4, self.topic[0] == UInt8(ascii: "$"), self.topic.prefix(4).elementsEqual("$SYS".utf8)

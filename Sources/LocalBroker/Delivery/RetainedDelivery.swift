@@ -65,7 +65,7 @@ extension Connection {
 extension Shard {
     /// Up to two chunks wait in a queue, and must leave room for live messages even if its limit is low.
     var retainedChunkCount: Int {
-        max(1, min(RetainedDelivery.chunkCount, self.shared.configuration.maximumQueuedMessages / 8))
+        max(1, min(RetainedDelivery.chunkCount, self.configuration.maximumQueuedMessages / 8))
     }
 
     func nextChunk(of replay: RetainedDelivery) -> RetainedChunk<RetainedCursor> {

@@ -16,7 +16,10 @@ package struct StatusHistory: Sendable {
 
     private var hour: TimeSeries = TimeSeries(.hour)
     private var day: TimeSeries = TimeSeries(.day)
-    private var previous: (time: Double, counters: [UInt64])?
+    /// The latest sample.
+    package private(set) var previous: (time: Double, counters: [UInt64], gauges: [Int])?
+
+    package init() {}
 
     /// The values for `gaugeNames`.
     package static func gauges(of status: BrokerStatus) -> [Int] {
@@ -32,16 +35,17 @@ package struct StatusHistory: Sendable {
         self.record(counters: counters, gauges: Self.gauges(of: status), at: time)
     }
 
-    mutating func record(counters: [UInt64], gauges: [Int], at time: Double) {
+    package mutating func record(counters: [UInt64], gauges: [Int], at time: Double) {
         guard let previous = self.previous else {
-            self.previous = (time, counters)
+            self.previous = (time, counters, gauges)
             return
         }
         let seconds: Double = time - previous.time
-        // Samples that are taken concurrently can arrive out of order.
-        guard seconds > 0, counters.indices.allSatisfy({ counters[$0] >= previous.counters[$0] }) else { return }
-        self.previous = (time, counters)
-        guard seconds <= Self.gapSeconds else { return }
+        let hasRisen: Bool = counters.indices.allSatisfy { counters[$0] >= previous.counters[$0] }
+        // Samples that are taken concurrently can arrive out of order. Later, lower counters mean that a peer has restarted.
+        guard seconds > (hasRisen ? 0 : 5) else { return }
+        self.previous = (time, counters, gauges)
+        guard hasRisen, seconds <= Self.gapSeconds else { return }
         let rates: [Double] = counters.indices.map { Double(counters[$0] - previous.counters[$0]) / seconds }
         let values: [Double] = rates + gauges.map { Double($0) }
         self.hour.add(values, from: previous.time, to: time)
@@ -49,7 +53,7 @@ package struct StatusHistory: Sendable {
     }
 
     /// See `TimeSeries.points(until:)`.
-    func points(_ range: HistoryRange, until end: Double) -> [[Double]] {
+    package func points(_ range: HistoryRange, until end: Double) -> [[Double]] {
         (range == .hour ? self.hour : self.day).points(until: end)
     }
 }

@@ -25,6 +25,18 @@ extension Broker {
         }
     }
 
+    /// The latest sample of the history, and its age; nil before the first one.
+    package var latestSample: (ageSeconds: Double, counters: [UInt64], gauges: [Int])? {
+        self.statusRecorder.history.withLock { $0.previous }.map {
+            (self.statusRecorder.now - $0.time, $0.counters, $0.gauges)
+        }
+    }
+
+    /// Calls `body` at the interval of the history's samples, until the broker stops.
+    package func atEachSample(_ body: @escaping @Sendable () async -> Void) {
+        self.periodicWork.add(every: .seconds(HistoryRange.hour.intervalSeconds), mayHang: true, body)
+    }
+
     /// Returns the current status, and the points of a range that ended `ageSeconds` ago.
     package func statusHistory(
         _ range: HistoryRange,

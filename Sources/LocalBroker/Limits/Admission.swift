@@ -15,19 +15,27 @@ package final class Admission: Sendable {
         var bits: UInt64
     }
 
-    let connectionsMax: Int
+    private let connectionLimit: Atomic<Int> = Atomic(0)
     /// As `answeredMax`, but less if the process may open only few files.
     private let answered: Int
-    private let perOriginMax: Int?
+    /// `Int.max` for no limit.
+    private let perOriginMax: Atomic<Int> = Atomic(0)
     private let open = Atomic<Int>(0)
     private let origins = Mutex<[Origin: Int]>([:])
 
     init(_ configuration: BrokerConfiguration) {
-        let descriptors = FileDescriptors.limit ?? .max
-        self.answered = min(Self.answeredMax, descriptors / 4)
-        self.connectionsMax = configuration.maximumConnections ?? max(descriptors - 2 * self.answered, 1)
-        self.perOriginMax = configuration.maximumConnectionsPerAddress
+        self.answered = min(Self.answeredMax, (FileDescriptors.limit ?? .max) / 4)
+        self.apply(configuration)
     }
+
+    /// Open connections stay open. Those from before an address limit was enabled do not count towards it.
+    func apply(_ configuration: BrokerConfiguration) {
+        let possible: Int = max((FileDescriptors.limit ?? .max) - 2 * self.answered, 1)
+        self.connectionLimit.store(configuration.maximumConnections ?? possible, ordering: .relaxed)
+        self.perOriginMax.store(configuration.maximumConnectionsPerAddress ?? .max, ordering: .relaxed)
+    }
+
+    var connectionsMax: Int { self.connectionLimit.load(ordering: .relaxed) }
 
     /// Connections that are open.
     var count: Int { self.open.load(ordering: .relaxed) }
@@ -54,7 +62,7 @@ package final class Admission: Sendable {
 
     /// Counts a client of this address. False if there are too many, and then it is not counted.
     func enter(from origin: Origin) -> Bool {
-        guard let max = self.perOriginMax else { return true }
+        let max: Int = self.perOriginMax.load(ordering: .relaxed)
         return self.origins.withLock { origins in
             let count = origins[origin, default: 0]
             guard count < max else { return false }
@@ -72,7 +80,7 @@ package final class Admission: Sendable {
 
     /// The address to count by; nil if addresses have no limit, or the client has no address.
     func origin(of address: SocketAddress?) -> Origin? {
-        self.perOriginMax == nil ? nil : address.flatMap { Origin($0) }
+        self.perOriginMax.load(ordering: .relaxed) == .max ? nil : address.flatMap { Origin($0) }
     }
 }
 

@@ -7,23 +7,30 @@ final class ConnectPacer: ChannelDuplexHandler {
     typealias OutboundIn = Never
 
     private let shard: Shard
-    private var bucket: TokenBucket
+    private let currentRate: () -> BrokerConfiguration.Rate?
+    private var rate: BrokerConfiguration.Rate?
+    private var bucket: TokenBucket?
     private var isHolding = false
 
     /// - Parameter shard: the one whose loop the listener is on.
-    init(_ rate: BrokerConfiguration.Rate, shard: Shard) {
+    /// - Parameter rate: returns the limit in force; nil for none.
+    init(shard: Shard, rate: @escaping () -> BrokerConfiguration.Rate?) {
         self.shard = shard
-        self.bucket = TokenBucket(rate, now: shard.eventLoop.now)
+        self.currentRate = rate
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        self.bucket.spend(1, now: context.eventLoop.now)
+        self.bucket?.spend(1, now: context.eventLoop.now)
         context.fireChannelRead(data)
     }
 
     func read(context: ChannelHandlerContext) {
         guard !self.isHolding else { return }
-        let delay = self.bucket.delay(now: context.eventLoop.now)
+        let rate: BrokerConfiguration.Rate? = self.currentRate()
+        if rate != self.rate {
+            (self.rate, self.bucket) = (rate, rate.map { TokenBucket($0, now: context.eventLoop.now) })
+        }
+        let delay = self.bucket?.delay(now: context.eventLoop.now) ?? .zero
         guard delay > .zero else {
             context.read()
             return

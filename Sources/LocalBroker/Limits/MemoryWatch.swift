@@ -10,23 +10,28 @@ final class MemoryWatch {
     private let eventLoop: any EventLoop
     private let residentBytes: () -> Int?
 
-    /// Nil if no limit is set or the system does not tell the memory.
+    /// Nil if the system does not tell the memory.
     init?(shared: BrokerShared, eventLoop: any EventLoop, residentBytes: @escaping () -> Int?) {
-        let limit = ProcessMemory.limitBytes()
-        guard residentBytes() != nil, let mark = shared.configuration.memoryMark.bytes(ofLimit: limit) else {
-            return nil
-        }
-        self.governor = MemoryGovernor(markBytes: mark)
+        guard residentBytes() != nil, shared.configuration.standsIn == nil else { return nil }
+        shared.applyMemoryMark(shared.configuration.memoryMark)
+        self.governor = MemoryGovernor(markBytes: Self.markBytes(shared))
         self.shared = shared
         self.eventLoop = eventLoop
         self.residentBytes = residentBytes
-        shared.memoryMarkBytes.store(mark, ordering: .relaxed)
+    }
+
+    /// Without a limit, it is beyond any machine's memory.
+    private static func markBytes(_ shared: BrokerShared) -> Int {
+        let mark: Int = shared.memoryMarkBytes.load(ordering: .relaxed)
+        return mark > 0 ? mark : 1 << 50
     }
 
     /// Takes a sample and schedules the next one.
     func sample() {
         let resident = self.residentBytes() ?? 0
         let before = (self.governor.level, self.governor.refuses)
+        let mark: Int = Self.markBytes(self.shared)
+        if mark != self.governor.markBytes { self.governor = MemoryGovernor(markBytes: mark) }
         let directive = self.governor.onSample(residentBytes: resident, now: .now())
         if (directive.level, directive.refuses) != before {
             self.shared.refusesForMemory.store(directive.refuses, ordering: .relaxed)

@@ -12,9 +12,9 @@ extension Shard {
         let length = topic.count
         guard length > self.limits.uncheckedTopicBytes else { return true }
         // A mount point can make a topic longer than MQTT allows.
-        guard length <= min(self.shared.configuration.maximumTopicLength, Int(UInt16.max)) else { return false }
+        guard length <= min(self.configuration.maximumTopicLength, Int(UInt16.max)) else { return false }
         let levels = topic.reduce(1) { $1 == UInt8(ascii: "/") ? $0 + 1 : $0 }
-        return levels <= self.shared.configuration.maximumTopicLevels
+        return levels <= self.configuration.maximumTopicLevels
     }
 
     // MARK: Sessions
@@ -45,7 +45,7 @@ extension Shard {
     /// no promise, while ending another client's session would.
     func limitSessions(_ connection: Connection, _ request: inout SessionRequest) {
         guard !connection.isBridgeLink else { return }
-        guard request.expirySeconds > 0, self.shared.directory.count > self.shared.configuration.maximumSessions
+        guard request.expirySeconds > 0, self.shared.directory.count > self.configuration.maximumSessions
         else { return }
         request.expirySeconds = 0
         connection.connect.grantedSessionExpiry = 0
@@ -58,7 +58,7 @@ extension Shard {
     ///
     /// - Returns: whether the message may be queued now.
     func makeRoom(for size: Int, in session: Session) -> Bool {
-        let configuration = self.shared.configuration
+        let configuration = self.configuration
         switch configuration.queueFullPolicy {
         case .dropNewest: break
         case .dropOldest:
@@ -82,7 +82,7 @@ extension Shard {
     /// Drops messages beyond the limits, after a part of the tail was read into memory.
     func trim(_ session: Session) {
         if let queue = BridgeQueue(session, shard: self) { return queue.trim() }
-        let configuration = self.shared.configuration
+        let configuration = self.configuration
         guard configuration.queueFullPolicy == .dropOldest, !self.pressure.allowsExcess(in: session) else { return }
         self.dropOldest(of: session) {
             let (count, bytes): (Int, Int) = session.countedQueue
@@ -106,7 +106,7 @@ extension Shard {
 
     @inline(__always)
     func hasRoom(for size: Int, in session: Session) -> Bool {
-        session.state.log.waitingCount < self.shared.configuration.maximumQueuedMessages
+        session.state.log.waitingCount < self.configuration.maximumQueuedMessages
             && (session.state.log.byteCount + size < self.limits.queuedBytesMax
                 || self.hasRoomInTail(for: size, in: session))
             || self.hasRoomOnCredit(for: size, in: session)
@@ -115,13 +115,13 @@ extension Shard {
     @inline(never)
     private func hasRoomOnCredit(for size: Int, in session: Session) -> Bool {
         let (count, bytes): (Int, Int) = session.countedQueue
-        return count < self.shared.configuration.maximumQueuedMessages && bytes + size < self.limits.queuedBytesMax
+        return count < self.configuration.maximumQueuedMessages && bytes + size < self.limits.queuedBytesMax
     }
 
     /// Messages of the tail take no memory, so a shortage of it is no reason to drop them.
     private func hasRoomInTail(for size: Int, in session: Session) -> Bool {
         session.state.log.tail.count > 0
-            && session.state.log.byteCount + size < self.shared.configuration.maximumQueuedBytes
+            && session.state.log.byteCount + size < self.configuration.maximumQueuedBytes
     }
 
     // MARK: Memory

@@ -8,17 +8,17 @@ struct ShardLimits {
     static let floorBytes = 64 * 1024
     static let clientLinesMax = 100
 
-    private let configuredBytes: Int
+    private var configuredBytes: Int = 0
     /// A topic of at most so many bytes cannot exceed the limits.
-    let uncheckedTopicBytes: Int
+    private(set) var uncheckedTopicBytes: Int = 0
     /// Whether QoS 0 messages wait for absent clients.
-    let queuesAtMostOnce: Bool
+    private(set) var queuesAtMostOnce: Bool = false
     /// 0 while there is enough memory; see `MemoryGovernor`.
     private(set) var memoryLevel = 0
     /// Whether memory is so short that new clients are refused.
     private(set) var refusesClients = false
     /// How many bytes may wait for a client in its session, and as many again in its connection.
-    private(set) var queuedBytesMax: Int
+    private(set) var queuedBytesMax: Int = 0
     /// Log lines about each limit.
     private var limitLines = [Allowance](repeating: Allowance(in: .seconds(10)), count: Limit.allCases.count)
     /// Log lines about what clients do, however many they are.
@@ -28,8 +28,12 @@ struct ShardLimits {
     var takeoverLines = Allowance(most: Self.clientLinesMax, in: .seconds(10))
 
     init(_ configuration: BrokerConfiguration) {
+        self.apply(configuration)
+    }
+
+    mutating func apply(_ configuration: BrokerConfiguration) {
         self.configuredBytes = configuration.maximumQueuedBytes
-        self.queuedBytesMax = configuration.maximumQueuedBytes
+        self.setMemory(level: self.memoryLevel, refusesClients: self.refusesClients)
         self.queuesAtMostOnce = configuration.queuesAtMostOnce
         self.uncheckedTopicBytes = min(
             configuration.maximumTopicLevels - 1,

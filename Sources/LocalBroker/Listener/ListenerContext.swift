@@ -15,8 +15,8 @@ final class ListenerContext: Sendable {
     let mountPoint: MountPoint?
     /// Whether messages have a mount point, or may be of a kind that is not served.
     let checksMessages: Bool
-    /// Whether its clients have a message or byte rate limit.
-    let limitsRate: Bool
+    /// Replaces `configuration.connectRate`, because it can change.
+    let connectRate: Mutex<BrokerConfiguration.Rate?>
     /// The largest first packet, in bytes.
     let connectSizeMax: Int
     /// Whether messages are written a few times a second, and not at once.
@@ -40,7 +40,7 @@ final class ListenerContext: Sendable {
         self.checksMessages =
             self.mountPoint != nil || configuration.maximumQoS < .exactlyOnce || !broker.allowsRetained
             || bridgeName != nil
-        self.limitsRate = bridgeName == nil && (broker.clientMessageRate != nil || broker.clientByteRate != nil)
+        self.connectRate = Mutex(configuration.connectRate)
         self.connectSizeMax =
             bridgeName == nil ? min(broker.maximumConnectSize, broker.maximumPacketSize) : FrameScanner.packetSizeMax
         self.origins = WebSocketOrigins(configuration, of: broker)

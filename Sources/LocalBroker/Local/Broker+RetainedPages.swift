@@ -1,9 +1,14 @@
 package import Protocol
 
 /// A retained message, and when it was published: milliseconds since the Unix epoch.
-package struct RetainedItem: Sendable {
+package struct RetainedItem: Equatable, Sendable {
     package var message: Message
     package var time: UInt64
+
+    package init(message: Message, time: UInt64) {
+        self.message = message
+        self.time = time
+    }
 }
 
 extension Broker {
@@ -12,27 +17,32 @@ extension Broker {
     /// - Parameters:
     ///   - filter: a valid topic filter.
     ///   - cursor: `next` of the part before.
+    ///   - bytesMax: the part ends with the message that reaches this size.
     package func retainedPage(
         matching filter: String,
         from cursor: RetainedCursor = .start,
-        limit: Int
+        limit: Int,
+        bytesMax: Int = .max
     ) async -> (items: [RetainedItem], next: RetainedCursor?) {
         var items: [RetainedItem] = []
+        var bytes: Int = 0
         var next: RetainedCursor? = cursor
-        while let from = next, items.count < limit, !Task.isCancelled {
+        while let from = next, items.count < limit, bytes < bytesMax, !Task.isCancelled {
             let part = self.shared.retainedMessages(
                 filter: Array(filter.utf8),
                 from: from,
-                limit: limit - items.count,
+                // The size of a message is not known before it is read.
+                limit: bytesMax == .max ? limit - items.count : 1,
                 nowMilliseconds: self.shared.nowMilliseconds
             )
+            bytes += part.entries.reduce(0) { $0 + $1.withRecord { $0.count } }
             items += part.entries.compactMap { entry in
                 Message(entry, nowMilliseconds: self.shared.nowMilliseconds).map {
                     RetainedItem(message: $0, time: entry.publicationTime)
                 }
             }
             next = part.next
-            await Task.yield()
+            if bytesMax == .max || items.count % 256 == 0 { await Task.yield() }
         }
         return (items, next)
     }

@@ -1,6 +1,7 @@
 import NIOCore
 import Protocol
 import Support
+import Synchronization
 
 /// Checks messages of the application by the rules for those of clients, and writes them as records.
 struct LocalEncoder {
@@ -12,6 +13,11 @@ struct LocalEncoder {
     ///
     /// - Returns: why the message cannot be published; nil if it can.
     func append(_ message: Message, to records: inout ByteBuffer) -> BrokerRefusal? {
+        self.withView(of: message) { MessageRecord.appendWithLength($0, qos: $0.qos, to: &records) }
+    }
+
+    /// Calls `body` with a view that is valid only during the call, unless the message is refused.
+    func withView(of message: Message, _ body: (MessageView) -> Void) -> BrokerRefusal? {
         var properties = ByteBuffer()
         var expiry: UInt64 = 0
         if message.hasProperties {
@@ -37,7 +43,7 @@ struct LocalEncoder {
                         expiry: expiry
                     )
                     if let refusal = self.refusal(of: view) { return refusal }
-                    MessageRecord.appendWithLength(view, qos: view.qos, to: &records)
+                    body(view)
                     return nil
                 }
             }
@@ -94,10 +100,9 @@ struct TopicLimits {
 
 extension BrokerShared {
     var topicLimits: TopicLimits {
-        TopicLimits(
-            maximumLength: self.configuration.maximumTopicLength,
-            maximumLevels: self.configuration.maximumTopicLevels
-        )
+        self.current.withLock {
+            TopicLimits(maximumLength: $0.maximumTopicLength, maximumLevels: $0.maximumTopicLevels)
+        }
     }
 
     var localEncoder: LocalEncoder {

@@ -37,7 +37,7 @@ package final class ArrivingSession {
     package func add(_ part: ByteBuffer) -> Bool {
         self.image.writeImmutableBuffer(part)
         let extra: Int = BridgeQueue(self.session, shard: self.shard)?.extraImageBytes ?? 0
-        return self.image.readableBytes <= SessionImage.bytesMax(self.shard.shared.configuration) + extra
+        return self.image.readableBytes <= SessionImage.bytesMax(self.shard.configuration) + extra
     }
 
     /// Decodes the session: all parts are here.

@@ -45,7 +45,7 @@ final class PageSink {
         self.session = session
         self.shares = head.shares
         let extra: Int = BridgeQueue(session, shard: shard)?.extraImageBytes ?? 0
-        let imageBytes: Int = SessionImage.bytesMax(shard.shared.configuration) + extra
+        let imageBytes: Int = SessionImage.bytesMax(shard.configuration) + extra
         self.bytesMax = max(imageBytes, hasStorage ? 2 * head.queuedBytes : 0)
         self.syncBytes = head.releases && mayRelease ? min(Self.syncBytesMax, head.queuedBytes / 8) : nil
     }

@@ -133,7 +133,7 @@ extension SessionMigration {
         }
     }
 
-    private func onAdopted(_ session: Session, _ userName: UserName?, epoch: UInt64, _ reply: ClaimReply) {
+    func onAdopted(_ session: Session, _ userName: UserName?, epoch: UInt64, _ reply: ClaimReply) {
         for (index, state) in reply.states.enumerated() {
             if index == 0 { self.adopt(state, into: session) } else { self.unite(state, into: session) }
         }

@@ -103,7 +103,7 @@ extension SessionMigration {
         )
         guard isRest || share != 0 || !crossing.isLeft else { return }
         let bytesMax: Int = session.isBridge ? BridgeQueue.transientBytes : self.shard.limits.queuedBytesMax
-        guard session.isBridge || crossing.keptCount < self.shard.shared.configuration.maximumQueuedMessages,
+        guard session.isBridge || crossing.keptCount < self.shard.configuration.maximumQueuedMessages,
             crossing.keptBytes + message.payload.count < bytesMax
         else {
             // The destination receives the other messages itself.

@@ -29,7 +29,7 @@ final class HistoryRecorder {
         self.shared = shard.shared.reconciliation
         self.budget = budget
         // A provisional copy can hold a whole queue of messages that the client has received.
-        self.sessionRunsMax = max(NumberRuns.runsMax, min(budget, shard.shared.configuration.maximumQueuedMessages))
+        self.sessionRunsMax = max(NumberRuns.runsMax, min(budget, shard.configuration.maximumQueuedMessages))
     }
 
     private var isRecording: Bool { self.shared.isRecording.load(ordering: .relaxed) }

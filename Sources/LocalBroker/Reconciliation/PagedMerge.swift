@@ -32,7 +32,7 @@ final class PagedMerge {
         shard.reconciler.histories.willMerge(other, into: session)
         let mayShrink: Bool =
             BridgeQueue(session, shard: shard)?.mayHaveShrunk(to: queuedBytes)
-            ?? (shard.shared.configuration.queueFullPolicy == .dropOldest || shard.limits.queuesAtMostOnce)
+            ?? (shard.configuration.queueFullPolicy == .dropOldest || shard.limits.queuesAtMostOnce)
         self.shard = shard
         self.session = session
         self.merge = QueueMerge(

@@ -91,7 +91,7 @@ final class SessionReconciler {
 
     /// Restores `mayHaveDuplicates`, which does not migrate with a session, for a queue that already relies on it.
     func allowForDuplicates(in session: Session) {
-        let limits: BrokerConfiguration = self.shard.shared.configuration
+        let limits: BrokerConfiguration = self.shard.configuration
         guard self.shared.isRecording.load(ordering: .relaxed),
             session.state.log.waitingCount > limits.maximumQueuedMessages
                 || session.state.log.byteCount > limits.maximumQueuedBytes

@@ -79,7 +79,7 @@ extension Connection {
             if gate.pending[index].matches(message) { gate.pending[index].holdsMessages = true }
         }
         guard !gate.isEmpty || self.isClosed(gate, session) else { return false }
-        let countMax: Int = self.shard.shared.configuration.maximumQueuedMessages
+        let countMax: Int = self.shard.configuration.maximumQueuedMessages
         let bytesMax: Int = self.shard.limits.queuedBytesMax
         // Half of each limit, so that the queue has room for the held messages when they are released.
         guard gate.reliableCount < countMax / 2, gate.byteCount + message.payload.count < bytesMax / 2 else {

@@ -15,7 +15,7 @@ struct RetainedState {
     static let bucketCount = 256
     private static let purgedPerChange = 8
 
-    let limits: RetainedLimits
+    var limits: RetainedLimits
     private var slots: [RetainedEntry?] = []
     private var freeSlots: [UInt32] = []
     private(set) var byTopic = RetainedIndex()

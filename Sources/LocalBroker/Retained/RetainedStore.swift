@@ -33,6 +33,11 @@ package final class RetainedStore: Sendable {
 
     // MARK: Changing
 
+    /// Messages beyond lowered limits remain.
+    func setLimits(_ limits: RetainedLimits) {
+        self.state.withLock { ($0.limits.countMax, $0.limits.bytesMax) = (limits.countMax, limits.bytesMax) }
+    }
+
     /// Stores a retained message.
     ///
     /// - Parameters:
@@ -83,6 +88,11 @@ package final class RetainedStore: Sendable {
     /// The stamp of the topic's last value, even if it was cleared.
     func stamp(topic: UnsafeRawBufferPointer) -> HybridTimestamp? {
         self.state.withLock { $0.entry(topic)?.stamp }
+    }
+
+    /// The topic's message or tombstone.
+    func entry(topic: UnsafeRawBufferPointer) -> RetainedEntry? {
+        self.state.withLock { $0.entry(topic) }
     }
 
     /// Removes expired messages and old tombstones. Must be called now and then.

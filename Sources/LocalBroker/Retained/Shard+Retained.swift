@@ -7,14 +7,14 @@ extension Shard {
     ///
     /// A client's message gets its stamp here, by which every node orders it.
     ///
-    /// - Parameter isOwnWill: the message is published here, but `WillOrdering` has chosen its stamp.
+    /// - Parameter isOwn: the message is published here, but `WillOrdering` has chosen its stamp.
     /// - Returns: false if the store is full.
-    func storeRetained(_ message: inout MessageView, isOwnWill: Bool = false) -> Bool {
-        let isFromPeer: Bool = message.stamp != 0 && !isOwnWill
+    func storeRetained(_ message: inout MessageView, isOwn: Bool = false) -> Bool {
+        let isFromPeer: Bool = message.stamp != 0 && !isOwn
         let outcome =
             message.stamp == 0
             ? self.storeOwn(&message, in: self.shared.retained)
-            : self.store(message, in: self.shared.retained, origin: isOwnWill ? .client : .peer)
+            : self.store(message, in: self.shared.retained, origin: isOwn ? .client : .peer)
         switch outcome {
         case .stored:
             // Some subscribers get such a message only through another node, and none at QoS 0.

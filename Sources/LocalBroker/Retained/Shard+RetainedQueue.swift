@@ -68,7 +68,7 @@ extension Shard {
     private func takeCredit(count: Int, bytes: Int, for session: Session) -> Bool {
         let totalCount: Int = Int(session.state.retainedCredit.count) + count
         let totalBytes: Int = session.state.retainedCredit.bytes + bytes
-        guard totalCount <= self.shared.configuration.maximumQueuedMessages / 2,
+        guard totalCount <= self.configuration.maximumQueuedMessages / 2,
             totalBytes <= self.limits.queuedBytesMax / 2
         else {
             session.state.retainedCredit.isExhausted = true

@@ -301,7 +301,7 @@ struct OutboundLog: Sendable {
     /// - Parameter former: of that session.
     func withoutRepeated(_ former: FormerNode?) -> OutboundLog {
         var hasOrigins = false
-        self.forEachWaiting { hasOrigins = hasOrigins || MessageRecord.read($1)?.origin.isEmpty == false }
+        self.forEachWaiting { hasOrigins = hasOrigins || MessageRecord.read($1)?.isSentAgain == true }
         guard hasOrigins else { return self }
         var rest = OutboundLog()
         self.forEachWaiting { entry, record in

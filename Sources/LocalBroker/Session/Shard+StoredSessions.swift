@@ -134,16 +134,21 @@ extension Shard {
             session.willDue = self.due(at: dueAt)
             session.noteWillPostponement()
         }
+        return self.routes(ofOffline: session)
+    }
+
+    /// The routes of a persistent session whose client is offline.
+    func routes(ofOffline session: Session) -> [RouteOperation] {
         var operations: [RouteOperation] = []
-        for (filter, held) in loaded.state.subscriptions {
-            let share = loaded.state.shares.number(of: filter.bytes)
+        for (filter, held) in session.state.subscriptions {
+            let share = session.state.shares.number(of: filter.bytes)
             var route = Route(
                 subscriber: session.subscriberID,
                 options: held.options,
                 subscriptionIdentifier: held.identifier,
                 share: share ?? 0
             )
-            route.options.isStored = true
+            route.options.isStored = self.shared.storage != nil
             route.options.isKept = true
             route.options.needsNoRepeated = true
             operations.append(.subscribe(filter: filter.bytes, route))

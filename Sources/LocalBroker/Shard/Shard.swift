@@ -32,6 +32,8 @@ final class Shard {
     var awaitedRouteChanges = 0
     @exclusivity(unchecked) var spareChange: SubscriptionChange?
     @exclusivity(unchecked) var statistics = ShardStatistics()
+    /// `BrokerShared.configuration` with the changes of `Broker.applyLimits`.
+    @exclusivity(unchecked) var configuration: BrokerConfiguration
     @exclusivity(unchecked) var limits: ShardLimits
     /// Connections that hold too much while memory is short, still to be dealt with.
     var connectionsToShed: [Connection] = []
@@ -96,6 +98,8 @@ final class Shard {
     /// The loop's clock and the broker's, by which everything expires. Both are read once a tick.
     @exclusivity(unchecked) private(set) var now: NIODeadline
     @exclusivity(unchecked) private(set) var nowMilliseconds: UInt64 = 0
+    /// The system clock's lead over the broker's, as of the last second.
+    @exclusivity(unchecked) private var wallLead: (milliseconds: UInt64, until: NIODeadline) = (0, .distantPast)
     var clockWatch: ClockWatch
 
     /// The shard that owns all links to peers.
@@ -116,6 +120,7 @@ final class Shard {
         self.now = eventLoop.now
         self.shared = shared
         self.logger = shared.configuration.logger
+        self.configuration = shared.configuration
         self.limits = ShardLimits(shared.configuration)
         self.journal = ShardJournal(isAdaptive: shared.configuration.adaptsToLoad)
         self.reader = shared.routes.reader(index)
@@ -293,6 +298,15 @@ final class Shard {
     private func updateClocks() {
         self.now = self.eventLoop.now
         self.nowMilliseconds = self.shared.clock.milliseconds(at: self.now)
+    }
+
+    /// The system clock at the start of the tick. It is read at most once a second.
+    var wallMilliseconds: UInt64 {
+        if self.now >= self.wallLead.until {
+            let steady: UInt64 = self.shared.clock.milliseconds(at: self.eventLoop.now)
+            self.wallLead = (self.shared.wallClock() &- steady, self.now + .seconds(1))
+        }
+        return UInt64(clamping: Int64(bitPattern: self.nowMilliseconds &+ self.wallLead.milliseconds))
     }
 
     /// When a turn that begins now should end.

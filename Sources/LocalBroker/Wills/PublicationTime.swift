@@ -1,4 +1,5 @@
-/// When a retained will was published, in milliseconds since the Unix epoch. Its ordering timestamp can be much earlier.
+/// When a message was first queued, or a retained will was published, in milliseconds since the Unix epoch. The will's
+/// ordering timestamp can be much earlier.
 ///
 /// The time is a big-endian `u64` in the record's origin field, in the place of a `MessageOrigin`. Earlier releases ignore
 /// it, because it is shorter than that.
@@ -8,10 +9,16 @@ enum PublicationTime {
     /// Calls `body` with the will and its time. The view is valid only during the call.
     static func with(_ milliseconds: UInt64, addedTo will: MessageView, _ body: (MessageView) -> Void) {
         guard will.stamp != 0 else { return body(will) }
+        Self.with(milliseconds, asOriginOf: will, body)
+    }
+
+    /// Calls `body` with a view that is valid only during the call.
+    @inline(__always)
+    static func with(_ milliseconds: UInt64, asOriginOf message: MessageView, _ body: (MessageView) -> Void) {
         withUnsafeBytes(of: milliseconds.bigEndian) { (bytes: UnsafeRawBufferPointer) -> Void in
-            var will: MessageView = will
-            will.origin = bytes
-            body(will)
+            var message: MessageView = message
+            message.origin = bytes
+            body(message)
         }
     }
 

@@ -53,7 +53,7 @@ final class BusyMemberWatch {
     }
 
     private func isBusy(_ session: Session) -> Bool {
-        let limits: BrokerConfiguration = self.shard.shared.configuration
+        let limits: BrokerConfiguration = self.shard.configuration
         return session.connection != nil
             && (session.state.log.waitingCount > min(Self.waitingMax, limits.maximumQueuedMessages / 4)
                 || session.state.log.byteCount > min(Self.bytesMax, limits.maximumQueuedBytes / 4))

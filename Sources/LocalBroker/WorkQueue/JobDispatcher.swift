@@ -177,7 +177,7 @@ final class JobDispatcher {
 
     private func readPage(of holder: Holder, _ share: UInt16) {
         let session: Session = holder.session
-        let limits: BrokerConfiguration = self.shard.shared.configuration
+        let limits: BrokerConfiguration = self.shard.configuration
         let countMax: Int = max(1, min(self.pageCount, limits.maximumQueuedMessages / 8))
         let bytesMax: Int = min(Self.pageBytesMax, limits.maximumQueuedBytes / 8)
         var page = JobPage(session, share: share, shard: self.shard)

@@ -115,11 +115,7 @@ struct JobPage {
     private func remove(_ entries: [OutboundLog.Entry]) {
         guard !entries.isEmpty else { return }
         let session: Session = self.session
-        if let provisional: ProvisionalSession = session.state.provisional, provisional.inherited.count > 0 {
-            // A merge can no longer recognize the replica's messages by their positions.
-            session.state.provisional = provisional.inheriting(OutboundLog())
-            self.shard.reconciler.storeMark(of: session)
-        }
+        self.shard.reconciler.willRemoveMessages(of: session)
         var keys = Set(entries.map(\.key))
         session.state.log.remove(&keys)
         for entry in entries where keys.contains(entry.key) { session.state.log.removeInTail(entry) }

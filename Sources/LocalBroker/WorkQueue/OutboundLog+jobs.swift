@@ -24,7 +24,8 @@ extension OutboundLog {
     mutating func remove(_ keys: inout Set<UInt64>) {
         // Backwards, because finishing the first entry shifts the others.
         for offset in (0..<self.inFlight).reversed() where self.entry(offset).state != .done {
-            guard keys.remove(self.entry(offset).key) != nil else { continue }
+            // An entry without a record has the offset of the next one.
+            guard self.entry(offset).hasRecord, keys.remove(self.entry(offset).key) != nil else { continue }
             self.finish(self.entries.index(self.entries.startIndex, offsetBy: offset))
         }
         let start: Int = self.inFlight + self.dropped

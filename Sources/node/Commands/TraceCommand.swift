@@ -18,7 +18,7 @@ import Darwin
 struct TraceCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "trace",
-        abstract: "Print the packets that a client sends and receives.",
+        abstract: "Print the packets that a client sends and receives, on any node.",
         discussion: """
             Runs until Ctrl-C. Each line shows the UTC time, the direction (> from the client, < to the client) and the \
             packet. If the client is offline, waits for it to connect. --json prints one JSON object per line.
@@ -38,17 +38,15 @@ struct TraceCommand: ParsableCommand {
 
     func run() throws {
         // The first question begins the trace.
-        var next = try self.options.ask(TraceQuestion(id: self.id)).next
-        let found = try self.options.ask(ClientQuestion(id: self.id)).client
-        if found?.state != .connected {
-            Output.write(
-                "\(self.id.logged) is not connected to this node; waiting for it to connect.\n",
-                to: STDERR_FILENO
-            )
+        let start = try self.options.ask(ClusterTraceQuestion(id: self.id))
+        var next = start.next
+        for warning in start.warnings { Output.write("\(warning), and is not being traced.\n", to: STDERR_FILENO) }
+        if start.isConnected == false {
+            Output.write("\(self.id.logged) is not connected; waiting for it to connect.\n", to: STDERR_FILENO)
         }
         var left = self.count ?? .max
         while left > 0 {
-            let part = try self.options.ask(TraceQuestion(id: self.id, after: next))
+            let part = try self.options.ask(ClusterTraceQuestion(id: self.id, after: next))
             next = part.next
             for item in part.items.prefix(left) { Output.write(try self.text(item) + "\n", to: STDOUT_FILENO) }
             left -= min(left, part.items.count)

@@ -28,13 +28,8 @@ extension OutputOptions {
     ///
     /// - Returns: the stream, to be finished before the process ends.
     func beginLogging(format: LogFormat) -> LogStream {
-        let level = self.logLevel.level
-        let log = LogStream(STDERR_FILENO, format: format)
-        LoggingSystem.bootstrap { label in
-            var handler: any LogHandler = log.makeHandler(label: label)
-            handler.logLevel = level
-            return handler
-        }
+        let log = LogStream(STDERR_FILENO, format: format, level: self.logLevel.level)
+        LoggingSystem.bootstrap { NodeLogHandler(label: $0, stream: log) }
         return log
     }
 }

@@ -113,7 +113,7 @@ struct ConnectionLimitTests {
     func pace() throws {
         let broker = try VirtualBroker(.test(), shardCount: 1)
         let backlog = Backlog()
-        let pacer = ConnectPacer(.init(perSecond: 10, burst: 3), shard: broker.shards[0])
+        let pacer = ConnectPacer(shard: broker.shards[0]) { .init(perSecond: 10, burst: 3) }
         let listener = EmbeddedChannel(loop: broker.loops[0])
         try listener.pipeline.syncOperations.addHandlers([backlog, pacer])
         listener.read()

@@ -1,0 +1,97 @@
+import Cluster
+import LocalBroker
+import Logging
+import NIOCore
+import Support
+import Synchronization
+
+/// Collects the parts of an `ImportBatch`, and imports it.
+package final class ImportReceiver: Sendable {
+    /// After this, the parts of a command that was interrupted are freed.
+    private static let uploadTime: Duration = .seconds(300)
+
+    private let upload: Mutex<(batch: UInt64, bytes: ByteBuffer, expiry: Task<Void, Never>)?> = Mutex(nil)
+    private let status: StatusCollector
+
+    package init(_ status: StatusCollector) {
+        self.status = status
+    }
+
+    package func answer(_ question: ImportQuestion) async throws -> ImportQuestion.Answer {
+        var answer = ImportQuestion.Answer()
+        guard let batch: ImportBatch = try self.add(question).map({ try ImportBatch(decoding: $0) }) else {
+            return answer
+        }
+        let broker: Broker = self.status.broker
+        let elsewhere: Set<Int> = try await self.sessionsOnPeers(batch.sessions)
+        let sessions: [ImportedSession] = batch.sessions.indices.filter { !elsewhere.contains($0) }.map {
+            batch.sessions[$0]
+        }
+        answer.existingSessions = elsewhere.count
+        do throws(BrokerRefusal) {
+            let retained: [ImportOutcome] = try await broker.importRetained(batch.retained, isDryRun: question.isDryRun)
+            for (item, outcome) in zip(batch.retained, retained) { answer.count(item, outcome) }
+            let (outcomes, created) = try await broker.importSessions(sessions, isDryRun: question.isDryRun)
+            for (session, outcome) in zip(sessions, outcomes) { answer.count(session, outcome) }
+            if !created.isEmpty { self.status.cluster?.announce(created) }
+        } catch {
+            throw ControlFailure(error.text)
+        }
+        if !question.isDryRun, answer.retained + answer.sessions > 0 {
+            broker.logger.info(
+                "data imported by an operator",
+                metadata: [
+                    "retained": "\(answer.retained)", "sessions": "\(answer.sessions)",
+                    "messages": "\(answer.messages)",
+                ]
+            )
+        }
+        return answer
+    }
+
+    /// - Returns: the batch, if this was its last part.
+    private func add(_ question: ImportQuestion) throws -> ByteBuffer? {
+        guard let part: [UInt8] = Base64.decode(question.base64) else {
+            throw ControlFailure("the import data is not base64")
+        }
+        if question.offset == 0, question.isLast { return ByteBuffer(bytes: part) }
+        // Packets are larger than the records that count towards a queue's limit, and a buffer holds less than 4 GiB.
+        let bytesMax: Int = min(2 * self.status.broker.queuedBytesMax + (256 << 20), 3 << 30)
+        return try self.upload.withLock { upload in
+            if question.offset == 0 {
+                upload?.expiry.cancel()
+                upload = (question.batch, ByteBuffer(), self.expire(question.batch))
+            }
+            guard upload?.batch == question.batch, upload?.bytes.readableBytes == question.offset else {
+                throw ControlFailure("another import has interrupted this one; run one at a time")
+            }
+            let fits: Bool = question.offset + part.count <= bytesMax
+            if fits { upload?.bytes.writeBytes(part) }
+            guard question.isLast || !fits, let whole = upload.take() else { return nil }
+            whole.expiry.cancel()
+            guard fits else { throw ControlFailure("a session exceeds max-queued-bytes") }
+            return whole.bytes
+        }
+    }
+
+    private func expire(_ batch: UInt64) -> Task<Void, Never> {
+        Task { [weak self] in
+            // The sleep fails if the upload has ended.
+            guard (try? await Task.sleep(for: Self.uploadTime)) != nil else { return }
+            self?.upload.withLock { if $0?.batch == batch { $0 = nil } }
+        }
+    }
+
+    /// - Returns: the indices of the sessions that other nodes have.
+    private func sessionsOnPeers(_ sessions: [ImportedSession]) async throws -> Set<Int> {
+        guard !sessions.isEmpty else { return [] }
+        let question = SessionsQuestion(clients: sessions.map(\.clientID))
+        let (answers, missing) = try await self.status.askPeers(question, within: .seconds(20))
+        guard missing.isEmpty else {
+            throw ControlFailure(
+                "cannot tell which sessions exist: \(missing.map(\.explanation).joined(separator: ", "))"
+            )
+        }
+        return Set(answers.flatMap(\.body.found)).intersection(sessions.indices)
+    }
+}

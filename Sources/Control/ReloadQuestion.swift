@@ -1,0 +1,16 @@
+/// Has a node read its settings and files again, as SIGHUP does.
+package struct ReloadQuestion: ControlQuestion {
+    package static let command: String = "reload"
+
+    package struct Answer: Codable, Equatable, Sendable {
+        /// The settings that have changed and are in force.
+        package var applied: [String] = []
+        /// The settings that differ from those in force, and require a restart.
+        package var restart: [String] = []
+        package var errors: [String] = []
+
+        package init() {}
+    }
+
+    package init() {}
+}

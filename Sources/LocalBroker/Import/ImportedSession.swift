@@ -1,0 +1,165 @@
+import NIOCore
+package import Protocol
+import Synchronization
+
+/// A persistent session from another broker.
+package struct ImportedSession: Equatable, Sendable {
+    package struct Delivery: Equatable, Sendable {
+        package enum State: UInt8, Sendable {
+            case queued
+            /// It may have been sent with `packetID`.
+            case inFlight
+            /// The client has sent PUBREC.
+            case received
+        }
+
+        package var message: Message
+        package var state: State
+        package var packetID: UInt16
+        /// 0 for none.
+        package var subscriptionIdentifier: UInt32
+
+        package init(
+            _ message: Message,
+            state: State = .queued,
+            packetID: UInt16 = 0,
+            subscriptionIdentifier: UInt32 = 0
+        ) {
+            self.message = message
+            self.state = state
+            self.packetID = packetID
+            self.subscriptionIdentifier = subscriptionIdentifier
+        }
+    }
+
+    package var clientID: String
+    package var userName: String?
+    /// The session expiry interval, and what is left of it. `UInt32.max` if the session never expires.
+    package var expirySeconds: UInt32
+    package var remainingSeconds: UInt32
+    /// Each has one filter.
+    package var subscriptions: [Subscribe] = []
+    /// In order, beginning with those in flight.
+    package var deliveries: [Delivery] = []
+    /// The packet identifiers of the client's QoS 2 messages that await PUBREL.
+    package var receivedPacketIDs: [UInt16] = []
+
+    package init(clientID: String, userName: String?, expirySeconds: UInt32, remainingSeconds: UInt32) {
+        self.clientID = clientID
+        self.userName = userName
+        self.expirySeconds = expirySeconds
+        self.remainingSeconds = remainingSeconds
+    }
+}
+
+extension SessionState {
+    /// - Throws: if the session exceeds a limit or is inconsistent. Part of a session would be worse than none, because
+    ///   a repeated import would not complete it.
+    init(_ imported: ImportedSession, _ shared: BrokerShared) throws(BrokerRefusal) {
+        self.init()
+        let limits: BrokerConfiguration = shared.current.withLock { $0 }
+        guard !ClientID(text: imported.clientID).isReserved, !imported.clientID.isEmpty, imported.expirySeconds > 0
+        else {
+            throw BrokerRefusal(.clientIdentifierNotValid, "the client ID cannot have a persistent session")
+        }
+        self.expirySeconds = min(imported.expirySeconds, limits.maximumSessionExpiry)
+        guard self.expirySeconds > 0 else { throw .exceeds("max-session-expiry") }
+        let remaining: UInt32 = min(imported.remainingSeconds, self.expirySeconds)
+        let end: UInt64? = self.expirySeconds == .max ? nil : shared.nowMilliseconds + UInt64(remaining) * 1_000
+        self.absence = Absence(endsAt: end, will: nil, willDueAt: 0)
+        self.isAwayInGroups = true
+        self.needsNoRepeated = true
+        for packetID in imported.receivedPacketIDs { _ = self.received.insert(packetID) }
+        try self.add(imported.subscriptions, limits, shared.topicLimits)
+        guard imported.deliveries.count(where: { $0.state == .queued }) <= limits.maximumQueuedMessages else {
+            throw .exceeds("max-queued-messages")
+        }
+        let encoder: LocalEncoder = shared.localEncoder
+        let time: UInt64 = shared.wallClock()
+        var id = MessageID(stream: UInt64.random(in: 1...(1 << 61)), sequence: 0)
+        var isConsistent: Bool = true
+        for delivery in imported.deliveries {
+            id.sequence += 1
+            let refusal: BrokerRefusal? = encoder.withView(of: delivery.message) { message in
+                var message: MessageView = message
+                if message.qos != .atMostOnce { message.id = id }
+                PublicationTime.with(time, asOriginOf: message) { isConsistent = self.log.add(delivery, $0) }
+            }
+            if let refusal { throw refusal.withSettingName }
+            guard isConsistent else { throw BrokerRefusal(.malformedPacket, "its messages in flight are inconsistent") }
+            guard self.log.byteCount <= limits.maximumQueuedBytes else { throw .exceeds("max-queued-bytes") }
+        }
+    }
+
+    private mutating func add(
+        _ requests: [Subscribe],
+        _ limits: BrokerConfiguration,
+        _ topics: TopicLimits
+    ) throws(BrokerRefusal) {
+        for request in requests {
+            for subscription in request.subscriptions {
+                let filter = FilterKey(Array(subscription.filter.utf8))
+                guard topics.excess(of: filter.bytes) == nil else {
+                    throw .exceeds("max-topic-length or max-topic-levels")
+                }
+                let options = SubscriptionOptions(
+                    qos: subscription.maximumQoS.rawValue,
+                    noLocal: subscription.noLocal,
+                    retainAsPublished: subscription.retainAsPublished
+                )
+                let held = HeldSubscription(options: options, identifier: request.subscriptionIdentifier ?? 0)
+                if self.subscriptions.updateValue(held, forKey: filter) == nil {
+                    self.filterBytes += filter.bytes.count
+                }
+                if filter.isShared, self.shares.assign(filter.bytes) == nil { throw .exceeds("max-subscriptions") }
+            }
+        }
+        guard self.subscriptions.count <= limits.maximumSubscriptions else { throw .exceeds("max-subscriptions") }
+        guard self.filterBytes <= limits.maximumSubscriptionBytes else { throw .exceeds("max-subscription-bytes") }
+    }
+}
+
+extension OutboundLog {
+    /// - Returns: false if the message cannot be in flight at this place in the queue.
+    fileprivate mutating func add(_ delivery: ImportedSession.Delivery, _ message: MessageView) -> Bool {
+        let identifier: UInt32 = delivery.subscriptionIdentifier
+        guard delivery.state != .queued else {
+            self.append(message, qos: message.qos, retain: message.retain, subscriptionIdentifier: identifier)
+            return true
+        }
+        guard self.find(delivery.packetID) == nil else { return false }
+        var record = ByteBuffer()
+        MessageRecord.append(message, qos: message.qos, to: &record)
+        let sent: State = message.qos == .atLeastOnce ? .awaitingAck : .awaitingReceived
+        let entry = Entry(
+            offset: 0,
+            length: UInt32(record.readableBytes),
+            packetID: delivery.packetID,
+            qos: message.qos,
+            state: delivery.state == .received ? .awaitingComplete : sent,
+            retain: message.retain,
+            share: 0,
+            subscriptionIdentifier: identifier
+        )
+        self.lastPacketID = delivery.packetID
+        // The other broker's identifiers need not be consecutive.
+        self.hasGaps = true
+        // The log copies the record before the closure returns.
+        return record.withUnsafeReadableBytes { self.add(moved: $0, entry) }
+    }
+}
+
+extension BrokerRefusal {
+    static func exceeds(_ setting: String) -> BrokerRefusal { BrokerRefusal(.quotaExceeded, "it exceeds \(setting)") }
+
+    /// The same for an operator, who knows the settings and not the properties of `BrokerConfiguration`.
+    var withSettingName: BrokerRefusal {
+        switch self.reason {
+        case .packetTooLarge: .exceeds("max-packet-size")
+        case .topicNameInvalid: .exceeds("max-topic-length or max-topic-levels")
+        case _ where self == .retainedStoreFull:
+            BrokerRefusal(self.reason, "the retained messages exceed max-retained-messages or max-retained-bytes")
+        default: self
+        }
+    }
+}

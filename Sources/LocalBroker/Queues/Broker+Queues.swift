@@ -1,0 +1,71 @@
+import NIOCore
+
+extension Broker {
+    /// The clients whose sessions on this node hold messages of a queue, in order. See `QueueScan.queue`.
+    package func holders(ofQueue name: String) async -> [String] {
+        guard QueueScan.isGroup(name) else { return self.hasSession(of: name) ? [name] : [] }
+        var clients: [String] = []
+        for shard in self.shards.indices {
+            var next: Int? = 0
+            while let first: Int = next {
+                let part: (clients: [String], next: Int?)? = await self.search(shard, from: first) { shard, slot in
+                    var members: [String] = []
+                    let next: Int? = shard.walkSessions(from: slot, stepsMax: Shard.listingStep) { session in
+                        if !session.shares(ofGroup: name).isEmpty { members.append(session.clientID.text) }
+                        return 0
+                    }
+                    return (members, next)
+                }
+                clients += part?.clients ?? []
+                next = part?.next
+            }
+        }
+        return Set(clients).sorted()
+    }
+
+    /// Takes one step through the queue of a client's session. Deletions have been written when it returns.
+    package func step(_ scan: QueueScan, client: String) async -> QueueScan.Outcome {
+        let clientID = ClientID(text: client)
+        guard let owner: SessionDirectory.Owner = self.shared.directory.owner(of: clientID) else { return .missing }
+        let outcome: QueueScan.Outcome? = await self.shared.questions.ask { answer in
+            self.shared.mailboxes[owner.shard].post(
+                .command { shard in
+                    guard let session: Session = shard.find(clientID, owner) else { return answer(.busy) }
+                    QueueScanStep(scan, of: session, on: shard, done: answer).run()
+                }
+            )
+        }
+        return outcome ?? .missing
+    }
+}
+
+extension Session {
+    func shares(ofGroup name: String) -> Set<UInt16> {
+        Set(self.state.shares.all.filter { QueueScan.group(name, includes: $0.filter) }.map(\.number))
+    }
+
+    /// For how long the oldest message has been waiting for a connected client; 0 if none is, or the client is offline.
+    func delaySeconds(on shard: Shard) -> Int {
+        guard let connection: Connection = self.connection else { return 0 }
+        var seconds: Int =
+            connection.backlog > 0 ? Int((shard.now - connection.lastTaken).nanoseconds / 1_000_000_000) : 0
+        if let entry: OutboundLog.Entry = self.state.log.entries.first(where: { $0.state != .done && $0.hasRecord }) {
+            var time: UInt64 = .max
+            self.state.log.withBytes(of: entry) { time = MessageRecord.read($0).flatMap(PublicationTime.of) ?? .max }
+            seconds = max(seconds, Int((shard.wallMilliseconds - min(time, shard.wallMilliseconds)) / 1_000))
+        }
+        // It is not behind on what was queued while it was offline until it has had time for that.
+        return min(seconds, Int((shard.wallMilliseconds - min(self.since, shard.wallMilliseconds)) / 1_000))
+    }
+}
+
+extension SessionReconciler {
+    /// Messages leave the queue out of order, so a merge can no longer recognize the replica's by their positions.
+    func willRemoveMessages(of session: Session) {
+        guard let provisional: ProvisionalSession = session.state.provisional, provisional.inherited.count > 0 else {
+            return
+        }
+        session.state.provisional = provisional.inheriting(OutboundLog())
+        self.storeMark(of: session)
+    }
+}

@@ -1,0 +1,31 @@
+import ArgumentParser
+import DunlinControl
+import NIOCore
+import Support
+
+/// `node reload`: what SIGHUP does, with the result.
+struct ReloadCommand: ParsableCommand {
+    static let configuration: CommandConfiguration = CommandConfiguration(
+        commandName: "reload",
+        abstract: "Apply an edited settings file without a restart.",
+        discussion: """
+            Applies logging, limits, rates, queue policies and bridges to one node, and reads its certificates, passwords, \
+            ACLs and keys again. An invalid file changes nothing, and the exit status is 1.
+            """
+    )
+
+    @OptionGroup var options: NodeCommandOptions
+
+    func run() throws {
+        let answer: ReloadQuestion.Answer = try self.options.ask(ReloadQuestion(), within: .seconds(60))
+        var text: String = answer.errors.isEmpty && answer.applied.isEmpty ? "Reloaded. No setting was applied.\n" : ""
+        if !answer.applied.isEmpty { text += "Applied: \(answer.applied.joined(separator: ", ").escaped)\n" }
+        if !answer.restart.isEmpty {
+            text += "Restart required for: \(answer.restart.joined(separator: ", ").escaped)\n"
+        }
+        try self.options.show(answer, text: text)
+        if !answer.errors.isEmpty {
+            try NodeCommandOptions.fail(answer.errors.map(\.escaped).joined(separator: "\nError: "))
+        }
+    }
+}

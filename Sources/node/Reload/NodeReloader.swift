@@ -1,0 +1,126 @@
+import Dunlin
+import DunlinClientCommands
+import DunlinControl
+import Logging
+import NIOPosix
+import ServiceLifecycle
+import Support
+import UnixSignals
+
+#if canImport(Glibc)
+import Glibc
+#elseif canImport(Darwin)
+import Darwin
+#endif
+
+/// Reads a node's settings and files again, for SIGHUP and `node reload`.
+actor NodeReloader {
+    private let node: ClusterNode
+    private let log: LogStream
+    private let logger: Logger
+    /// Nil without a settings file, as flags and variables cannot change.
+    private let path: String?
+    /// Whether the node serves its settings through the API.
+    private let showsSettings: Bool
+    private var items: [SettingsQuestion.Item]
+    private var secrets: [String: String]
+    private var logFile: LogFile?
+    private var latest: Task<ReloadQuestion.Answer, Never>?
+
+    init(_ node: ClusterNode, _ settings: Settings, log: LogStream, logger: Logger, showsSettings: Bool) {
+        self.node = node
+        self.log = log
+        self.logger = logger
+        self.path = settings.options.config?.path
+        self.showsSettings = showsSettings
+        self.items = settings.items
+        self.secrets = SecretSettings.values(in: settings.options)
+        self.logFile = settings.options.output.logFile.map { LogFile(path: $0.path) }
+    }
+
+    /// Runs after any reload that is in progress, and logs the result.
+    func reload(cause: String) async -> ReloadQuestion.Answer {
+        let task: Task<ReloadQuestion.Answer, Never> = Task { [previous = self.latest] in
+            _ = await previous?.value
+            return await self.run(cause: cause)
+        }
+        self.latest = task
+        return await task.value
+    }
+
+    private func run(cause: String) async -> ReloadQuestion.Answer {
+        var answer = ReloadQuestion.Answer()
+        do {
+            try self.log.continueIn(self.logFile)
+        } catch {
+            self.report("\(error)", &answer)
+        }
+        self.logger.notice("received \(cause); reloading settings, certificates, passwords, ACLs and keys")
+        answer.errors += await self.node.broker.reloadFiles()
+        guard let path: String = self.path else { return answer }
+        var problems: [String] = []
+        do {
+            let name: String = self.node.name
+            let settings: Settings? = try await NIOThreadPool.singleton.runIfActive { try Self.read(path, on: name) }
+            problems = settings?.problems ?? ["\(path) is not a regular file and is read only once"]
+            if let settings, problems.isEmpty { try await self.apply(settings, from: path, &answer) }
+        } catch {
+            problems = ["\(error)"]
+        }
+        for problem in abridged(problems) {
+            self.report("cannot reload settings; they are unchanged: \(problem)", &answer)
+        }
+        return answer
+    }
+
+    private func report(_ error: String, _ answer: inout ReloadQuestion.Answer) {
+        self.logger.error("\(error)")
+        answer.errors.append(error)
+    }
+
+    /// Blocks. Returns nil for a pipe or terminal, which could block for minutes.
+    private static func read(_ path: String, on node: String) throws -> Settings? {
+        var status: stat = stat()
+        if stat(path, &status) == 0, status.st_mode & S_IFMT != S_IFREG { return nil }
+        let settings: Settings = try Settings.ofThisProcess()
+        guard settings.problems.isEmpty else { return settings }
+        try settings.bridges.checkFiles(on: node)
+        try settings.options.output.logFile.map { LogFile(path: $0.path) }?.check()
+        return settings
+    }
+
+    private func apply(_ settings: Settings, from path: String, _ answer: inout ReloadQuestion.Answer) async throws {
+        // First, because this can still refuse the settings.
+        try await self.node.updateBridges(settings.bridges.configurations)
+        await self.node.broker.applyLimits(of: settings.options.brokerConfiguration)
+        let change = SettingsChange(settings, current: self.items, currentSecrets: self.secrets)
+        (self.items, self.secrets) = (change.items, change.secrets)
+        (answer.applied, answer.restart) = (change.appliedKeys, change.ignoredKeys)
+        if self.showsSettings { self.node.show(change.items) }
+        let output: OutputOptions = settings.options.output
+        self.logFile = output.logFile.map { LogFile(path: $0.path) }
+        do {
+            if change.appliedKeys.contains("log-file") { try self.log.continueIn(self.logFile) }
+        } catch {
+            self.report("\(error)", &answer)
+        }
+        self.log.set(output.logFormat, output.logLevel.level)
+        if !change.ignoredKeys.isEmpty {
+            self.logger.warning("changed settings require a restart: \(change.ignoredKeys.joined(separator: ", "))")
+        }
+        self.logger.info(
+            "reloaded settings from \(path)",
+            metadata: change.appliedKeys.isEmpty ? nil : ["changed": "\(change.appliedKeys.joined(separator: ","))"]
+        )
+    }
+}
+
+/// Reloads at each SIGHUP.
+struct HangupService: Service {
+    let hangups: UnixSignalsSequence
+    let reloader: NodeReloader
+
+    func run() async throws {
+        for await _ in self.hangups.cancelOnGracefulShutdown() { _ = await self.reloader.reload(cause: "SIGHUP") }
+    }
+}
