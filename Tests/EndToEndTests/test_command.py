@@ -10,6 +10,7 @@ import threading
 
 import pytest
 
+import documentation
 from dunlin import BINARY, DISCONNECT, ENVIRONMENT, PATIENCE, ROOT, Client, RawSession, unique, until
 
 USE_ANOTHER_SERVER = 0x9C
@@ -84,8 +85,23 @@ def test_every_command_is_documented():
     clients = documented(r"\*\*`([a-z]+)", "client-commands.md")
     assert clients == {"pub", "sub", "rr"}
     assert set(commands()) == documented(r"`node ([a-z][a-z-]+)") - {"help"} | clients
-    for group in ("key", "user", "role", "ban", "dead-letters"):
+    for group in ("key", "user", "role", "ban", "dead-letters", "queue", "retained"):
         assert set(commands(group)) == documented(rf"`node {group} ([a-z]+)")
+
+
+def test_the_reference_lists_the_reloadable_settings():
+    source = (ROOT / "Sources/node/Reload/SettingsChange.swift").read_text()
+    keys = set(re.findall(r'"([a-z0-9-]+)"', re.search(r"reloadableKeys: Set<String> = \[(.*?)\]", source, re.DOTALL)[1]))
+    assert keys <= set(settings(run("config")))
+    listed = documentation.names(documentation.section("reference/configuration.md", "Reloading"), "reloadable settings")
+    assert listed == keys | {"listeners", "bridges", "uplink-*"}
+
+
+def test_the_reference_lists_the_fields_of_a_retained_export():
+    source = (ROOT / "Sources/Control/Import/RetainedRecord.swift").read_text()
+    cases = re.findall(r"case (.*)", re.search(r"enum CodingKeys.*?}", source, re.DOTALL)[0])
+    fields = {name.strip('"') for case in cases for name in case.split(" = ")[-1].split(", ")}
+    assert documentation.names(documentation.section("reference/admin-commands.md", "Retained"), "field") == fields
 
 
 def test_every_setting_has_its_flag_and_its_place_in_the_sample_file():

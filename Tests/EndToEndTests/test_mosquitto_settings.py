@@ -7,7 +7,7 @@ import paho.mqtt.publish
 import pytest
 
 from certificates import make_authority
-from dunlin import ROOT, until
+from dunlin import until
 from installation import HOST, MOSQUITTO, Installation, run, succeed
 from wire import CONNACK, PUBLISH, SUBACK, Raw, connect, publish, subscribe, u16, u32
 
@@ -367,26 +367,3 @@ def test_a_plant_with_tls_two_listeners_twenty_users_and_rules(site, tls):
             assert site.publish(topic, user="press0")
         assert all(site.publish(f"plant/{user}/state", *trust, listener=1, user=user) for user in users)
         assert reader.topics("plant/press18/state") == [f"plant/{user}/state" for user in users[:-1]]
-
-
-def test_the_old_broker_brings_its_retained_messages_over_as_the_manual_says(tmp_path):
-    old, new = Installation(tmp_path / "old", True), Installation(tmp_path / "new", False)
-    access = [old.rules("user bridge", "topic #", "user anna", "topic #"), old.passwords("anna")]
-    succeed("mosquitto_passwd", "-b", old.folder / "passwords", "bridge", "secret")
-    storage = ["persistence true", f"persistence_location {old.folder}/"]
-    bridge = (
-        (ROOT / "docs/guides/migrating-from-mosquitto.md")
-        .read_text()
-        .partition("\nconnection dunlin\n")[2]
-        .partition("```")[0]
-    )
-    try:
-        old.serve(old.listener(), *access, *storage)
-        assert old.publish("kept", "-r", user="anna")
-        old.stop()
-        new.serve(new.listener(), *access)
-        old.serve(old.listener(), *access, *storage, "connection dunlin", bridge.replace("1883", str(new.ports[0])))
-        until(lambda: retained(new, user="anna") == ["kept"], "the node has the message")
-    finally:
-        old.stop()
-        new.stop()

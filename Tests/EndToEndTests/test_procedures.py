@@ -1,6 +1,7 @@
-"""Runs the manual's procedures for restoring a cluster, replacing a host and copying retained messages as written."""
+"""Runs the manual's procedures for restoring a cluster, replacing a host and migrating from mosquitto as written."""
 
 import re
+import shutil
 import subprocess
 import sys
 
@@ -8,7 +9,7 @@ import pytest
 
 import test_readme
 import test_service
-from dunlin import ROOT, until
+from dunlin import ROOT, require, until
 from test_gateway_pair import Service
 from test_readme import blocks
 
@@ -60,8 +61,9 @@ def nodes(servers, cluster, tmp_path):
 
 @pytest.mark.parametrize("network", [3], indirect=True)
 def test_restoring_a_whole_cluster_undoes_deletions(servers, nodes):
-    servers[0].run("".join(block for block in blocks(MAINTENANCE) if "DELETE" in block))
+    servers[0].run("".join(block for block in blocks(MAINTENANCE) if "delete" in block.lower()))
     assert "press-4" not in servers[1].run("node clients")
+    assert "plant/test" not in servers[1].run("node retained list")
     servers[0].run("node user delete ann")
     for node in nodes:
         assert node.terminate() == 0
@@ -90,27 +92,56 @@ def test_a_replaced_host_serves_the_sessions_of_the_old_one(servers, nodes, clus
     expect_messages(failed)
 
 
-def test_all_retained_messages_are_copied_from_mosquitto(machine):
-    machine.run(test_service.documented_steps()[0])
-    guide = (ROOT / "docs/guides/migrating-from-mosquitto.md").read_text()
-    machine.run("cat >/etc/mosquitto/copy.conf", re.search(r"```\n(persistence true\n[^`]*)", guide)[1])
-    machine.run("cat >/etc/mosquitto/old.conf", "persistence true\npersistence_location /var/lib/mosquitto/\n")
-    fill = "import paho.mqtt.publish as p; p.multiple([(f'a/{n}', 'v', 1, True) for n in range(3000)], '127.0.0.1')"
-    start, count, stop = blocks(guide, "bash")
-    script = f"""
-        ip link set lo up
-        export DUNLIN_CONTROL_SOCKET=off
-        mosquitto -c /etc/mosquitto/old.conf &
-        until {sys.executable} -c "{fill}"; do sleep 0.2; done
-        kill $!; wait
-        {start}
-        until [ "$({count})" = $'3000\\n3000' ]; do sleep 0.2; done
-        {stop}
-        node --data /var/lib/dunlin --gossip-port off &
-        until node sub -t test -E; do sleep 0.2; done
-        echo "copied $(node sub -t '#' -C 3000 -W 30 | wc -l)"
-        kill $!; wait
-    """
-    shell = ["unshare", "-n", "timeout", "200", "env", "-i", "PATH=/usr/local/bin:/usr/bin:/usr/sbin", "bash", "-c"]
-    done = subprocess.run([*machine.prefix, *shell, script], capture_output=True, text=True, cwd="/")
-    assert "copied 3000\n" in done.stdout, done
+def test_sessions_and_retained_messages_are_imported_from_mosquitto(machine):
+    require(shutil.which("mosquitto_passwd"), "no mosquitto on this machine")
+    machine.run(test_service.documented_steps()[0].replace("systemctl enable --now dunlin", ""))
+    machine.run("""
+        cd /etc/mosquitto
+        mosquitto_passwd -c -b passwd ann secret
+        chown mosquitto passwd
+        printf 'listener 1883 127.0.0.1\\npassword_file /etc/mosquitto/passwd\\n' >conf.d/plant.conf
+        rm -f /var/lib/mosquitto/mosquitto.db
+        mount -t tmpfs -o mode=755 tmpfs /run
+        install -d -o mosquitto /run/mosquitto
+        install -d -o dunlin -m 700 /run/dunlin
+    """)
+    messages = "[(f'a/{n}', 'v', 1, True) for n in range(3000)]"
+    login = "{'username': 'ann', 'password': 'secret'}"
+    fill = f"import paho.mqtt.publish as p; p.multiple({messages}, '127.0.0.1', auth={login})"
+    *steps, last_step = blocks((ROOT / "docs/guides/migrating-from-mosquitto.md").read_text())
+
+    def serve(broker, script):
+        """Runs a script against a broker in their own network, and stops the broker."""
+        script = f"""
+            ip link set lo up
+            {broker} &
+            trap "kill $!; wait" EXIT
+            until node sub {LOGIN} -t test -E; do kill -0 $!; sleep 0.2; done
+            {script}
+        """
+        path = "PATH=/usr/local/bin:/usr/bin:/usr/sbin"
+        shell = ["unshare", "-n", "timeout", "200", "env", "-i", path, "bash", "-ec"]
+        done = subprocess.run([*machine.prefix, *shell, script], capture_output=True, text=True, cwd="/")
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    serve(
+        "mosquitto -c /etc/mosquitto/mosquitto.conf",
+        f"""
+            node sub {LOGIN} -i press-4 -c -t jobs -E
+            node pub {LOGIN} -t jobs -m queued
+            {sys.executable} -c "{fill}"
+        """,
+    )
+    for step in steps:
+        machine.run(step)
+    variables = " ".join(f"{name}={value}" for name, value in machine.variables().items())
+    output = serve(
+        f"{variables} setpriv --reuid=dunlin --regid=dunlin --init-groups node",
+        f"""
+            {last_step}
+            node sub {LOGIN} -i press-4 -c -t jobs -C 1 -W 30
+            node sub {LOGIN} -t 'a/#' -C 3000 -W 30 | wc -l
+        """,
+    )
+    assert output.endswith("queued\n3000\n"), output

@@ -230,7 +230,8 @@ def test_the_documented_steps_move_debians_mosquitto_over(machine, cluster):
     )
     machine.run(documented_steps()[0].replace("systemctl enable --now dunlin", ""))
     page = (ROOT / "docs/guides/migrating-from-mosquitto.md").read_text()
-    for step in re.findall(r"^```sh\n(.*?)^```", page, re.MULTILINE | re.DOTALL):
+    # The last step imports the database; test_procedures.py runs it.
+    for step in re.findall(r"^```sh\n(.*?)^```", page, re.MULTILINE | re.DOTALL)[:-1]:
         machine.run(step)
     assert machine.asked_of_systemd() == ["daemon-reload", "disable --now mosquitto", "enable --now dunlin"]
     cluster.node(
