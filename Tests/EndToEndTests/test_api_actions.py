@@ -116,10 +116,11 @@ def test_events_and_packets_are_streamed_and_a_reader_goes_on_where_it_was(pair)
     )
 
 
-def test_commands_show_who_is_busy_and_what_a_client_sends(pair):
+@pytest.mark.parametrize("asked", [0, 1], ids=["its node", "another node"])
+def test_commands_show_who_is_busy_and_what_a_client_sends(pair, asked):
     name = unique("busy")
     with Client(pair[0], client_id=name) as client:
-        command = [BINARY, "trace", name, "--node", pair[0].name, "--count", "2"]
+        command = [BINARY, "trace", name, "--node", pair[asked].name, "--count", "2"]
         with Tool(command, env=around(pair[0])) as trace:
             until(lambda: client.publish("t", "x" * 1000, qos=1) or trace.has_line(), "the trace has begun")
             # The trace can begin between a PUBLISH and its PUBACK, and then ends with the next PUBLISH.

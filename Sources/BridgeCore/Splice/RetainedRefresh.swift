@@ -12,6 +12,8 @@ struct RetainedRefresh {
     private static let waitMax: TimeAmount = .seconds(60)
     /// The stored messages are complete when none has arrived for this long.
     private static let replayGap: TimeAmount = .seconds(3)
+    /// Live messages on ever-new topics look like stored ones, and must not prolong the replay forever.
+    private static let topicsMax: Int = 1_000_000
 
     private var waitingSince: NIODeadline?
     private var lastMessage: NIODeadline = .distantPast
@@ -70,7 +72,7 @@ struct RetainedRefresh {
             self.granted.count { $0.matches(topic) }
         }
         let topic: UInt64 = LoopDetector.hash(view.topic, in: bytes, seed: 0)
-        guard self.arrivals[topic, default: 0] < copies else { return false }
+        guard self.arrivals[topic, default: 0] < copies, self.arrivals.count < Self.topicsMax else { return false }
         self.arrivals[topic, default: 0] += 1
         self.replayEnd = now + Self.replayGap
         return true

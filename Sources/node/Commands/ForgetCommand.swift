@@ -6,7 +6,7 @@ import NIOCore
 struct ForgetCommand: ParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "forget",
-        abstract: "Remove a dead member that will not return.",
+        abstract: "Remove a dead or stopped member that will not return.",
         discussion: """
             Run this command on any node. All reachable nodes remove the member, publish its clients' postponed wills \
             and discard the backlog they hold for it. Sessions that another node has adopted stay on that node.

@@ -55,6 +55,15 @@ struct MosquittoContent {
                 ? "" : " To forward its \(counted(count, "queued message")), run mosquitto until it has caught up."
             notes.append("Skipped \(name.logged), the session of a mosquitto bridge.\(advice)")
         }
+        let doubtful: [String] = self.database.clients.filter(\.mayBeAnonymous).map(\.id.logged)
+        if !doubtful.isEmpty {
+            notes.append(
+                """
+                mosquitto may have saved a user name for anonymous clients. If one of these is refused as not authorized, \
+                delete its session: \(doubtful.joined(separator: ", "))
+                """
+            )
+        }
         return notes
     }
 
@@ -92,9 +101,19 @@ struct MosquittoContent {
         for index in self.sessions.indices { try self.putInFlightFirst(index) }
     }
 
+    /// Before 2.1, a bridge is saved without an expiry interval. Later, it has no listener and subscribes with No Local.
+    private func isBridge(_ client: MosquittoDatabase.Client) -> Bool {
+        guard client.id.hasPrefix("local.") else { return false }
+        return client.expirySeconds == 0
+            || self.hasUserNames && client.listenerPort == 0
+                && self.database.subscriptions.allSatisfy {
+                    $0.client != client.id || $0.request.subscriptions[0].noLocal
+                }
+    }
+
     private mutating func session(of client: MosquittoDatabase.Client) -> Session? {
         // Such a session would fill up, because no client ever resumes it.
-        guard client.listenerPort != 0 || !client.id.hasPrefix("local.") else {
+        guard !self.isBridge(client) else {
             self.bridges[client.id] = 0
             return nil
         }

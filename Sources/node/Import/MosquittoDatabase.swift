@@ -14,6 +14,10 @@ struct MosquittoDatabase {
         var expirySeconds: UInt32
         /// Seconds since the Unix epoch; 0 if the client was connected.
         var expiresAt: Int64
+        /// The name of an earlier client, which mosquitto has written for this anonymous one.
+        fileprivate var staleUserName: String?
+        /// Whether `userName` could be such a name too.
+        var mayBeAnonymous: Bool = false
     }
 
     /// A message in a client's session.
@@ -211,14 +215,23 @@ struct MosquittoDatabase {
         let idLength: Int = try fields.length()
         let (port, userLength): (UInt16, Int) = self.format == 5 ? (0, 0) : (try fields.integer(), try fields.length())
         try fields.skipPadding(before: idLength + userLength)
-        let (id, userName): (String, String) = (try fields.text(idLength), try fields.text(userLength))
-        return Client(
-            id: id,
-            userName: userName.isEmpty ? nil : userName,
+        var client = Client(
+            id: try fields.text(idLength),
             listenerPort: port,
             expirySeconds: expirySeconds,
             expiresAt: expiresAt
         )
+        // Before 2.1, an anonymous client gets the previous chunk's name with its length byte-swapped. The result is
+        // alternately that name followed by NUL and arbitrary memory, and an exact copy of it.
+        var lookahead: Fields = fields
+        let name: ByteBufferView = try lookahead.bytes(userLength)
+        if name.contains(0) {
+            client.staleUserName = String(decoding: name.prefix { $0 != 0 }, as: UTF8.self)
+        } else if userLength > 0 {
+            client.userName = try fields.text(userLength)
+            client.mayBeAnonymous = client.userName == self.clients.last?.staleUserName
+        }
+        return client
     }
 }
 

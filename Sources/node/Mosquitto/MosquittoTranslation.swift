@@ -194,7 +194,7 @@ struct MosquittoTranslation {
         let folder = location.flatMap { $0.value.hasPrefix("/var/lib/mosquitto") ? nil : $0.value }
         self.node.set("data", from: location ?? persistence) { _ in folder?.appendingPath("dunlin") ?? "/var/lib/dunlin"
         }
-        self.node.note(persistence, "mosquitto's database is not imported; use a bridge to copy its retained messages")
+        self.node.note(persistence, "import mosquitto.db into the running node with '\(ProgramName.current) import'")
     }
 
     private mutating func translateLimits() {
