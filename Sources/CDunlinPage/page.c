@@ -119,6 +119,9 @@ static const unsigned char protobuf_js[] = {
 static const unsigned char publish_js[] = {
 #embed "page/publish.js"
 };
+static const unsigned char queue_js[] = {
+#embed "page/queue.js"
+};
 static const unsigned char retained_js[] = {
 #embed "page/retained.js"
 };
@@ -198,6 +201,7 @@ static const struct dunlin_page_file files[] = {
     FILE_OF("payload.js", "text/javascript" TEXT, payload_js),
     FILE_OF("protobuf.js", "text/javascript" TEXT, protobuf_js),
     FILE_OF("publish.js", "text/javascript" TEXT, publish_js),
+    FILE_OF("queue.js", "text/javascript" TEXT, queue_js),
     FILE_OF("retained.js", "text/javascript" TEXT, retained_js),
     FILE_OF("sparkplug.js", "text/javascript" TEXT, sparkplug_js),
     FILE_OF("status.js", "text/javascript" TEXT, status_js),

@@ -22,6 +22,7 @@ from test_full_disk import SmallDisk
 from test_members import command
 from test_node_status import wait_for_links
 from test_outbox import survivor_without_replica
+from test_passwd import passwd
 from wallclock import DAY, WallClock
 from wire import Raw, publish
 
@@ -31,13 +32,15 @@ SHORT_QUEUE = ["--max-queued-messages", "2"]
 
 @dataclass
 class Expected:
-    # The node to ask. Its metrics contain the alert too.
+    # The node to ask.
     node: Node
     kind: str
     severity: str
     words: str
     subject: str = ""
     repair: Callable[[], object] | None = None
+    # False for an alert that only a comparison of all nodes reveals.
+    is_in_metrics: bool = True
 
 
 def alerts(node: Node) -> Any:
@@ -68,6 +71,11 @@ def leave_session(node: Node, client_id: str = CLIENT) -> None:
     until(lambda: metrics(node)['dunlin_clients{state="connected"}'] == 0, "the client is offline")
 
 
+def forget(node: Node, name: str) -> None:
+    arguments = ["forget", name, "--node", node.name]
+    until(lambda: command(*arguments, folder=node.control).returncode == 0, f"{name} is forgotten")
+
+
 def dead_member(cluster: Any, _directory: Path) -> Iterator[Expected]:
     first, second = pair(cluster)
     second.kill()
@@ -78,6 +86,38 @@ def frozen_member(cluster: Any, _directory: Path) -> Iterator[Expected]:
     first, second = pair(cluster, flags=["--gossip-profile", "wan"])
     second.pause()
     yield Expected(first, "member_unresponsive", "critical", "n2", repair=lambda: send_signal(second, signal.SIGCONT))
+
+
+def stopped_member(cluster: Any, _directory: Path) -> Iterator[Expected]:
+    first, second = pair(cluster)
+    second.terminate()
+    yield Expected(first, "member_stopped", "warning", "n2 was stopped", repair=second.start)
+
+
+def stopped_member_after_a_restart(cluster: Any, directory: Path) -> Iterator[Expected]:
+    # With replication, a no_replica alert would remain after n2 is forgotten.
+    first = cluster.node(ports=FREE, flags=["--data", str(directory / "n1"), "--replicas", "0"])
+    second = cluster.node(join=[first], ports=FREE, flags=["--data", str(directory / "n2"), "--replicas", "0"])
+    wait_for_links(first, second)
+    second.terminate()
+    until(lambda: any(item["kind"] == "member_stopped" for item in alerts(first)), "n1 knows that n2 has left")
+    first.terminate()
+    yield Expected(first.start(), "member_stopped", "warning", "n2 was stopped", repair=lambda: forget(first, "n2"))
+
+
+def different_password_files(cluster: Any, directory: Path) -> Iterator[Expected]:
+    nodes: list[Node] = []
+    for user in ["ann", "bob"]:
+        passwd(directory / user, user, typed="secret\n")
+        flags = ["--password-file", str(directory / user), "--console-anonymous", "loopback"]
+        nodes.append(cluster.node(join=nodes[:1], ports=FREE, flags=flags))
+    wait_for_links(*nodes)
+
+    def copy_file() -> None:
+        (directory / "bob").write_bytes((directory / "ann").read_bytes())
+        send_signal(nodes[1], signal.SIGHUP)
+
+    yield Expected(nodes[0], "check_failed", "warning", "different users", "files n1", copy_file, is_in_metrics=False)
 
 
 def wrong_secret(cluster: Any, _directory: Path) -> Iterator[Expected]:
@@ -96,7 +136,12 @@ def draining(cluster: Any, _directory: Path) -> Iterator[Expected]:
 def no_link(cluster: Any, _directory: Path) -> Iterator[Expected]:
     first = cluster.node(ports={"link": "off"})
     second = cluster.node(join=[first], ports=FREE)
-    yield Expected(second, "link_down", "critical", "link-port", "n1", first.terminate)
+
+    def retire() -> None:
+        first.terminate()
+        forget(second, "n1")
+
+    yield Expected(second, "link_down", "critical", "link-port", "n1", retire)
 
 
 def congested_link(cluster: Any, _directory: Path) -> Iterator[Expected]:
@@ -161,7 +206,7 @@ def lost_with_a_peer(cluster: Any, _directory: Path) -> Iterator[Expected]:
         second.pause()
         send_numbers(first, "plant/a", range(3), 1)
         second.kill()
-    until(lambda: command("forget", "n2", "--node", "n1", folder=first.control).returncode == 0, "n2 is forgotten")
+    forget(first, "n2")
     yield Expected(first, "link_dropped", "critical", "on links to other nodes")
 
 
@@ -293,6 +338,9 @@ QUICK = [full_queue, low_memory, bridge_down]
 SLOW = [
     dead_member,
     frozen_member,
+    stopped_member,
+    stopped_member_after_a_restart,
+    different_password_files,
     wrong_secret,
     draining,
     no_link,

@@ -49,10 +49,11 @@ def test_an_alert_is_raised_and_cleared(expected):
     assert done.returncode == 1
     assert matching(json.loads(done.stdout)["alerts"], expected)
     series = f'dunlin_alerts{{kind="{expected.kind}",severity="{expected.severity}"}}'
-    until(lambda: metrics(node)[series], "the metrics have the alert")
+    if expected.is_in_metrics:
+        until(lambda: metrics(node)[series], "the metrics have the alert")
     if expected.repair:
         expected.repair()
-        until(lambda: not alerts(node) and not metrics(node)[series], "all alerts have cleared")
+        until(lambda: not alerts(node) and not metrics(node).get(series), "all alerts have cleared")
 
 
 @test_page.WIDE
@@ -64,6 +65,8 @@ def test_the_overview_shows_an_alert(expected, page):
     page.goto(test_page.address(expected.node))
     expect(page.locator(f"[data-alert={expected.kind}]", has_text=expected.words)).to_be_visible()
     expect(page.get_by_role("heading", name="Healthy")).to_have_count(0)
+    if expected.kind == "member_stopped":
+        expect(page.get_by_role("row").filter(has=page.get_by_role("link", name="n2"))).to_contain_text("stopped")
 
 
 @pytest.mark.parametrize("ports", [{}, {"gossip": "off", "link": "off"}], ids=["clustering", "standalone"])

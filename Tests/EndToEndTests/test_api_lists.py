@@ -107,6 +107,18 @@ def test_very_long_filters_do_not_break_paging(pair):
         assert sorted(row[2] for row in subscriptions(pair[0], search="verbose")) == sorted(filters)
 
 
+def test_a_queue_is_listed_page_by_page(pair):
+    with Client(pair[1], clean=False, expiry=600, manual_ack=True) as client:
+        client.subscribe("queued/#", 1)
+        for payload in [b"text", b"\xff"]:
+            client.publish("queued/a", payload, qos=1)
+        first = complete(pair[0], "queue", id=client.client_id, limit=1)
+        second = complete(pair[0], "queue", id=client.client_id, after=first["next"])
+    assert (first["count"], [item["payload"] for item in first["items"]]) == (2, ["text"])
+    assert [item["payload_base64"] for item in second["items"]] == ["/w=="]
+    assert not {"count", "next"} & set(second)
+
+
 def test_invalid_parameters_are_named(pair):
     for path, name, value in [
         ("history", "range", "week"),
@@ -138,7 +150,7 @@ def test_totals_count_retained_messages_once(cluster):
 
 @pytest.mark.full
 @pytest.mark.parametrize("system_interval", ["0", "10"])
-def test_history_counts_each_message_once_and_marks_lost_nodes(cluster, system_interval):
+def test_history_counts_each_message_once_even_after_a_restart(cluster, system_interval):
     first, second = start_pair(cluster, "--sys-interval", system_interval)
 
     def count(name):
@@ -156,8 +168,24 @@ def test_history_counts_each_message_once_and_marks_lost_nodes(cluster, system_i
     second.pause()
     history = found(first, "history")
     second.process.send_signal(signal.SIGCONT)
-    assert [node["name"] for node in history["nodes"]] == [second.name] and 359 in history["partial"]
+    assert [node["name"] for node in history["nodes"]] == [second.name]
     second.kill()
     second.start()
-    assert complete(first, "history")["partial"]
-    assert (count("received"), count("sent")) == (50, 0)
+    complete(first, "history")
+    assert (count("received"), count("sent")) == (50, 50)
+
+
+@pytest.mark.full
+def test_history_keeps_the_past_of_a_dead_node(cluster):
+    first, second = start_pair(cluster)
+
+    def connections():
+        return found(first, "history")["series"]["connections"]
+
+    with Client(second), Client(second), Client(second):
+        until(lambda: connections().count(3) >= 3, "three points have the connections", 120)
+        second.kill()
+    until(lambda: connections()[-1] == 0, "the outage is visible", 90)
+    history = found(first, "history")
+    assert 3 in history["series"]["connections"]
+    assert history["totals"]["connections"] == 0 and 359 in history["partial"]

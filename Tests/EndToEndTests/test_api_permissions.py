@@ -44,6 +44,7 @@ def test_a_narrow_token_allows_only_its_requests(node, permission):
     assert api(node, "POST", "message", {"topic": "plant/a/b", "payload": ""})[0] == 403
     assert api(node, "POST", "user", {"password": "mine"}, name="ann")[0] == 403
     assert api(node, "GET", "retained")[0] == api(node, "POST", "drain")[0] == 403
+    assert api(node, "GET", "queue", id="x")[0] == api(node, "DELETE", "queue", id="x")[0] == 403
 
 
 def test_the_log_names_the_token_and_the_change(node):

@@ -35,6 +35,7 @@ def test_responses_to_actions_match_their_schemas(cluster):
         client.publish("known", "x", qos=1, retain=True)
         for method, target in [
             ("DELETE", "message?topic=known"),
+            ("DELETE", "queue?id=known&topic=%23&older-than=1"),
             ("DELETE", "client?id=known"),
             ("DELETE", "session"),
             ("POST", "drain"),

@@ -53,6 +53,7 @@ def test_the_overview_shows_totals_replicas_and_a_failed_node(cluster, page, tmp
     expect(column(page, "Nodes", "Replicated to")).to_have_text(["n2 in sync", "n1 in sync"])
     second.kill()
     expect(page.get_by_role("heading", name="attention")).to_be_visible()
+    expect(page.get_by_text("The totals and the latest chart values do not include n2.")).to_be_visible()
     # New alerts move the table, so a click could miss.
     column(page, "Nodes", "Node").get_by_role("link", name="n2").press("Enter")
     expect(page.get_by_text("No data from this node")).to_be_visible()

@@ -11,6 +11,7 @@ from mqtt5 import Endpoint, Peer
 from sparkplug_samples import ALL_TYPES, BIRTH, DATA, REBIRTH
 from test_page import MARKUP, NARROW, WIDE, address
 from test_page_messages import listen, press, see
+from wire import varint
 
 browser, page, pair = test_page.browser, test_page.page, test_page.pair
 
@@ -107,6 +108,37 @@ def test_sparkplug_data_types_are_decoded(pair, page, publish):
     )
     publish(topic, ALL_TYPES[:-10])
     see(page, "not valid Sparkplug B")
+
+
+def string_metric(name, value):
+    """A Sparkplug B payload with one metric. Concatenated payloads form one payload."""
+
+    def field(tag, content):
+        return tag + varint(len(content)) + content
+
+    return field(b"\x12", field(b"\x0a", name.encode()) + b"\x20\x0c" + field(b"\x7a", value.encode()))
+
+
+@pytest.mark.full
+def test_sparkplug_names_wrap_between_words(pair, page, publish):
+    topic = f"spBv1.0/{unique('plant')}/NBIRTH/edge"
+    name, overlong = "Packaging/Conveyor/Gearbox/Bearing/Outboard Temperature/Threshold/Maximum", "x" * 300
+    listen(page, pair[0], topic)
+    publish(topic, string_metric(name, "long value " * 60) + string_metric(overlong, "1"))
+    names = content(page).locator("td[data-label=Metric]")
+    expect(names).to_have_text([name, overlong])
+    lines = names.first.evaluate("""(cell) => {
+      const [walker, range, lines] = [document.createTreeWalker(cell, NodeFilter.SHOW_TEXT), new Range(), new Map()];
+      while (walker.nextNode()) [...walker.currentNode.data].forEach((character, index) => {
+        range.setStart(walker.currentNode, index);
+        range.setEnd(walker.currentNode, index + 1);
+        const top = [...range.getClientRects()].at(-1)?.top;
+        if (character !== " ") lines.set(top, (lines.get(top) ?? "") + character);
+      });
+      return [...lines.values()];
+    }""")
+    assert len(lines) > 1 and all(line.endswith(("/", "Outboard")) for line in lines[:-1]), lines
+    assert content(page).locator(".scroll").evaluate("(box) => box.scrollWidth <= box.clientWidth")
 
 
 @pytest.mark.full

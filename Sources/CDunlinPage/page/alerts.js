@@ -10,7 +10,7 @@ export const texts = {
   critical: "critical",
   warning: "warning",
   none: "No alerts",
-  monitored: "The nodes monitor members, links, replicas, dropped messages, disks, memory, bridges, certificates and clocks.",
+  monitored: "The nodes monitor members, links, replicas, dropped messages, disks, memory, bridges, certificates, clocks and differences between nodes.",
   unknown: "Status unknown",
   unknownText: "Current alerts are not available from every node.",
 };

@@ -13,6 +13,7 @@ const views = {
   find: () => import("./find.js"),
   clients: () => import("./clients.js"),
   client: () => import("./client.js"),
+  queue: () => import("./queue.js"),
   subscriptions: () => import("./subscriptions.js"),
   topics: () => import("./topics.js"),
   retained: () => import("./retained.js"),
@@ -29,7 +30,7 @@ const groups = {
   diagnose: ["find", "log"],
   manage: ["access"],
 };
-const above = { alerts: "overview", client: "clients", node: "overview" };
+const above = { alerts: "overview", client: "clients", queue: "clients", node: "overview" };
 
 const main = document.getElementById("main");
 const content = document.getElementById("view");

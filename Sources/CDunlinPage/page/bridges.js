@@ -5,6 +5,7 @@ import { ask } from "./api.js";
 import { nodeLink } from "./cluster.js";
 import { fill, h } from "./dom.js";
 import { bytes, count } from "./format.js";
+import { queueLink } from "./listing.js";
 import { dataTable } from "./table.js";
 import { badge, card, emptyState, missingNotes, pageHeader, stat, stats } from "./ui.js";
 import { words } from "./words.js";
@@ -34,7 +35,7 @@ function stateBadge({ state, error }) {
 
 export function bridgeTable() {
   const remote = ({ address, error }) => h("div", {}, h("span", { class: "mono" }, address ?? "–"), error && h("div", { class: "weak small" }, error));
-  const backlog = (bridge) => h("span", {}, count(bridge.queued_messages), h("span", { class: "weak" }, ` (${bytes(bridge.queued_bytes)})`));
+  const backlog = (bridge) => queueLink(`$bridge/${bridge.name}`, count(bridge.queued_messages), h("span", { class: "weak" }, ` (${bytes(bridge.queued_bytes)})`));
   const counter = (name) => ({ heading: texts[name], class: "number", value: (bridge) => bridge[name], cell: (bridge) => count(bridge[name]) });
   const columns = [
     { heading: words.name, class: "short", value: ({ name }) => name, cell: ({ name }) => h("strong", {}, name) },

@@ -1,6 +1,6 @@
 // A line chart over time. The legend shows the latest values, or those at the time selected by pointer or arrow keys.
 
-import { fill, h, svg } from "./dom.js";
+import { fill, h, svg, wrappable } from "./dom.js";
 import { words } from "./words.js";
 
 export const texts = { empty: "No data yet.", keys: "Use the left and right arrow keys to read values." };
@@ -109,7 +109,7 @@ export function chart(label, { unit = "", fromZero = true, integers = false, hei
   const legend = h("div", { class: "chart-legend" });
   const cursor = svg("g");
   const canvas = svg("svg", { height, role: "img", tabindex: 0, "aria-label": label, "aria-description": texts.keys });
-  const element = h("figure", { class: "chart" }, h("figcaption", {}, label), legend, canvas);
+  const element = h("figure", { class: "chart" }, h("figcaption", {}, wrappable(label)), legend, canvas);
 
   function select(time) {
     selected = layout && times.includes(time) ? time : undefined;

@@ -66,6 +66,7 @@ const texts = {
   messageRate: (rate) => `${rate} messages/s`,
   receiveRate: "Receive rate",
   queued: "Queued",
+  showQueue: "Show queue",
   unacknowledged: "unacknowledged",
   dropped: "Dropped",
   sinceConnecting: "since it connected",
@@ -90,10 +91,11 @@ export async function show(main, { id = "" }, view) {
   const removal = card(texts.disconnectTitle, {}, disconnect(id, view));
   removal.hidden = true;
   let lastSeen;
-  const ban = mayOperate && h("button", { class: "danger", onclick: () => banClient(id, lastSeen, view) }, texts.ban);
+  const queue = h("a", { class: "button", href: link("queue", { id }), hidden: true }, texts.showQueue);
+  const ban = h("button", { class: "danger", onclick: () => banClient(id, lastSeen, view) }, texts.ban);
   fill(
     main,
-    pageHeader(id || '""', { back: [words.views.clients, link("clients")], badges, description: summary, actions: ban }),
+    pageHeader(id || '""', { back: [words.views.clients, link("clients")], badges, description: summary, actions: mayOperate && [queue, ban] }),
     alerts(id, view),
     notes,
     tiles,
@@ -111,7 +113,7 @@ export async function show(main, { id = "" }, view) {
     fill(summary, client && whereabouts(client));
     fill(tiles, client && counters(client, details));
     replaceIfChanged(events, items.length ? showEvents(items.slice(-30).reverse(), id) : h("p", { class: "empty" }, texts.noPast));
-    session.hidden = !client;
+    session.hidden = queue.hidden = !client;
     if (!client) return;
     lastSeen = client;
     removal.hidden = false;
@@ -150,11 +152,11 @@ function whereabouts(client) {
   return client.state === "connected" ? texts.connected(node, age(client.connected_since)) : texts.away(node, age(client.disconnected_since));
 }
 
-const counters = ({ traffic, queued_messages: queued }, details) =>
+const counters = ({ id, traffic, queued_messages: queued }, details) =>
   stats(
     traffic && stat(texts.sendRate, bytesASecond(traffic.received_bytes), { detail: texts.messageRate(amount(traffic.received_messages)) }),
     traffic && stat(texts.receiveRate, bytesASecond(traffic.sent_bytes)),
-    stat(texts.queued, count(queued), { detail: details && bytes(details.queued_bytes) }),
+    stat(texts.queued, count(queued), { detail: details && bytes(details.queued_bytes), href: link("queue", { id }) }),
     details && stat(texts.flight, count(details.unacknowledged_messages), { detail: texts.unacknowledged }),
     traffic && stat(texts.dropped, count(traffic.dropped_messages), { detail: texts.sinceConnecting, tone: traffic.dropped_messages > 0 && "bad" })
   );

@@ -14,6 +14,7 @@ export const texts = {
   silent: "not responding",
   dead: "failed",
   left: "left",
+  stopped: "stopped",
   alerts: ["alert", "alerts"],
   replicas: "Replicated to",
   inSync: (name) => `${name} in sync`,
@@ -35,9 +36,10 @@ export const nodeLink = (name) => h("a", { href: link("node", { name }) }, words
 
 /** The `text` and `tone` of a node's badge. */
 export function nodeState({ name, status, membership }, alerts) {
-  if (!status && membership === "left") return { text: texts.left };
   const own = alerts.items.filter(({ node }) => node === name);
   const has = (kind) => own.some((alert) => alert.kind === kind);
+  if (!status && has("member_stopped")) return { text: texts.stopped, tone: "warn" };
+  if (!status && membership === "left") return { text: texts.left };
   if (membership === "dead" || has("member_dead")) return { text: texts.dead, tone: "bad" };
   if (!status || has("member_unresponsive")) return { text: texts.silent, tone: "bad" };
   if (own.length > 0) return { text: plural(own.length, texts.alerts), tone: toneOf(own) };
@@ -49,6 +51,8 @@ export function nodeState({ name, status, membership }, alerts) {
 export function nodeRows({ items, nodes }, members, alerts) {
   const statuses = new Map(items.map((status) => [status.node.name, status]));
   const absent = new Map(members.filter(({ state }) => state !== "alive").map(({ name, state }) => [name, state]));
+  // A node that has restarted remembers stopped members, but no longer lists them as members.
+  for (const { kind, node } of alerts.items) if (kind === "member_stopped" && !statuses.has(node)) absent.set(node, "left");
   const names = new Set([...statuses.keys(), ...nodes.map(({ name }) => name), ...absent.keys()]);
   return [...names]
     .sort(new Intl.Collator(words.language, { numeric: true }).compare)

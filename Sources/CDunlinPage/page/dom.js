@@ -54,6 +54,9 @@ export function table(caption, columns, rows, empty) {
 export const facts = (...pairs) =>
   h("dl", {}, pairs.filter(Boolean).map(([term, ...values]) => h("div", {}, h("dt", {}, term), h("dd", {}, values))));
 
+/** Lets a name wrap after each "/", which browsers otherwise treat as part of a word. */
+export const wrappable = (name) => name.split(/(?=\/)/).map((part) => (part.startsWith("/") ? ["/", h("wbr"), part.slice(1)] : part));
+
 export const field = (label, input) => h("label", {}, h("span", {}, label), input);
 
 export const check = (label, name, checked) =>

@@ -3,15 +3,19 @@
 import { ask } from "./api.js";
 import { findClient } from "./client.js";
 import { field, fill, h, link, query } from "./dom.js";
-import { age, clock, payload } from "./format.js";
-import { askReceivers, receiverFooter, receiverTable } from "./subscriptions.js";
+import { age, clock, count, duration, payload, plural } from "./format.js";
+import { clientLink, queueLink } from "./listing.js";
+import { askReceivers, receiverFooter, receiversPerNodeMax, receiverTable } from "./subscriptions.js";
 import { card, emptyState, icon, missingNotes, pageHeader } from "./ui.js";
 import { words } from "./words.js";
+
+const messages = (number) => plural(number, ["message", "messages"]);
 
 const texts = {
   title: "Troubleshoot message delivery",
   topic: "Topic",
   client: "Publisher's client ID (optional)",
+  subscriber: "Subscriber's client ID (optional)",
   look: "Check",
   here: "delivery stops here",
   known: (id, node, time) => `${id} has been connected to ${node} for ${time}.`,
@@ -27,6 +31,26 @@ const texts = {
   receivers: (count, away) =>
     `${count} ${count === 1 ? "client" : "clients"} would receive the message${away ? `, of which ${away} ${away === 1 ? "is" : "are"} offline` : ""}.`,
   noReceivers: "This topic has no subscribers.",
+  maybeRefused: "A subscription may also have been refused. Enter the subscriber's client ID above to check.",
+  stuck: (seconds, queued) =>
+    ` is connected, but is not acknowledging messages or is too slow. Its queue holds ${messages(queued)}, and the oldest has waited ${duration(seconds)}.`,
+  denied: " is subscribed, but lacks read permission for this topic: an ACL rule denies it, or no rule allows it.",
+  lost: " is offline and subscribed with QoS 0, so messages are not queued for it and are lost.",
+  queued: (queued) => ` is offline. QoS 1 and 2 messages are queued until it reconnects; its queue holds ${messages(queued)}.`,
+  offline: " is offline.",
+  dropping: " is subscribed, but messages for it have been dropped.",
+  onlySubscriber: "This topic has no other subscribers.",
+  subscribed: (filters) => ` is connected and subscribed to ${filters.join(", ")}.`,
+  shared: "Its subscription is shared, so each message goes to only one member of the group.",
+  mayNotSubscribe: " is not allowed to subscribe to this topic: an ACL rule denies it, or no rule allows it.",
+  notSubscribed: " has no subscription that matches this topic.",
+  filters: (filters, all) =>
+    all === 0 ? "It has no subscriptions." : `Its filters: ${filters.join(", ")}${all > filters.length ? ` and ${count(all - filters.length)} more` : ""}`,
+  subscribeUndecided: "An authorization service or the embedding application may have refused its subscription.",
+  tooMany: " could not be checked, because its node lists only 1,000 subscribers of a topic.",
+  moreProblems: (number) => `${plural(number, ["more subscriber has", "more subscribers have"])} delivery problems.`,
+  alsoSubscriber: "This client is also a subscriber that is not receiving this topic; see below.",
+  showQueue: "Show queue",
   fine: "No delivery problems found.",
   senderUnknown: "The broker would deliver the message, but the publisher may be offline or not authorized. Enter its client ID above to check.",
   listen: "Subscribe to this topic",
@@ -34,9 +58,9 @@ const texts = {
   whoIsAway: "Show offline clients",
   description: "Follows a message from its publisher to its subscribers.",
   start: "Which message is missing?",
-  startText: "Enter its topic. With the publisher's client ID, its connection and permissions are checked too.",
+  startText: "Enter its topic. Add the client ID of the publisher or a subscriber to check its connection and permissions too.",
   checked: (time) => `Checked at ${time}`,
-  steps: { publisher: "Publisher", permission: "Permission", retained: "Retained message", subscribers: "Subscribers", cluster: "Cluster" },
+  steps: { publisher: "Publisher", permission: "Permission", retained: "Retained message", subscribers: "Subscribers", subscriber: "Subscriber", cluster: "Cluster" },
   details: "Details",
   noAlerts: "There are no alerts.",
   allAlerts: (count) => (count === 1 ? "Show the alert" : `Show all ${count} alerts`),
@@ -45,20 +69,23 @@ const texts = {
 };
 
 const marks = { good: "check", warn: "warning", bad: "close" };
+const stuckSeconds = 10;
+const [problemsShown, filtersShown] = [5, 20];
 
-export async function show(main, { topic, client }, view) {
+export async function show(main, { topic, client, subscriber }, view) {
   view.title(texts.title);
   const form = query(
     (asked) => view.go("find", asked),
     h("div", { class: "wide" }, field(texts.topic, h("input", { name: "topic", value: topic, required: true, placeholder: words.examples.topic }))),
     h("div", { class: "wide" }, field(texts.client, h("input", { name: "client", value: client, placeholder: words.examples.client }))),
+    h("div", { class: "wide" }, field(texts.subscriber, h("input", { name: "subscriber", value: subscriber }))),
     h("button", { class: "main" }, texts.look)
   );
   const result = h("div", {}, topic ? h("p", { class: "weak" }, words.loading) : card(null, {}, emptyState(texts.start, texts.startText, { icon: "find" })));
   fill(main, pageHeader(texts.title, { description: texts.description }), form, result);
   if (!topic) return form.elements.topic.focus();
   try {
-    fill(result, report(topic, client, await check(topic, client, view.signal)));
+    fill(result, report(topic, client, await check(topic, client, subscriber, view.signal)));
   } catch (error) {
     fill(result, h("p", { class: "note bad" }, error.message));
   }
@@ -72,7 +99,12 @@ function report(topic, client, { receivers, steps }) {
       { class: step === stop && "stop" },
       h("span", { class: `find-mark ${step.tone ?? "weak"}` }, icon(marks[step.tone] ?? "info")),
       h("strong", {}, step.name),
-      h("span", {}, step.text, step === stop && h("strong", { class: "bad" }, ` ← ${texts.here}`))
+      h(
+        "div",
+        {},
+        h("p", {}, step.text, step === stop && h("strong", { class: "bad" }, ` ← ${texts.here}`)),
+        step.notes?.filter(Boolean).map((note) => h("p", {}, note))
+      )
     );
   const action = (href, text) => h("a", { class: "button small", href }, text);
   const actions = [
@@ -92,27 +124,38 @@ function report(topic, client, { receivers, steps }) {
   ];
 }
 
-async function check(topic, id, signal) {
-  const [found, events, retained, receivers, alerts] = await Promise.all([
-    id && findClient(id, signal),
-    id && ask("events", { client: id, limit: 20 }, signal),
+/** Looks up a client with its last event and, if it is connected, its permission for `action`. */
+async function inspect(id, action, signal) {
+  const [found, events] = await Promise.all([findClient(id, signal), ask("events", { client: id, limit: 20 }, signal)]);
+  const ignoreDisconnect = (error) => (error.status === 404 ? {} : Promise.reject(error));
+  const { access } = found.client?.state === "connected" ? await ask("access", { id, ...action }, signal).catch(ignoreDisconnect) : {};
+  return { ...found, id, access, lastEvent: events.items.at(-1) };
+}
+
+/** A step has a `name`, a `text`, and optionally a `tone` and further lines in `notes`. */
+async function check(topic, publisherID, subscriberID, signal) {
+  const [publisher, subscriber, retained, receivers, alerts] = await Promise.all([
+    publisherID && inspect(publisherID, { publish: topic }, signal),
+    subscriberID && inspect(subscriberID, { subscribe: topic }, signal),
     ask("retained", { filter: topic, limit: 1 }, signal),
     askReceivers({ topic }, signal),
     ask("alerts", {}, signal),
   ]);
-  const { access } = found?.client?.state === "connected" ? await ask("access", { id, publish: topic }, signal) : {};
   const [value] = retained.items;
+  const problems = deliveryProblems(receivers);
+  const isAffected = problems.some(({ id }) => id === publisherID);
   const steps = [
-    id && { name: texts.steps.publisher, ...publisherStep(id, found, events.items.at(-1)) },
-    id && { name: texts.steps.permission, ...permissionStep(id, access) },
+    publisher && { name: texts.steps.publisher, ...connectionStep(publisher), notes: [isAffected && texts.alsoSubscriber] },
+    publisher && { name: texts.steps.permission, ...permissionStep(publisherID, publisher.access) },
     { name: texts.steps.retained, text: value ? texts.value(payload(value), age(value.published)) : texts.noValue },
-    { name: texts.steps.subscribers, ...subscriberStep(receivers) },
+    { name: texts.steps.subscribers, ...subscribersStep(receivers, problems, publisherID, subscriberID) },
+    subscriber && { name: texts.steps.subscriber, ...subscriberStep(subscriber, receivers, problems, alerts) },
     { name: texts.steps.cluster, ...clusterStep(alerts, receivers.items) },
   ];
   return { receivers, steps: steps.filter(Boolean) };
 }
 
-function publisherStep(id, { client, nodes }, lastEvent) {
+function connectionStep({ id, client, nodes, lastEvent }) {
   const details = [" ", h("a", { href: link("client", { id }) }, texts.details)];
   if (client?.state === "connected") return { text: [texts.known(id, words.nodeName(client.node), age(client.connected_since)), details], tone: "good" };
   if (!client && nodes?.length) return { text: [texts.incomplete, details], tone: "warn" };
@@ -126,10 +169,64 @@ function permissionStep(id, access) {
   return { text: access === "undecided" ? texts.mayUndecided : texts.mayUnknown };
 }
 
-function subscriberStep({ items, nodes }) {
-  if (items.length === 0) return nodes.length ? { text: texts.incomplete, tone: "warn" } : { text: texts.noReceivers, tone: "bad" };
-  const offline = items.filter(({ client }) => client.state !== "connected").length;
-  return { text: texts.receivers(items.length, offline), tone: offline ? "warn" : "good" };
+const isConnected = ({ client }) => client.state === "connected";
+const isStuck = (receiver) => isConnected(receiver) && receiver.delay_seconds >= stuckSeconds;
+/** Older nodes omit `queues`, which proves no loss. */
+const losesMessages = (receiver) => !isConnected(receiver) && receiver.queues === false;
+const about = (id, text) => [clientLink(id), text];
+const aboutQueue = (id, text) => [about(id, text), " ", queueLink(id, texts.showQueue)];
+
+/** The subscribers that do not receive the topic, each with its `id` and the reason as `text`. */
+function deliveryProblems({ items, denied = [] }) {
+  const stuck = ({ client: { id, queued_messages: queued }, delay_seconds: seconds }) => ({ id, text: aboutQueue(id, texts.stuck(seconds, queued)) });
+  const because = (reason) => (receiver) => ({ id: receiver.client.id, text: about(receiver.client.id, reason) });
+  return [...items.filter(isStuck).map(stuck), ...denied.map(because(texts.denied)), ...items.filter(losesMessages).map(because(texts.lost))];
+}
+
+/** All subscribers. If one was named, its own step gives the verdict, and the others matter only if they are stuck. */
+function subscribersStep({ items, nodes }, problems, publisherID, subscriberID) {
+  if (items.length === 0 && problems.length === 0) {
+    if (nodes.length > 0) return { text: texts.incomplete, tone: "warn" };
+    return subscriberID ? { text: texts.noReceivers } : { text: texts.noReceivers, notes: [texts.maybeRefused], tone: "bad" };
+  }
+  const served = items.filter((receiver) => !isStuck(receiver) && !losesMessages(receiver));
+  const offline = served.filter((receiver) => !isConnected(receiver)).length;
+  const others = problems.filter(({ id }) => id !== subscriberID).sort((left, right) => (right.id === publisherID) - (left.id === publisherID));
+  const [text = texts.onlySubscriber, ...notes] = [
+    served.length > 0 && texts.receivers(served.length, offline),
+    ...others.slice(0, problemsShown).map((problem) => problem.text),
+    others.length > problemsShown && texts.moreProblems(others.length - problemsShown),
+  ].filter(Boolean);
+  if (subscriberID) return { text, notes, tone: items.some(isStuck) ? "warn" : undefined };
+  if (served.length === 0 && nodes.length === 0) return { text, notes, tone: "bad" };
+  return { text, notes, tone: offline > 0 || problems.length > 0 ? "warn" : "good" };
+}
+
+function subscriberStep(subscriber, receivers, problems, alerts) {
+  const { id, client } = subscriber;
+  if (!client) return connectionStep(subscriber);
+  const drops = alerts.items.filter(({ kind, subject }) => kind === "messages_dropped" && subject === id).map(({ message, advice }) => `${message} ${advice}`);
+  const problem = problems.find((problem) => problem.id === id);
+  if (problem) return { text: problem.text, notes: drops, tone: "bad" };
+  const receiver = receivers.items.find((item) => item.client.id === id);
+  if (!receiver) return unsubscribedStep(subscriber, receivers);
+  if (!isConnected(receiver)) {
+    return { text: aboutQueue(id, receiver.queues ? texts.queued(receiver.client.queued_messages) : texts.offline), notes: drops, tone: "bad" };
+  }
+  if (drops.length > 0) return { text: aboutQueue(id, texts.dropping), notes: drops, tone: "bad" };
+  const hasOtherMembers = (filter) => filter.startsWith("$share/") && receivers.items.some((item) => item !== receiver && item.filters.includes(filter));
+  const isShared = receiver.filters.every(hasOtherMembers);
+  return { text: about(id, texts.subscribed(receiver.filters)), notes: [isShared && texts.shared], tone: isShared ? "warn" : "good" };
+}
+
+/** A known client that is not listed among the topic's subscribers. */
+function unsubscribedStep({ id, client, details, access }, { items, denied = [], nodes }) {
+  if (nodes.some(({ name }) => name === client.node)) return { text: texts.incomplete, tone: "warn" };
+  if (access === "denied") return { text: about(id, texts.mayNotSubscribe), tone: "bad" };
+  const listed = [...items, ...denied].filter(({ node }) => node === client.node).length;
+  if (listed >= receiversPerNodeMax) return { text: about(id, texts.tooMany), tone: "warn" };
+  const filters = details && texts.filters(details.subscriptions.slice(0, filtersShown).map(({ filter }) => filter), details.subscription_count);
+  return { text: about(id, texts.notSubscribed), notes: [filters, access === "undecided" && texts.subscribeUndecided], tone: "bad" };
 }
 
 /** An alert about one of the topic's subscribers explains more than the most severe one. */

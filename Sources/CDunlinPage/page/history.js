@@ -29,7 +29,8 @@ export const texts = {
   waiting: "waiting or in flight",
   perTopic: "one per topic",
   empty: "Waiting for the first sample",
-  missing: (names) => `No totals or history are available from ${names.join(", ")}.`,
+  missing: (names) => `The totals and the latest chart values do not include ${names.join(", ")}.`,
+  unavailable: (name) => `No totals or history are available from ${name}.`,
   since: (time) => `Recorded since ${time}.`,
   partial: (time) => `Some values up to ${time} do not include every node.`,
 };
@@ -94,7 +95,7 @@ export function historyPanel(view, { node, range: initialRange, onrange }) {
 
   /** Replaces the totals and charts of `node` with a note. */
   function showUnavailable() {
-    fill(totals, h("p", { class: "history-note weak small" }, texts.missing([words.nodeName(node)])));
+    fill(totals, h("p", { class: "history-note weak small" }, texts.unavailable(words.nodeName(node))));
     charts.hidden = true;
   }
 

@@ -17,6 +17,9 @@ export const pageSize = 100;
 
 export const clientLink = (id) => h("a", { href: link("client", { id }), "data-key": id }, id || '""');
 
+/** `id` is a client ID, `$bridge/NAME` or `$share/GROUP/FILTER`. */
+export const queueLink = (id, ...content) => h("a", { href: link("queue", { id }) }, content);
+
 export const filterLink = (filter) => h("a", { class: "mono", href: link("subscriptions", { filter }) }, filter);
 
 export const stateBadge = (isConnected) => (isConnected ? badge(texts.connected, "good") : badge(texts.offline));

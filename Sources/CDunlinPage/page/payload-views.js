@@ -1,6 +1,6 @@
 // Renders a payload: formatted, as a hex dump, or as its difference from another.
 
-import { h, table } from "./dom.js";
+import { h, table, wrappable } from "./dom.js";
 import { bytes, clock, count } from "./format.js";
 import { decode, shorten, spacedHex } from "./payload.js";
 import { isSparkplug, sparkplugBytesMax } from "./sparkplug.js";
@@ -35,6 +35,8 @@ export const isTruncated = ({ size }) => size !== undefined;
 export const truncationHint = (message) => isTruncated(message) && hint(texts.truncated);
 
 export const fieldLabel = (path) => path || texts.value;
+
+const nameCell = (name, ...rest) => h("div", { class: "payload-name" }, wrappable(name), rest);
 
 /** Labelled values on one line. Undefined values are left out. */
 export function details(pairs) {
@@ -76,7 +78,7 @@ function sparkplugView({ metrics, time, sequence, uuid, body, birthTime, isBirth
   };
   const value = ({ value, unit }) => h("span", { class: "mono" }, shorten(String(value), cellMax), unit && h("span", { class: "weak" }, ` ${shorten(unit, 40)}`));
   const columns = [
-    ["Metric", (metric) => h("div", {}, metric.name, " ", notes(metric))],
+    ["Metric", (metric) => nameCell(metric.name, " ", notes(metric))],
     [texts.value, value],
     ["Type", ({ type }) => type ?? "–", "short"],
     metrics.some(({ alias }) => alias !== undefined) && ["Alias", ({ alias }) => String(alias ?? "–"), "number"],
@@ -143,7 +145,7 @@ export function differenceView(older, newer, width) {
   const [added, removed] = now.format === "sparkplug" ? ["reported", "not reported"] : ["added", "removed"];
   const cell = (tag, field) => (field ? h(tag, { class: "mono" }, shorten(field.text, cellMax)) : "–");
   const columns = [
-    ["Field", ({ path }) => fieldLabel(path)],
+    ["Field", ({ path }) => nameCell(fieldLabel(path))],
     ["Before", ({ before }) => cell("del", before)],
     ["After", ({ after }) => cell("ins", after)],
     ["Change", ({ before, after }) => (before && after ? step(before, after) : after ? added : removed), "number"],

@@ -40,6 +40,12 @@ export function preview(topic, payload, size = payload.length) {
   return shorten(text.replace(/\s+/g, " ") + (size > limit ? "…" : ""), previewMax);
 }
 
+/** Previews an item of an API list, which has only the start of the payload, and none without the permission to read it. */
+export function listedPreview({ topic, payload, payload_base64: base64, payload_size: size }) {
+  if (payload !== undefined) return preview(topic, new TextEncoder().encode(payload), size);
+  return base64 === undefined ? "" : preview(topic, Uint8Array.from(atob(base64), (character) => character.charCodeAt(0)), size);
+}
+
 /**
  * Returns { format, fields, isPartial } and, depending on the format, `text`, `lines` or `sparkplug`.
  * `fields` maps each path to { text, number, unit }; a plain value has the path "". Binary data has no fields.

@@ -3,7 +3,7 @@
 import { act, ask, download } from "./api.js";
 import { field, fill, h, link, query, save } from "./dom.js";
 import { age, bytes, clock, duration, plural } from "./format.js";
-import { preview } from "./payload.js";
+import { listedPreview } from "./payload.js";
 import { dataTable } from "./table.js";
 import { card, emptyState, icon, pageHeader } from "./ui.js";
 import { words } from "./words.js";
@@ -26,12 +26,6 @@ const texts = {
   sure: (count) => `Delete ${plural(count, ["retained message", "retained messages"])} from all nodes?`,
 };
 
-/** The list has only the start of each payload, and none without the permission to read payloads. */
-function valueOf({ topic, payload, payload_base64: base64, payload_size: size }) {
-  if (payload !== undefined) return preview(topic, new TextEncoder().encode(payload), size);
-  return base64 === undefined ? "" : preview(topic, Uint8Array.from(atob(base64), (character) => character.charCodeAt(0)), size);
-}
-
 function columns(boxes, mayOperate, view) {
   const name = ({ topic }) => h("div", { class: "retained-topic" }, mayOperate && boxes.get(topic), h("a", { href: link("topics", { filter: topic }) }, topic));
   const size = ({ topic, payload_size }) => {
@@ -42,7 +36,7 @@ function columns(boxes, mayOperate, view) {
   const expiry = ({ expiry_seconds: seconds }) => (seconds === undefined ? "never" : `in ${duration(seconds)}`);
   return [
     { heading: "Topic", cell: name, value: (item) => item.topic },
-    { heading: words.value, cell: (item) => h("span", { class: "mono payload-line" }, valueOf(item)), class: "payload-cell retained-value" },
+    { heading: words.value, cell: (item) => h("span", { class: "mono payload-line" }, listedPreview(item)), class: "payload-cell retained-value" },
     { heading: "Size", cell: size, class: "number", value: (item) => item.payload_size },
     { heading: "Age", cell: (item) => age(item.published), class: "number", value: (item) => -Date.parse(item.published) },
     { heading: "Expires", cell: expiry, class: "number", value: (item) => item.expiry_seconds ?? Number.MAX_VALUE },

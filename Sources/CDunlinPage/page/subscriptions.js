@@ -3,7 +3,7 @@
 import { ask, Problem } from "./api.js";
 import { choice, field, fill, h, link } from "./dom.js";
 import { count, duration, plural } from "./format.js";
-import { clearLink, clientLink, filterLink, liveList, nodeField, onePage, pager, pageSize, searchField, stateBadge, toolbar } from "./listing.js";
+import { clearLink, clientLink, filterLink, liveList, nodeField, onePage, pager, pageSize, queueLink, searchField, stateBadge, toolbar } from "./listing.js";
 import { dataTable } from "./table.js";
 import { card, emptyState, pageHeader } from "./ui.js";
 import { words } from "./words.js";
@@ -40,7 +40,7 @@ const texts = {
   },
 };
 
-const receiversPerNodeMax = 1000;
+export const receiversPerNodeMax = 1000;
 const nodeColumn = { heading: words.node, cell: (item) => words.nodeName(item.node), value: (item) => item.node, class: "short" };
 const stateColumn = (isConnected) => ({
   heading: words.state,
@@ -72,7 +72,9 @@ function shareGroups(view) {
   const table = dataTable(labels.title, [
     { heading: labels.group, cell: (item) => item.group, value: (item) => item.group },
     { heading: labels.filter, cell: membersLink, value: (item) => item.filter, class: "list-text" },
-    ...["members_connected", "members_offline", "queued_messages", "inflight_messages"].map(counter),
+    ...["members_connected", "members_offline"].map(counter),
+    { ...counter("queued_messages"), cell: (item) => queueLink(`$share/${item.group}/${item.filter}`, count(item.queued_messages)) },
+    counter("inflight_messages"),
     { heading: labels.oldest, cell: (item) => (oldest(item) === undefined ? "–" : duration(oldest(item))), value: oldest, class: "number" },
   ]);
   const note = h("p", { class: "weak small", hidden: true }, labels.truncated);
@@ -130,7 +132,7 @@ export const receiverTable = () =>
       stateColumn(({ client }) => client.state === "connected"),
       { heading: texts.filters, cell: ({ filters }) => h("div", {}, filters.map((filter) => h("div", {}, filterLink(filter)))), value: ({ filters }) => filters[0] },
       nodeColumn,
-      { heading: texts.queued, cell: ({ client }) => count(client.queued_messages), value: ({ client }) => client.queued_messages, class: "number" },
+      { heading: texts.queued, cell: ({ client }) => queueLink(client.id, count(client.queued_messages)), value: ({ client }) => client.queued_messages, class: "number" },
     ],
     { empty: noMatch() }
   );

@@ -1,7 +1,7 @@
 // Plots the chosen numeric fields of a topic's messages over their time of arrival.
 
 import { chart } from "./chart.js";
-import { fill, h } from "./dom.js";
+import { fill, h, wrappable } from "./dom.js";
 import { decode, shorten } from "./payload.js";
 import { fieldLabel, hint } from "./payload-views.js";
 import { birthVersion } from "./sparkplug.js";
@@ -66,7 +66,7 @@ export function topicPlots(topic) {
     const others = paths.filter((path) => !shown.has(path));
     const button = (path) => {
       const isChosen = chosen.includes(path);
-      return h("button", { class: "small", "aria-pressed": String(isChosen), disabled: isFull && !isChosen, onclick: () => toggle(path) }, fieldLabel(path));
+      return h("button", { class: "small", "aria-pressed": String(isChosen), disabled: isFull && !isChosen, onclick: () => toggle(path) }, h("span", {}, wrappable(fieldLabel(path))));
     };
     const onchange = ({ target }) => toggle(others[target.selectedIndex - 1]);
     const options = [texts.more, ...others].map((path) => h("option", {}, fieldLabel(path)));
