@@ -32,7 +32,7 @@ struct BridgeSessionTests {
         return bridge
     }
 
-    /// A message with two digits has a record of six bytes.
+    /// A message with two digits has a record of 15 bytes.
     private func publish(_ numbers: Range<Int>, _ qos: QoS = .atLeastOnce, _ test: TestBroker) async throws {
         let publisher = try await test.connect("p\(numbers.lowerBound)")
         for number in numbers { try await publisher.publish("t", "\(number)", qos) }
@@ -85,11 +85,11 @@ struct BridgeSessionTests {
 
     @Test("a full queue follows the bridge's policy", arguments: [false, true], [false, true])
     func fullQueue(dropsOldest: Bool, isStored: Bool) async throws {
-        let policy = BridgeSessionPolicy(queueBytes: 120, dropsOldest: dropsOldest)
+        let policy = BridgeSessionPolicy(queueBytes: 300, dropsOldest: dropsOldest)
         try await TestBroker.run(self.configuration(policy, storage: isStored ? MemoryStorage() : nil)) { test in
             let bridge = try await self.subscribed(test)
             try await self.publish(10..<60, .atMostOnce, test)
-            try await test.connect("large").publish("t", String(repeating: "x", count: 200))
+            try await test.connect("large").publish("t", String(repeating: "x", count: 400))
             try await self.expectQueue(20, dropped: 31, test.broker)
             let expected = self.texts(dropsOldest ? 40..<60 : 10..<30)
             #expect(try await bridge.drain(20).map(\.text) == expected)
@@ -168,7 +168,7 @@ struct BridgeSessionTests {
 
     @Test("a dropped QoS 2 message that the remote may hold is released")
     func releasesDropped() async throws {
-        let configuration = self.configuration(BridgeSessionPolicy(queueBytes: 6), storage: MemoryStorage())
+        let configuration = self.configuration(BridgeSessionPolicy(queueBytes: 15), storage: MemoryStorage())
         var packetID: UInt16 = 0
         try await TestBroker.run(configuration) { test in
             let bridge = try await self.subscribed(test, .exactlyOnce)
