@@ -244,7 +244,7 @@ def start_gateway(
     return node
 
 
-def reload(node: Node, outcome: str = "reloaded bridges", **bridges: dict[str, Any]) -> None:
+def reload(node: Node, outcome: str = "reloaded settings", **bridges: dict[str, Any]) -> None:
     """Replaces the bridges of a gateway, and waits until it logs the outcome."""
     configure(node.log_path.with_name("dunlin.yaml"), **bridges)
     start = node.log_length()

@@ -97,7 +97,7 @@ class Site:
         start = node.log_length()
         self.configure(node.name, **bridges)
         node.process.send_signal(signal.SIGHUP)
-        node.wait_for_log("reloaded bridges", start)
+        node.wait_for_log("reloaded settings", start)
 
     def destroy(self, node):
         node.stop()

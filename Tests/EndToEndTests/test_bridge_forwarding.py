@@ -409,7 +409,7 @@ def test_reload_reconnects_only_changed_bridges_and_keeps_their_queues(gateway, 
         assert (connection.source, connection.password) == ("127.0.0.77", b"hunter2")
         assert connection.take().payload == b"fire"
 
-        reload(node, r"bridges are unchanged.*line \d+.*keep-alive", hq=settings(new.url, keepalive=5))
+        reload(node, r"they are unchanged.*line \d+.*keep-alive", hq=settings(new.url, keepalive=5))
         connection.expect_idle()
         assert payloads_so_far(node, steady) == []
         shown = {item["setting"]: item.get("value") for item in found(node, "settings")["settings"]}

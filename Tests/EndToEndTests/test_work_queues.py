@@ -347,7 +347,7 @@ def test_the_console_shows_groups_only_while_there_are_some(cluster, page):
     expect(page.get_by_role("heading", name="Share groups")).to_be_hidden()
     (member,), _ = queue_for_offline_members([node], MARKUP, 7)
     expect(table.get_by_role("cell")).to_contain_text(["g", f"data/{MARKUP}", "0", "1", "7", "0", " s"])
-    table.get_by_role("link").click()
+    table.get_by_role("link").first.click()
     expect(table).to_be_hidden()
     expect(column(page, "Client")).to_have_text([member])
 

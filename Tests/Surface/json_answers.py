@@ -24,7 +24,8 @@ LOCAL_RESULTS: dict[str, str] = {
 LIST_ITEMS: dict[str, str] = {"ban list": "ListedBan", "role list": "ListedRole", "user list": "ListedUser"}
 LIST_RESULT: str = "NodeCommandOptions.ListResult"
 # Requests whose responses no command prints.
-UNPRINTED: set[str] = {"directory", "directory-change", "directory-list"}
+UNPRINTED: set[str] = {"directory", "directory-change", "directory-list", "retained", "cluster-trace"}
+UNPRINTED |= {"local-queue", "queue-size", "sessions", "history-sample"}
 
 
 class Answers:
