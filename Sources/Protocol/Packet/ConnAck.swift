@@ -56,6 +56,7 @@ extension PacketWriter {
         if !reason.isAllowed(in: type, from: sender) {
             throw self.unencodable("MQTT 2.4", "reason code \(reason) is not allowed in this packet")
         }
+        try self.requireRoom(for: 1)
         self.write(reason.rawValue)
     }
 }

@@ -1,4 +1,4 @@
-package import NIOCore
+public import NIOCore
 
 /// Any control packet, in a form that is the same for all versions of MQTT.
 public enum Packet: Hashable, Sendable {
@@ -32,17 +32,60 @@ public enum Packet: Hashable, Sendable {
         }
     }
 
-    /// Appends the packet; on an error the buffer is as before.
+    /// Removes the first packet from a buffer of received bytes and decodes it.
     ///
-    /// Properties are left out for MQTT 3, and reason codes are translated or left out.
-    /// - Parameter version: a CONNECT carries its own version and ignores this one.
-    package func encode(into buffer: inout ByteBuffer, version: ProtocolVersion) throws(ProtocolError) {
+    /// The buffer is unchanged unless a packet is returned. After an error, close the connection: MQTT has no way to
+    /// find the next packet.
+    ///
+    /// - Parameters:
+    ///   - buffer: The bytes received so far, starting at a packet boundary.
+    ///   - version: The protocol version of the connection. A CONNECT packet states its own version and ignores this one.
+    ///   - sender: The side that sent the bytes. Packets and properties that only the other side may send are errors.
+    ///   - maximumPacketSize: The size limit in bytes, including the fixed header. A larger packet is rejected as soon
+    ///     as its fixed header has arrived.
+    /// - Returns: The packet, or `nil` if more bytes are needed.
+    /// - Throws: A ``ProtocolError`` if the packet is invalid or too large.
+    public static func decode(
+        from buffer: inout ByteBuffer,
+        version: ProtocolVersion,
+        sender: Sender,
+        maximumPacketSize: Int
+    ) throws(ProtocolError) -> Packet? {
+        // The span borrows this copy, so that the reader index can move while the span is in scope.
+        let received: ByteBuffer = buffer
+        let bytes: RawSpan = received.readableBytesSpan
+        guard let frame: Frame = try FrameScanner.next(in: bytes, from: 0, maximumPacketSize: maximumPacketSize) else {
+            return nil
+        }
+        let packet: Packet = try PacketDecoder.decode(frame, in: bytes, version: version, from: sender)
+        buffer.moveReaderIndex(forwardBy: frame.end)
+        return packet
+    }
+
+    /// Appends the encoded packet to a buffer.
+    ///
+    /// For MQTT 3, properties are omitted, and reason codes are translated or omitted. The encoder does not check
+    /// whether your side of the connection may send the packet.
+    ///
+    /// - Parameters:
+    ///   - buffer: The buffer to append to. Its readable bytes are unchanged after an error.
+    ///   - version: The protocol version of the connection. A CONNECT packet states its own version and ignores this one.
+    ///   - maximumPacketSize: The receiver's size limit in bytes, including the fixed header. MQTT's own limit of about
+    ///     256 MiB always applies.
+    /// - Throws: A ``ProtocolError`` if the packet is invalid or too large, or would fill the buffer to nearly 4 GiB.
+    public func encode(
+        into buffer: inout ByteBuffer,
+        version: ProtocolVersion,
+        maximumPacketSize: Int = .max
+    ) throws(ProtocolError) {
         let start = buffer.writerIndex
-        var writer = PacketWriter(buffer)
+        var writer = PacketWriter(buffer, maximumSize: maximumPacketSize)
         buffer = ByteBuffer()
         defer { buffer = writer.buffer }
         do throws(ProtocolError) {
+            try writer.requireRoom(for: 0)
             try self.encode(&writer, version)
+            try writer.requireRoom(for: 0)
         } catch {
             writer.buffer.moveWriterIndex(to: start)
             throw error

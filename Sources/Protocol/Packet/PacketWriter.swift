@@ -4,9 +4,18 @@ import NIOCore
 ///
 /// Holds the buffer while it works: the caller gives it away and takes it back, so that nothing is copied.
 struct PacketWriter {
-    var buffer: ByteBuffer
+    /// `ByteBuffer` traps beyond 4 GiB. The margin covers the offset of a slice in its storage, which is below 16 MiB,
+    /// and the fixed-size fields that are written between two calls of `requireRoom`.
+    private static let maximumWriterIndex: Int = Int(UInt32.max) - (32 << 20)
 
-    init(_ buffer: consuming ByteBuffer) {
+    var buffer: ByteBuffer
+    private let start: Int
+    private let maximumSize: Int
+
+    init(_ buffer: consuming ByteBuffer, maximumSize: Int = .max) {
+        let start: Int = buffer.writerIndex
+        self.start = start
+        self.maximumSize = min(maximumSize, FrameScanner.packetSizeMax, Self.maximumWriterIndex - start)
         self.buffer = buffer
     }
 
@@ -18,6 +27,19 @@ struct PacketWriter {
         .malformed(requirement, at: self.buffer.writerIndex, message)
     }
 
+    /// Throws if `count` more bytes would exceed the size limit. Call it before each field that can be long or repeated.
+    func requireRoom(for count: Int) throws(ProtocolError) {
+        if self.offset - self.start + count > self.maximumSize {
+            throw self.tooLarge()
+        }
+    }
+
+    @inline(never)
+    private func tooLarge() -> ProtocolError {
+        let message: String = "packet exceeds the limit of \(max(self.maximumSize, 0)) bytes"
+        return .refused(.packetTooLarge, "MQTT 2.1.4", at: self.offset, message)
+    }
+
     mutating func write(_ value: some FixedWidthInteger) {
         self.buffer.writeInteger(value)
     }
@@ -27,6 +49,7 @@ struct PacketWriter {
         guard let count = UInt16(exactly: bytes.count) else {
             throw self.unencodable("MQTT 1.5.6", "binary data of more than 65,535 bytes")
         }
+        try self.requireRoom(for: 2 + Int(count))
         self.buffer.writeInteger(count)
         self.buffer.writeBytes(bytes)
     }
@@ -39,6 +62,7 @@ struct PacketWriter {
         if text.utf8.contains(0) {
             throw self.unencodable("MQTT-1.5.4-2", "U+0000 in a string")
         }
+        try self.requireRoom(for: 2 + Int(count))
         self.buffer.writeInteger(count)
         self.buffer.writeString(text)
     }

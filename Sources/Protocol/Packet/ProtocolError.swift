@@ -1,17 +1,17 @@
-/// A mistake of the peer: what rule it broke, where, and what to answer.
-///
-/// The requirement is the identifier in the MQTT 5 document ("MQTT-3.3.1-4"), with the prefix "MQTT3-" where only
-/// MQTT 3.1.1 has the rule, or the number of a section ("MQTT 2.2.2.2") where a rule has no identifier.
-/// A packet that is to be written and cannot be (a string of more than 65,535 bytes) throws the same error.
-package struct ProtocolError: Error, Hashable, Sendable {
-    /// What an MQTT 5 peer is told in DISCONNECT or CONNACK.
-    package let reason: ReasonCode
-    /// The rule that was broken.
-    package let requirement: String
+/// A packet cannot be decoded or encoded, because it breaks a rule of MQTT or exceeds a size limit.
+public struct ProtocolError: Error, Hashable, Sendable {
+    /// The kind of error, such as ``ReasonCode/malformedPacket`` or ``ReasonCode/packetTooLarge``. After a decoding
+    /// error, send it to an MQTT 5 peer in CONNACK or DISCONNECT.
+    public let reason: ReasonCode
+    /// The rule that was broken, for diagnostics.
+    ///
+    /// This is an identifier from the MQTT 5 specification ("MQTT-3.3.1-4"), or a section number ("MQTT 2.2.2.2") if the
+    /// rule has no identifier. Rules that exist only in MQTT 3 have the prefix "MQTT3".
+    public let requirement: String
     /// Offset in the bytes handed to the decoder (or, on encoding, in the buffer) at which the mistake was found.
     package let offset: Int
-    /// What was wrong, for a log line.
-    package let message: String
+    /// A description of the error for logs. The wording can change between releases.
+    public let message: String
 
     package init(reason: ReasonCode, requirement: String, offset: Int, message: String) {
         self.reason = reason
@@ -22,7 +22,7 @@ package struct ProtocolError: Error, Hashable, Sendable {
 }
 
 extension ProtocolError: CustomStringConvertible {
-    package var description: String {
+    public var description: String {
         "\(self.message) [\(self.requirement)] at byte \(self.offset), \(self.reason)"
     }
 }

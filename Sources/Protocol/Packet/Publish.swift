@@ -62,6 +62,7 @@ public struct Publish: Hashable, Sendable {
         try writer.writeString(self.topic)
         if self.qos != .atMostOnce { try writer.writePacketID(self.packetID) }
         if version == .v5 { try self.properties.encode(into: &writer, allowed: .publish) }
+        try writer.requireRoom(for: self.payload.readableBytes)
         writer.buffer.writeImmutableBuffer(self.payload)
         try writer.endLength(start)
     }

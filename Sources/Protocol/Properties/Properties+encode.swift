@@ -106,6 +106,7 @@ extension PacketWriter {
         if !allowed.contains(identifier.rawValue) {
             throw self.unencodable("MQTT 2.2.2.2", "\(identifier) is not allowed in this packet")
         }
+        try self.requireRoom(for: 1)
         self.buffer.writeInteger(identifier.rawValue)
     }
 
