@@ -16,10 +16,12 @@ let package = Package(
         dunlin,
         .package(url: "https://github.com/groue/GRDB.swift", from: "7.10.0"),
         .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
+        .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
         .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
     ],
     targets: [
         .executableTarget(name: "Gateway", dependencies: [.product(name: "Dunlin", package: "dunlin")]),
+        .executableTarget(name: "Uplink", dependencies: [.product(name: "Dunlin", package: "dunlin")]),
         .executableTarget(name: "Orders", dependencies: [.product(name: "LocalBroker", package: "dunlin")]),
         .executableTarget(
             name: "Accounts",
@@ -29,6 +31,12 @@ let package = Package(
         ),
         .executableTarget(name: "Press", dependencies: [.product(name: "Client", package: "dunlin")]),
         .executableTarget(name: "Sensor", dependencies: [.product(name: "Client", package: "dunlin")]),
+        .executableTarget(
+            name: "Packets",
+            dependencies: [
+                .product(name: "Protocol", package: "dunlin"), .product(name: "NIOCore", package: "swift-nio"),
+            ]
+        ),
         .executableTarget(
             name: "Member",
             dependencies: [

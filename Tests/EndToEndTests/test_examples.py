@@ -80,6 +80,11 @@ def test_accounts_are_in_a_database(example, tmp_path):
     assert "Not authorized" in elsewhere.stderr
 
 
+def test_packets_are_encoded_and_decoded():
+    done = subprocess.run(program("Packets"), capture_output=True, text=True, check=True, timeout=PATIENCE)
+    assert done.stdout == "plant/press-4 on\n"
+
+
 def test_press_takes_its_orders(cluster):
     node = cluster.node()
     with Client(node) as customer:

@@ -8,12 +8,12 @@ struct Judge: Authenticator {
     func authenticate(_ request: AuthenticationRequest) async -> AuthenticationDecision {
         do {
             let account = try await self.accounts.account(of: request.userName ?? "")
-            // If there is no such user a hash is verified all the same: the time must not tell who has an account.
+            // Verify even for unknown users, so that timing does not reveal which accounts exist.
             let isRight = await (account?.hash ?? .nobody).verify(request.password ?? [])
             guard isRight, let account else { return .refuse(.badUserNameOrPassword) }
             return .accept(AcceptedClient(userName: request.userName, grant: account.grant))
         } catch {
-            // The database has failed, not the client. With this reason it comes again.
+            // A temporary error, so the client retries.
             return .refuse(.serverUnavailable)
         }
     }

@@ -15,7 +15,7 @@ import Protocol
                 print("ready")
                 for try await order in orders {
                     print("pressing", order.text)
-                    // If the program ends before this is out, the broker sends the order again.
+                    // If the program exits before this is acknowledged, the broker redelivers the order.
                     try await client.publish(Message("done/press-4", order.text, qos: .atLeastOnce))
                 }
             }
