@@ -38,7 +38,6 @@ final class ClientAccess {
     let method: String?
     /// The client authenticates again while it is connected.
     var exchange: EnhancedExchange?
-    var exchangeTask: Task<Void, Never>?
 
     /// Only such rules depend on a message's QoS and retain flag.
     private var hasOrderedRules: Bool

@@ -1,137 +1,207 @@
+import Logging
 import NIOCore
 import Protocol
 
-/// A CONNECT on its way to a session: what the client asks for, and how far its authentication is. Owned by the
-/// connection's event loop.
+/// Authenticates the client of one CONNECT, from the ban check to the verdict. Owned by the connection's event loop.
 final class Login {
-    var request: AuthenticationRequest
-    var session: Shard.SessionRequest
-    var will: Will?
-    /// The work that the client waits for.
-    var task: Task<Void, Never>?
-    /// The exchange of an enhanced authentication.
-    var exchange: EnhancedExchange?
-    /// Data of the last step of enhanced authentication; it goes into CONNACK.
-    var finalData: [UInt8]?
+    /// What the connection must do next.
+    enum Step {
+        /// Send AUTH, and pass the client's response to `onAuth`.
+        case challenge(method: String, data: [UInt8]?)
+        /// - Parameter text: for the log.
+        case refuse(ReasonCode, text: String, level: Logger.Level = .warning, RefusalExplanation? = nil)
+        /// - Parameter method: that of enhanced authentication.
+        case accept(AcceptedClient, ClientProof, method: String?)
+    }
+
+    /// Its client ID changes if the listener uses the user name instead.
+    private(set) var request: AuthenticationRequest
+    /// The data of the last step of enhanced authentication, for CONNACK.
+    private(set) var finalData: [UInt8]?
     /// The client's rules changed while it was waiting for its session.
     var hasNewRules: Bool = false
+    private let listener: ListenerContext
+    private let shared: BrokerShared
+    private let eventLoop: any EventLoop
+    /// Nil once the login is cancelled.
+    private var onStep: ((Step) -> Void)?
+    private var task: Task<Void, Never>?
+    private var exchange: EnhancedExchange?
+
+    /// - Parameter onStep: called on the event loop, possibly before `start` returns.
+    init(
+        _ request: AuthenticationRequest,
+        listener: ListenerContext,
+        shared: BrokerShared,
+        eventLoop: any EventLoop,
+        onStep: @escaping (Step) -> Void
+    ) {
+        self.request = request
+        self.listener = listener
+        self.shared = shared
+        self.eventLoop = eventLoop
+        self.onStep = onStep
+    }
+
     /// The user that the client claims to be.
     var userName: String? { self.exchange?.userName ?? self.request.certificateUser ?? self.request.userName }
+    private var access: AccessControl { self.shared.access }
+    private var passwords: AccessFile { self.listener.configuration.passwordFile }
 
-    init(request: AuthenticationRequest, session: Shard.SessionRequest, will: Will?) {
-        self.request = request
-        self.session = session
-        self.will = will
+    /// - Parameter data: the authentication data in CONNECT.
+    func start(data: [UInt8]?) {
+        let claimedID: String? = self.listener.configuration.usesUserNameAsClientID ? nil : self.request.clientID
+        if let ban: Revocation = self.ban(clientID: claimedID, userName: self.userName) { return self.refuse(ban) }
+        if let tls = self.listener.tls?.options, tls.userNameFromCertificate, tls.clientCertificates == .required,
+            self.request.certificateName == nil
+        {
+            return self.refuse(.badUserNameOrPassword, "its certificate contains no user name")
+        }
+        if let method: String = self.request.authenticationMethod { return self.beginExchange(method, data) }
+        let (access, request, passwords) = (self.access, self.request, self.passwords)
+        let policy: BrokerConfiguration.AnonymousPolicy? = self.listener.anonymousPolicy(access)
+        if let verdict: LoginVerdict = access.immediateVerdict(request, policy: policy, passwords: passwords) {
+            return self.onVerdict(verdict)
+        }
+        let now: UInt64 = self.shared.wallClock() / 1000
+        self.decide {
+            await access.verdict(request, policy: policy, passwords: passwords, now: now)
+        } then: { verdict in
+            if let verdict { self.onVerdict(verdict) }
+        }
+    }
+
+    /// The client has responded to a challenge.
+    func onAuth(_ auth: Auth, ifValid: () -> Void) throws(ProtocolError) {
+        guard let exchange = self.exchange else { preconditionFailure("AUTH is awaited without an exchange") }
+        try exchange.validate(auth)
+        ifValid()
+        self.continueExchange(exchange, auth.properties.authenticationData)
+    }
+
+    func cancel() {
+        self.onStep = nil
+        self.task?.cancel()
+        self.exchange?.cancel()
+    }
+
+    func onVerdict(_ verdict: LoginVerdict) {
+        switch verdict {
+        case .refused(let reason, let text): self.onStep?(.refuse(reason, text: text))
+        case .explained(let reason, let text, let explanation): self.onStep?(.refuse(reason, text: text, explanation))
+        case .accepted(let client, let proof): self.accept(client, proof)
+        }
+    }
+
+    private func accept(_ client: AcceptedClient, _ proof: ClientProof) {
+        // The files may have been reloaded in the meantime.
+        guard self.access.isInForce(proof, userName: client.userName, passwords: self.passwords) else {
+            return self.refuse(.notAuthorized, "its credentials are no longer valid")
+        }
+        if self.listener.configuration.usesUserNameAsClientID {
+            // Without authentication, clients choose their identifiers freely anyway.
+            let isChecked: Bool = self.access.configuration.checksCredentials(with: self.passwords)
+            guard let name: String = client.userName ?? (isChecked ? nil : self.request.userName), !name.isEmpty else {
+                return self.refuse(.notAuthorized, "a user name is required (setting: --user-name-as-client-id)")
+            }
+            self.request.clientID = name
+        }
+        // Only now are both names final.
+        let clientID: String = self.request.clientID
+        let revocation: Revocation? =
+            self.ban(clientID: clientID, userName: client.userName)
+            ?? self.access.directory.lock(clientID: clientID, userName: client.userName)
+        if let revocation { return self.refuse(revocation) }
+        self.onStep?(.accept(client, proof, method: self.exchange.take()?.method))
+    }
+
+    private func ban(clientID: String?, userName: String?) -> Revocation? {
+        let address: SocketAddress? = self.request.remoteAddress
+        return self.access.directory.ban(
+            clientID: clientID,
+            userName: userName,
+            address: address,
+            now: self.shared.wallClock
+        )
+    }
+
+    private func refuse(_ reason: ReasonCode, _ explanation: String) {
+        self.refuse(Revocation(reason, explanation))
+    }
+
+    private func refuse(_ revocation: Revocation) {
+        self.onStep?(
+            .refuse(revocation.reason, text: "client refused: \(revocation.explanation)", level: revocation.level)
+        )
+    }
+
+    /// Runs `work` outside the event loop, and passes its result to `then` unless the login has been cancelled.
+    private func decide(work: @escaping @Sendable () async -> LoginVerdict?, then: @escaping (LoginVerdict?) -> Void) {
+        let bound = NIOLoopBound((login: self, then: then), eventLoop: self.eventLoop)
+        let isLocal: Bool = self.access.service(for: self.request, self.passwords) == nil
+        self.task = (isLocal ? self.access.logins : self.access.serviceLogins).decide(
+            for: self.request.origin,
+            on: self.eventLoop,
+            busy: .refused(.serverBusy, "client refused: too many authentication requests in progress"),
+            late: { .refused(.serverBusy, "client refused: authentication timed out") },
+            work: work,
+            then: { verdict in
+                if bound.value.login.onStep != nil { bound.value.then(verdict) }
+            }
+        )
+    }
+
+    // MARK: Enhanced authentication
+
+    /// Asks the application's authenticator first.
+    private func beginExchange(_ method: String, _ data: [UInt8]?) {
+        let (access, request) = (self.access, self.request)
+        guard let exchange: EnhancedExchange = access.beginExchange(method, request, passwords: self.passwords) else {
+            // [MQTT-4.12.0-1]
+            return self.refuse(.badAuthenticationMethod, "unsupported authentication method")
+        }
+        self.exchange = exchange
+        guard access.configuration.authenticator != nil else { return self.continueExchange(exchange, data) }
+        self.decide {
+            await access.authenticatorVerdict(request)
+        } then: { verdict in
+            if let verdict { self.onVerdict(verdict) } else { self.continueExchange(exchange, data) }
+        }
+    }
+
+    private func continueExchange(_ exchange: EnhancedExchange, _ data: [UInt8]?) {
+        exchange.onData(data, from: self.request.origin, access: self.access, loop: self.eventLoop) { outcome in
+            guard self.onStep != nil, self.exchange === exchange else { return }
+            switch outcome {
+            case .challenge(let data): self.onStep?(.challenge(method: exchange.method, data: data))
+            case .decided(let verdict, let data):
+                self.finalData = data
+                self.onExchangeVerdict(verdict)
+            }
+        }
+    }
+
+    /// The client must have proved to be the user that its certificate names or, without one, that CONNECT names.
+    private func onExchangeVerdict(_ verdict: LoginVerdict) {
+        guard case .accepted(let client, _) = verdict,
+            let asked: String = self.request.certificateUser ?? self.request.userName, !asked.isEmpty,
+            client.userName.map({ UserName($0) }) != UserName(asked)
+        else { return self.onVerdict(verdict) }
+        let place: String = self.request.certificateUser == nil ? "CONNECT" : "its certificate"
+        self.refuse(.notAuthorized, "the user name in \(place) does not match the authenticated user")
     }
 }
 
 @available(*, unavailable)
 extension Login: Sendable {}
 
-/// An exchange of AUTH packets with one client (MQTT 5, section 4.12). Owned by the connection's event loop.
-final class EnhancedExchange {
-    enum Form {
-        case scram(SCRAMServer, AccessFile)
-        case own(any EnhancedAuthentication)
-    }
-
-    enum Outcome: Sendable {
-        case challenge([UInt8]?)
-        case decided(LoginVerdict, data: [UInt8]?)
-    }
-
-    /// The method, which each AUTH packet of the connection must name. [MQTT-4.12.0-5]
-    let method: String
-    private var form: Form
-    private var isFirst = true
-    private var verifier: SCRAMVerifier?
-    /// The user that the client has named in SCRAM.
-    private(set) var userName: String?
-    /// Whether the client has to answer a challenge. Else the embedder's next step is awaited.
-    private(set) var isAwaitingClient = false
-
-    init(method: String, form: Form) {
-        self.method = method
-        self.form = form
-    }
-
-    /// Passes the client's data on. Calls `then` with the next step, at once or later on the loop.
-    ///
-    /// - Returns: the work in progress, if any.
-    func onData(
-        _ data: [UInt8]?,
-        from origin: Admission.Origin?,
-        access: AccessControl,
-        loop: any EventLoop,
-        then: @escaping (Outcome) -> Void
-    ) -> Task<Void, Never>? {
-        self.isAwaitingClient = false
-        defer { self.isFirst = false }
-        switch self.form {
-        case .scram(var server, let passwords):
-            let outcome = self.step(&server, data, access, passwords)
-            self.form = .scram(server, passwords)
-            if case .challenge = outcome { self.isAwaitingClient = true }
-            then(outcome)
-            return nil
-        case .own(let exchange):
-            let bound = NIOLoopBound((exchange: self, then: then), eventLoop: loop)
-            return access.logins.decide(
-                for: origin,
-                on: loop,
-                busy: Outcome.decided(.refused(.serverBusy, "too many authentication requests in progress"), data: nil),
-                late: { .decided(.refused(.notAuthorized, "the authenticator timed out"), data: nil) },
-                work: {
-                    Self.outcome(await PasswordTurns.$origin.withValue(origin) { await exchange.onData(data) })
-                },
-                then: { outcome in
-                    let (exchange, then) = bound.value
-                    if case .challenge = outcome { exchange.isAwaitingClient = true }
-                    then(outcome)
-                }
-            )
-        }
-    }
-
-    private static func outcome(_ step: EnhancedAuthenticationStep) -> Outcome {
-        switch step {
-        // Too long for a property.
-        case .challenge(let data?) where data.count > UInt16.max, .accept(_, let data?) where data.count > UInt16.max:
-            .decided(.refused(.implementationSpecificError, "the authenticator's response is too large"), data: nil)
-        case .challenge(let data): .challenge(data)
-        case .accept(let client, let data): .decided(AccessControl.accepted(client), data: data)
-        case .refuse(let reason):
-            .decided(
-                .refused(AccessControl.connAckReason(reason), "client refused: rejected by the authenticator"),
-                data: nil
-            )
-        }
-    }
-
-    private func step(
-        _ server: inout SCRAMServer,
-        _ data: [UInt8]?,
-        _ access: AccessControl,
-        _ passwords: AccessFile
-    ) -> Outcome {
-        // A client may leave its first message to the AUTH that follows.
-        if self.isFirst, (data ?? []).isEmpty { return .challenge(nil) }
-        let step = server.onMessage(data ?? []) { user in
-            let verifier = access.scramVerifier(for: user, passwords: passwords)
-            self.verifier = verifier
-            self.userName = user
-            return verifier
-        }
-        switch step {
-        case .challenge(let data): return .challenge(data)
-        case .failure(let explanation):
-            return .decided(.refused(access.scramFailure, "client refused: \(explanation)"), data: nil)
-        case .success(let user, let serverFinal):
-            guard let verifier = self.verifier else { preconditionFailure("SCRAM succeeded without a verifier") }
-            return .decided(access.verdict(provedBy: verifier, user: user, passwords: passwords), data: serverFinal)
-        }
+extension ListenerContext {
+    /// The policy for clients without credentials. If each client must have a valid certificate and nothing else
+    /// authenticates, the certificate suffices.
+    func anonymousPolicy(_ access: AccessControl) -> BrokerConfiguration.AnonymousPolicy? {
+        guard self.configuration.anonymous == nil, self.configuration.tls?.clientCertificates == .required,
+            !access.configuration.checksCredentials(with: self.configuration.passwordFile)
+        else { return self.configuration.anonymous }
+        return .everyone
     }
 }
-
-@available(*, unavailable)
-extension EnhancedExchange: Sendable {}

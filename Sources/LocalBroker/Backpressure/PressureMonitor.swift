@@ -56,7 +56,7 @@ final class PressureMonitor {
 
     /// Without peers, `Delivery` reaches every publisher directly.
     private func isSlow(_ session: Session) -> Bool {
-        session.connection?.slowsPublishers == true && self.shard.shared.peerCount.load(ordering: .relaxed) > 0
+        session.connection?.progress.slowsPublishers == true && self.shard.shared.peerCount.load(ordering: .relaxed) > 0
     }
 
     private func condition(of session: Session) -> PressuredFilter.Condition? {
@@ -78,7 +78,7 @@ final class PressureMonitor {
     private func review() {
         self.shard.beginTick()
         for (slot, entry) in self.entries {
-            let session: Session? = self.shard.delivery.slots[Int(slot)] === entry.session ? entry.session : nil
+            let session: Session? = self.shard.sessions[slot: slot] === entry.session ? entry.session : nil
             if let session { session.connection?.updateCongestion(of: session) }
             guard let session, let condition = self.condition(of: session) else {
                 self.entries[slot] = nil

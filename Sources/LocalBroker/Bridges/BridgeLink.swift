@@ -110,7 +110,7 @@ extension BridgeLink: Sendable {}
 extension Connection {
     /// Accepts the CONNECT of a bridge link, to which no authentication or limit applies.
     func acceptBridge(named name: String, _ connect: Connect) {
-        self.inboundPacketSizeMax = FrameScanner.packetSizeMax
+        self.inbound.packetSizeMax = FrameScanner.packetSizeMax
         self.connect.isBridge = true
         self.connect.requestedSessionExpiry = connect.properties.sessionExpiryInterval ?? 0
         self.connect.grantedSessionExpiry = .max

@@ -7,6 +7,7 @@ extension BridgeQueue {
     func queueRetained(through connection: Connection) {
         let missed: MissedRetained = MissedRetained(queue: self)
         if missed.isPending, self.hasRoomForRetained, connection.isTaking { missed.resend() }
+        var context = PublishContext()
         for _ in 0..<RetainedDelivery.chunksPerTick {
             guard let index = self.session.state.retained.firstIndex(where: { self.isReady($0, connection) }) else {
                 self.session.mayBeReplaying = !self.session.state.retained.isEmpty || missed.isPending
@@ -18,7 +19,7 @@ extension BridgeQueue {
             let chunk: RetainedChunk<RetainedCursor> = self.nextChunk(of: replay)
             self.shard.forEachMessage(in: chunk, of: replay, for: self.session) { message, _ in
                 guard replay.stamps?.contains(message.stamp) != false, !self.hasPublished(message) else { return }
-                self.deliver(message, subscribed: qos, retain: true, isReplayed: true)
+                self.deliver(message, subscribed: qos, retain: true, isReplayed: true, &context)
             }
             self.shard.advanceReplay(of: self.session, to: chunk.next)
         }

@@ -76,7 +76,13 @@ struct BridgeQueue {
     ///   - subscribed: the highest QoS of the matching subscriptions.
     ///   - isReplayed: it comes from the retained store. A replay waits for storage, so a full disk drops nothing.
     @inline(never)
-    func deliver(_ message: MessageView, subscribed: QoS, retain: Bool, isReplayed: Bool = false) {
+    func deliver(
+        _ message: MessageView,
+        subscribed: QoS,
+        retain: Bool,
+        isReplayed: Bool = false,
+        _ context: inout PublishContext
+    ) {
         guard let policy = self.bridge.policy, !Self.matchesOnlyMarkers(message),
             let qos: QoS = policy.qos(of: message, subscribed: subscribed)
         else { return }
@@ -86,7 +92,7 @@ struct BridgeQueue {
             return self.bridge.countDropped(1)
         }
         if isReplayed { self.countUnstored(MessageRecord.size(of: message)) }
-        guard isReplayed || message.qos != .atMostOnce || self.admitUnacknowledged(message) else {
+        guard isReplayed || message.qos != .atMostOnce || self.admitUnacknowledged(message, &context) else {
             return MissedRetained(queue: self).add(message)
         }
         let delivery: Delivery = self.shard.delivery
@@ -103,7 +109,7 @@ struct BridgeQueue {
         // Other sessions must not share a modified record.
         let isModified: Bool = queued.qos != message.qos || queued.expiry != message.expiry
         if isModified { delivery.storedMessage = 0 }
-        delivery.enqueue(queued, for: self.session, qos: qos, retain: retain, subscriptionIdentifier: 0)
+        delivery.enqueue(queued, for: self.session, qos: qos, retain: retain, subscriptionIdentifier: 0, &context)
         if isModified { delivery.storedMessage = 0 }
     }
 
@@ -123,7 +129,7 @@ struct BridgeQueue {
     }
 
     /// Applies the backpressure and the space check that QoS 1 publishers get through their acknowledgements.
-    private func admitUnacknowledged(_ message: MessageView) -> Bool {
+    private func admitUnacknowledged(_ message: MessageView, _ context: inout PublishContext) -> Bool {
         guard let storage = self.shard.shared.storage else { return true }
         let size: Int = MessageRecord.size(of: message)
         let fits: Bool = storage.space?.fits(bytes: SpaceEstimate.row(size)) != false
@@ -133,9 +139,7 @@ struct BridgeQueue {
             return false
         }
         self.countUnstored(size)
-        if self.bridge.unstored.slowsPublishers(now: self.shard.now) {
-            self.shard.delivery.stallRequest = .slowConsumer
-        }
+        if self.bridge.unstored.slowsPublishers(now: self.shard.now) { context.stall = .slowConsumer }
         return true
     }
 

@@ -68,7 +68,7 @@ extension Broker {
 extension Shard {
     fileprivate func applyBridgePolicies() {
         self.beginTick()
-        for session in self.bridgeSessions where session.phase == .present {
+        for session in self.sessions.bridges where session.phase == .present {
             BridgeQueue(session, shard: self)?.trim()
             self.readTail(of: session)
             session.connection?.pump()
@@ -76,7 +76,7 @@ extension Shard {
     }
 
     fileprivate func bridgeStatuses() -> [BridgeSessionStatus] {
-        self.bridgeSessions.filter { $0.crossing?.isLeft != true }.compactMap { self.bridgeStatus(of: $0) }
+        self.sessions.bridges.filter { $0.crossing?.isLeft != true }.compactMap { self.bridgeStatus(of: $0) }
     }
 
     private func bridgeStatus(of session: Session) -> BridgeSessionStatus? {
@@ -116,7 +116,7 @@ extension Shard {
                     qos: .atLeastOnce,
                     retain: true
                 )
-                self.delivery.publish(message, from: nil, publisher: nil, scope: .everyone)
+                self.delivery.publish(message)
             }
         }
     }

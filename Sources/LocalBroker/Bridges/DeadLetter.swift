@@ -58,7 +58,7 @@ extension Broker {
             (answer: @escaping @Sendable ([DeadLetter]) -> Void) in
             self.shared.mailboxes[owner.shard].post(
                 .command { shard in
-                    guard let session: Session = shard.find(clientID, owner) else { return answer([]) }
+                    guard let session: Session = shard.sessions.find(clientID, owner) else { return answer([]) }
                     Self.readDeadLetters(of: session, on: shard, limit: limit, answer)
                 }
             )

@@ -126,11 +126,13 @@ struct MissedRetained {
                 let level: UInt8 = rules.filter({ deletion.matches($0.key.bytes) }).map(\.value.options.qos).max()
             else { return }
             shard.delivery.beginMessage()
+            var context = PublishContext()
             self.queue.deliver(
                 deletion,
                 subscribed: QoS(rawValue: level) ?? .atMostOnce,
                 retain: true,
-                isReplayed: true
+                isReplayed: true,
+                &context
             )
             shard.delivery.beginMessage()
         }

@@ -47,14 +47,14 @@ extension Broker {
     }
 
     /// How many wills a stand-in has published: it has only one shard. On the link loop.
-    package var willCount: UInt64 { self.linkShard.willCount }
+    package var willCount: UInt64 { self.linkShard.willStore.publishedCount }
 
     /// How many messages a promoted replica has stored since its promotion. On the link loop.
     package var storedMessageCount: UInt64 { self.linkShard.journal.messageCount }
 
     /// Whether a stand-in has wills that are not published yet. On the link loop.
     package var hasWills: Bool {
-        !self.linkShard.leftWills.isEmpty || self.linkShard.sessions.values.contains { $0.delayedWill != nil }
+        self.linkShard.willStore.hasOrphans || self.linkShard.sessions.values.contains { $0.delayedWill != nil }
     }
 
     /// The limits are this broker's.

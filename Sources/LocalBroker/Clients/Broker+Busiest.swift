@@ -140,7 +140,7 @@ extension Shard {
         let now = self.shared.wallClock()
         let age = Int64(clamping: now - min(session.since, now))
         return connection.traffic.traffic(
-            sentBytes: connection.bytesTaken,
+            sentBytes: connection.progress.bytes,
             since: self.now - .milliseconds(age),
             now: self.now
         )

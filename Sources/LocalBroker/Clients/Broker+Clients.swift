@@ -114,7 +114,7 @@ extension Shard {
 
     func beginListing() -> NIOLoopBound<ClientListing> {
         let listing = ClientListing()
-        self.listings.append(listing)
+        self.sessions.begin(listing)
         return NIOLoopBound(listing, eventLoop: self.eventLoop)
     }
 
@@ -137,7 +137,7 @@ extension Shard {
 
     /// Ends a listing, and returns what it has still to say of this shard.
     func endListing(_ listing: ClientListing, _ filter: ClientSelection.Filter) -> [ClientStatus] {
-        self.listings.removeAll { $0 === listing }
+        self.sessions.end(listing)
         return listing.newcomers.compactMap { self.describe($0, filter) }
     }
 
@@ -175,7 +175,7 @@ extension Shard {
 
     /// Describes the client whose session this shard has or is about to get.
     func describe(_ clientID: ClientID, _ owner: SessionDirectory.Owner) -> Found<ClientStatus> {
-        guard let session = self.find(clientID, owner) else { return .elsewhere }
+        guard let session = self.sessions.find(clientID, owner) else { return .elsewhere }
         return .here(self.describe(session, ClientSelection.Filter()))
     }
 

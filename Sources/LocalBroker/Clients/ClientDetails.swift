@@ -39,7 +39,7 @@ extension Broker {
 
 extension Shard {
     fileprivate func details(of clientID: ClientID, _ owner: SessionDirectory.Owner) -> Found<ClientDetails> {
-        guard let session = self.find(clientID, owner) else { return .elsewhere }
+        guard let session = self.sessions.find(clientID, owner) else { return .elsewhere }
         guard let client = self.describe(session, ClientSelection.Filter()) else { return .here(nil) }
         let held = session.state.subscriptions
         var filters = Array(held.keys.prefix(ClientDetails.subscriptionsMax))

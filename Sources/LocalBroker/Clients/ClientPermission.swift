@@ -41,7 +41,7 @@ extension Broker {
         let clientID = ClientID(text: id)
         guard let owner = self.shared.directory.owner(of: clientID) else { return nil }
         let answer = await self.ask(owner.shard) { shard in
-            shard.find(clientID, owner)?.connection.map(judge)
+            shard.sessions.find(clientID, owner)?.connection.map(judge)
         }
         return answer ?? nil
     }

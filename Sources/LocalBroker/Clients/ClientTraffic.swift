@@ -1,4 +1,5 @@
 import NIOCore
+import Support
 
 /// How much a client sends and gets.
 package struct ClientTraffic: Sendable, Equatable {
@@ -39,6 +40,10 @@ struct TrafficMeter {
     private var bytes: UInt64 = 0
     var droppedMessages: UInt64 = 0
     private var look: Look?
+    private var dropLines = Allowance(in: .seconds(60))
+
+    /// True at most once a minute.
+    mutating func mayLogDrop(now: NIODeadline) -> Bool { self.dropLines.take(now) }
 
     /// Once a read, not for each message.
     @inline(__always)

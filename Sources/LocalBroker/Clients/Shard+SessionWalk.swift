@@ -5,7 +5,7 @@ extension Shard {
     /// - Returns: the slot to go on with; nil if there is none.
     @inline(__always)
     func walkSessions(from first: Int, stepsMax: Int, _ visit: (Session) -> Int) -> Int? {
-        let slots = self.delivery.slots
+        let slots = self.sessions.slots
         var slice = LoopSlice(stepsMax: stepsMax)
         var slot = first
         while slot < slots.count {

@@ -103,7 +103,7 @@ extension Shard {
         var receivers: [TopicReceiver] = []
         for place in places where receivers.count <= TopicReceivers.countMax {
             // The session may have ended meanwhile.
-            guard Int(place.slot) < self.delivery.slots.count, let session = self.delivery.slots[Int(place.slot)] else {
+            guard Int(place.slot) < self.sessions.slots.count, let session = self.sessions[slot: place.slot] else {
                 continue
             }
             let filters = session.state.subscriptions.keys.filter { isWanted($0.bytes) }

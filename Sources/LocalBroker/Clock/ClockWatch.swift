@@ -56,7 +56,7 @@ extension Shard {
             uptime: now,
             wallMilliseconds: self.shared.wallClock()
         )
-        let outcome = self.clockWatch.look(wallMilliseconds: reading.wallMilliseconds, steadyMilliseconds: steady)
+        let outcome = self.clock.check(reading)
         if let step = outcome.step {
             self.logger.notice(
                 "system clock changed; remaining message and session lifetimes are not affected",

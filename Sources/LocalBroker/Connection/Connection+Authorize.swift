@@ -25,7 +25,7 @@ extension Connection {
         var permission = Permission.passes
         if let hooks { permission = self.review(message, packet, session, hooks, access) }
         if permission != .waits { access.releaseHeld() }
-        self.isJudgedByTopicOnly = !access.hasRules && hooks?.isBusy != true
+        self.authorization.onMessageChecked(isHookBusy: hooks?.isBusy == true)
         return permission
     }
 
@@ -90,7 +90,7 @@ extension Connection {
     func maySubscribe(to filter: [UInt8], qos: UInt8) -> Bool {
         guard let access = self.clientAccess, access.hasRules else { return true }
         let coverage = access.coverage(of: filter, qos: qos)
-        if coverage == .part { self.beginFiltering() }
+        if coverage == .part, let session: Session = self.session { self.authorization.beginFiltering(session) }
         guard coverage == .nothing else { return true }
         self.shard.statistics.subscriptionsDenied += 1
         self.log(.info, "client is not authorized to subscribe to '\(String(decoding: filter, as: UTF8.self).logged)'")
@@ -103,7 +103,7 @@ extension Connection {
     private func askAndHold(_ questions: [TopicQuestion], _ access: ClientAccess) {
         guard !access.isAsking else { return }
         access.isAsking = true
-        self.isStalled = true
+        self.inbound.isStalled = true
         self.setReading(false)
         self.askAuthorizer(questions, access) { connection, _, isComplete in
             access.isAsking = false
@@ -124,22 +124,10 @@ extension Connection {
 
     private func onAnswers(_ access: ClientAccess) {
         guard self.isOpen, self.clientAccess === access else { return }
-        self.isStalled = false
+        self.inbound.isStalled = false
         if self.shard.now < access.endDeadline { self.resume() }
         // A connection that the client has closed was kept only for these packets.
         if self.isEnding, !access.isAsking { self.onClosed() }
-    }
-
-    /// Asks the authorizer, and about the will of a client that connects also the publish hook.
-    func ask(
-        _ questions: [TopicQuestion],
-        _ access: ClientAccess,
-        then: @escaping (Connection, [TopicQuestion: Bool], _ isComplete: Bool) -> Void
-    ) {
-        guard self.core.phase == .connecting, let will = self.login?.will, let question = questions.first,
-            question.kind != TopicQuestion.subscribe
-        else { return self.askAuthorizer(questions, access, then: then) }
-        self.judge(will, question, access, then: then)
     }
 
     /// Asks the authorizer. The answers are kept with the client's rights, and `then` gets them on the loop. A question
@@ -171,7 +159,7 @@ extension Connection {
         let bound = NIOLoopBound((shard: self.shard, then: then), eventLoop: self.shard.eventLoop)
         let inquiry: TopicInquiry = access.inquiry
         _ = self.shard.shared.access.questions.decide(
-            for: self.remoteAddress.flatMap { Admission.Origin($0) },
+            for: self.remote.origin,
             on: self.shard.eventLoop,
             // Requests to the service queue instead, so that clients that publish simultaneously stay connected.
             isLimited: access.authorizer != nil,
@@ -220,8 +208,8 @@ extension Shard {
 
     /// The access files were read again: checks all clients, some at a time.
     func reauthorizeClients() {
-        self.lastRetainedSource = nil
-        for case let session? in self.delivery.slots where session.connection == nil {
+        self.retainedPublishers.onRulesChanged()
+        for case let session? in self.sessions.slots where session.connection == nil {
             self.onRulesChanged(for: session)
         }
         self.reauthorize(Array(self.connections.keys)[...])

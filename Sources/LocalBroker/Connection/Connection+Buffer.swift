@@ -9,19 +9,18 @@ extension Connection {
     /// publish. If much has been collected, it is written right after that publish.
     @inline(__always)
     func append(_ body: (inout ByteBuffer) -> Void) {
-        if self.outbound.storageCapacity == 0 { self.outbound = self.takeBuffer() }
-        body(&self.outbound)
+        self.outbound.append(from: self.shard.buffers, body)
         self.shard.statistics.packetsSent &+= 1
         if !self.isDirty { self.shard.markDirty(self) }
-        if self.outbound.readableBytes >= Self.flushThreshold { self.onLargeOutbound() }
+        if self.outbound.count >= Self.flushThreshold { self.onLargeOutbound() }
     }
 
     /// Adds a packet unless it is larger than the client accepts. [MQTT-3.1.2-24]
     func appendIfTaken(_ body: (inout ByteBuffer) -> Void) -> Bool {
-        let start = self.outbound.writerIndex
+        let before: Int = self.outbound.count
         self.append(body)
-        guard self.outbound.writerIndex - start > self.maximumPacketSize else { return true }
-        self.outbound.moveWriterIndex(to: start)
+        guard self.outbound.count - before > self.maximumPacketSize else { return true }
+        self.outbound.removeLast(self.outbound.count - before)
         self.shard.statistics.packetsSent &-= 1
         return false
     }
@@ -38,10 +37,10 @@ extension Connection {
     /// Whether queued messages may be moved into the connection: the socket takes more, and not too much is waiting
     /// here.
     var isTaking: Bool {
-        self.isWritable && self.outbound.readableBytes < Self.flushThreshold && self.core.phase == .connected
+        self.isWritable && self.outbound.count < Self.flushThreshold && self.core.phase == .connected
             && !self.isParked
     }
 
     /// Bytes that wait for the end of the tick or for the socket.
-    var backlog: Int { self.outbound.readableBytes }
+    var backlog: Int { self.outbound.count }
 }

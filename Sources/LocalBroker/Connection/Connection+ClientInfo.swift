@@ -13,7 +13,7 @@ extension Connection {
         let info = self.makeClientInfo(userName: self.clientAccess?.userName, attachment: nil)
         guard let access = self.clientAccess else {
             // It restricts nothing.
-            self.clientAccess = ClientAccess(
+            let unrestricted = ClientAccess(
                 clientID: info.clientID,
                 client: AcceptedClient(userName: nil),
                 proof: ClientProof(means: .none, info: info),
@@ -22,6 +22,7 @@ extension Connection {
                 authorizer: nil,
                 method: nil
             )
+            self.authorization.grant(unrestricted)
             return info
         }
         var proof: ClientProof = access.proof

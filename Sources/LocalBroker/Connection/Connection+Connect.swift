@@ -11,7 +11,7 @@ extension Connection {
         self.shard.statistics.connectsReceived &+= 1
         self.core.onConnectTaken()
         if let name = self.listener.bridgeName { return self.acceptBridge(named: name, connect) }
-        self.inboundPacketSizeMax = self.shard.shared.configuration.maximumPacketSize
+        self.inbound.packetSizeMax = self.shard.shared.configuration.maximumPacketSize
         // A local copy of the configuration would retain each of its many fields.
         let shared: BrokerShared = self.shard.shared
         guard shared.takesClients.load(ordering: .relaxed) else {
@@ -35,6 +35,7 @@ extension Connection {
         let receiveMaximum = connect.properties.receiveMaximum.map(Int.init) ?? 65_535
         let keepAlive = self.grantedKeepAlive(connect)
         self.connect = AcceptedConnect(
+            isCleanStart: connect.cleanStart,
             keepAlive: keepAlive,
             isKeepAliveOurs: keepAlive != connect.keepAlive,
             window: min(receiveMaximum, self.shard.configuration.maximumInflight),
@@ -46,40 +47,29 @@ extension Connection {
             isBridge: connect.isBridge
         )
         let aliases = min(connect.properties.topicAliasMaximum ?? 0, shared.configuration.outboundTopicAliasMaximum)
-        if aliases > 0 {
-            self.outboundAliases = OutboundAliases(count: Int(aliases))
-            self.changesTopics = true
-        }
+        self.topics.useOutboundAliases(count: Int(aliases))
         self.maximumPacketSize = connect.properties.maximumPacketSize.map(Int.init) ?? .max
         self.maximumPacketSize = min(self.maximumPacketSize, FrameScanner.packetSizeMax)
         guard try self.takeWill(of: connect, clientID) else { return }
-        let login = Login(
-            request: AuthenticationRequest(
-                clientID: clientID,
-                userName: connect.userName,
-                password: connect.password,
-                version: connect.version,
-                remoteAddress: self.remoteAddress,
-                isBehindPublicProxy: self.isBehindPublicProxy,
-                listener: self.listener.configuration.name,
-                certificateName: self.peerCommonName,
-                certificate: self.shard.shared.access.showsClients ? self.certificate : nil,
-                authenticationMethod: connect.properties.authenticationMethod,
-                isUserNameFromCertificate: self.listener.tls?.options.userNameFromCertificate ?? false,
-                connect: connect
-            ),
-            session: Shard.SessionRequest(
-                clientID: ClientID(text: clientID),
-                isCleanStart: connect.cleanStart,
-                expirySeconds: expiry
-            ),
-            will: connect.will
+        let request = AuthenticationRequest(
+            clientID: clientID,
+            userName: connect.userName,
+            password: connect.password,
+            version: connect.version,
+            remoteAddress: self.remoteAddress,
+            isBehindPublicProxy: self.remote.isBehindPublicProxy,
+            listener: self.listener.configuration.name,
+            certificateName: self.remote.certificateName,
+            certificate: shared.access.showsClients ? self.certificate : nil,
+            authenticationMethod: connect.properties.authenticationMethod,
+            isUserNameFromCertificate: self.listener.tls?.options.userNameFromCertificate ?? false,
+            connect: connect
         )
-        self.authenticate(
-            login,
-            method: connect.properties.authenticationMethod,
-            data: connect.properties.authenticationData
-        )
+        let login = Login(request, listener: self.listener, shared: shared, eventLoop: self.shard.eventLoop) {
+            self.perform($0)
+        }
+        self.login = login
+        login.start(data: connect.properties.authenticationData)
     }
 
     /// - Returns: false if the client was refused, because it may not write to the will's topic.
@@ -196,6 +186,7 @@ extension Connection {
 
 /// What is kept of an accepted CONNECT.
 struct AcceptedConnect {
+    var isCleanStart: Bool = false
     var keepAlive: UInt16 = 0
     /// The keep-alive is not the one that the client asked for.
     var isKeepAliveOurs = false
@@ -209,4 +200,7 @@ struct AcceptedConnect {
     var wantsResponseInformation = false
     /// Its subscriptions do not get its own messages, and get retained ones with their flag.
     var isBridge = false
+    /// How many QoS 2 messages of the client may be unreleased, including those of earlier connections. In MQTT 3 there is
+    /// no limit but the number of identifiers. [MQTT-3.3.4-7]
+    var receivedLimit: Int = .max
 }

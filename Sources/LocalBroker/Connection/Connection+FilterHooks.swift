@@ -78,7 +78,7 @@ extension Connection {
     /// From now on the client's packets wait.
     private func hold(for hooks: ClientHooks, _ access: ClientAccess) {
         hooks.isRunning = true
-        self.isJudgedByTopicOnly = false
+        self.authorization.checkNextMessage()
         access.isAsking = true
         self.stall(for: hooks)
     }

@@ -39,7 +39,7 @@ extension Connection {
             timeout: hooks.timeout,
             isWhole: isWhole,
             pool: self.shard.shared.access.questions,
-            origin: self.remoteAddress.flatMap { Admission.Origin($0) },
+            origin: self.remote.origin,
             loop: self.shard.eventLoop,
             call: call,
             then: { outcomes in
@@ -84,14 +84,14 @@ extension Connection {
     /// reading costs two system calls.
     func stall(for hooks: ClientHooks) {
         guard !self.isStalled else { return }
-        self.isStalled = true
+        self.inbound.isStalled = true
         hooks.hasStalled = true
     }
 
     func endStall(for hooks: ClientHooks) {
         guard hooks.hasStalled else { return }
         hooks.hasStalled = false
-        self.isStalled = false
+        self.inbound.isStalled = false
     }
 
     /// The hook has answered. Handles what waited, and reads again.
@@ -104,7 +104,7 @@ extension Connection {
         guard self.isOpen else { return }
         // If a receiver does not keep up, reading goes on when that stall ends.
         if !self.isStalled {
-            self.stallsInRow = 0
+            self.inbound.backoff.reset()
             if self.shard.now < access.endDeadline { self.resume() }
         }
         // A connection that the client has closed was kept only for these packets.

@@ -150,7 +150,8 @@ extension Connection {
             self.refuse(packet, .topicNameInvalid, "the topic is too long or has too many levels")
             return true
         }
-        if !self.isJudgedByTopicOnly || self.delivery.hookTopics.contains(message.topic), let access = self.clientAccess
+        if !self.authorization.dependsOnTopicOnly || self.delivery.hookTopics.contains(message.topic),
+            let access = self.clientAccess
         {
             switch self.permission(for: message, packet, session, access) {
             case .passes: break
@@ -173,7 +174,8 @@ extension Connection {
     }
 
     private func checkReceiveMaximum(_ publish: PublishView, _ session: Session) throws(ProtocolError) {
-        guard session.state.received.count >= self.receivedLimit, !session.state.received.contains(publish.packetID)
+        guard session.state.received.count >= self.connect.receivedLimit,
+            !session.state.received.contains(publish.packetID)
         else { return }
         throw ProtocolError(
             reason: .receiveMaximumExceeded,
@@ -188,10 +190,10 @@ extension Connection {
     func deliver(_ message: MessageView, _ packet: PublishedPacket, _ session: Session) {
         switch packet.qos {
         case .atMostOnce:
-            self.delivery.publish(message, from: self, publisher: session, scope: .everyone)
+            self.delivery.publish(message, from: self, publisher: session)
         case .atLeastOnce:
             if let refusal = self.delivery.refusal(of: message) { return self.refuse(packet, because: refusal) }
-            let outcome = self.delivery.publish(message, from: self, publisher: session, scope: .everyone)
+            let outcome = self.delivery.publish(message, from: self, publisher: session)
             if outcome.isTaken {
                 self.acknowledge(.pubAck, packet.packetID, after: outcome.awaits)
             } else {
@@ -217,8 +219,7 @@ extension Connection {
         let outcome = self.delivery.publish(
             self.delivery.withOrigin(message, packet, of: session),
             from: self,
-            publisher: session,
-            scope: .everyone
+            publisher: session
         )
         // An error in PUBREC frees the identifier at once.
         guard outcome.isTaken else {
@@ -249,13 +250,10 @@ extension Connection {
     /// Gives a message the topic that its alias stands for.
     private func resolveAlias(of publish: PublishView, in message: inout MessageView) throws(ProtocolError) {
         let maximum = self.shard.shared.configuration.topicAliasMaximum
-        guard let topic = try self.inboundAliases.resolve(publish, topic: message.topic, maximum: maximum) else {
+        guard let topic = try self.topics.resolveAlias(of: publish, topic: message.topic, maximum: maximum) else {
             return
         }
-        self.shard.topicScratch.clear()
-        self.shard.topicScratch.writeBytes(topic)
-        // This buffer stays unchanged until the next PUBLISH is read.
-        message.topic = self.shard.topicScratch.withUnsafeReadableBytes { $0 }
+        message.topic = self.shard.buffers.topic(ofAlias: topic)
     }
 
     /// Drops a message, and tells an MQTT 5 client why. MQTT 3 cannot refuse a message, so there it is acknowledged.
@@ -268,13 +266,11 @@ extension Connection {
             self.acknowledge(kind, packet.packetID, after: AnswerWait())
             return
         }
-        guard self.held == nil else {
+        guard self.acknowledgements.isEmpty else {
             self.hold(kind, packet.packetID, reason, explanation, after: AnswerWait())
             return
         }
-        self.answer(
-            .ack(Ack(kind, packetID: packet.packetID, reason: reason, properties: self.explained(explanation)))
-        )
+        self.acknowledge(kind, packet.packetID, reason, explanation: explanation)
     }
 
     private func view(of publish: PublishView, _ span: RawSpan, _ bytes: UnsafeRawBufferPointer) -> MessageView {
@@ -294,10 +290,9 @@ extension Connection {
                 rebasing: bytes[publish.propertiesStart..<publish.propertiesEnd]
             )
         } else {
-            self.shard.propertyScratch.clear()
-            publish.appendForwardedProperties(from: span, into: &self.shard.propertyScratch)
-            // This buffer stays unchanged until the next PUBLISH is read.
-            message.properties = self.shard.propertyScratch.withUnsafeReadableBytes { $0 }
+            message.properties = self.shard.buffers.properties {
+                publish.appendForwardedProperties(from: span, into: &$0)
+            }
         }
         return message
     }

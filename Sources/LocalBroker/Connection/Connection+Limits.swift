@@ -8,7 +8,7 @@ extension Connection {
     /// Counts the connection. If a limit is exceeded by far it is closed, else the client is refused after its CONNECT.
     func enter() {
         guard !self.isBridgeLink else { return }
-        self.admission = Admitted(limit: self.shard.shared.admission.enter(self.listener))
+        self.admission = AdmissionTicket(entering: self.shard.shared.admission, through: self.listener)
         guard self.admission?.limit == .accept else { return }
         self.shard.note(.accept, self.metadata)
         // Do not close it while the channel is being set up: the listener would report an error.
@@ -18,20 +18,15 @@ extension Connection {
 
     /// Uncounts the connection, as its socket is closed.
     func leave() {
-        guard let admission = self.admission.take() else { return }
-        self.shard.shared.admission.leave(self.listener)
-        if let origin = admission.origin { self.shard.shared.admission.leave(from: origin) }
+        self.admission.take()?.leave(self.shard.shared.admission, through: self.listener)
     }
 
     /// The limit, if any, that keeps the client out, whoever it is. Checked before authentication, as it costs little.
     func limitReached(by connect: Connect) -> Limit? {
         if let limit = self.admission?.limit { return limit }
         if self.shard.limits.refusesClients, !self.resumesSession(connect) { return .memory }
-        let admission = self.shard.shared.admission
-        if let origin = admission.origin(of: self.remoteAddress), self.admission?.origin == nil {
-            guard admission.enter(from: origin) else { return .addressConnections }
-            self.admission?.origin = origin
-        }
+        let address: SocketAddress? = self.remoteAddress
+        if self.admission?.enter(self.shard.shared.admission, from: address) == false { return .addressConnections }
         guard let topic = connect.will?.topic else { return nil }
         return self.shard.isWithinLimits(topic: topic.utf8) ? nil : .topic
     }
@@ -98,8 +93,7 @@ extension Connection {
 
     /// Disconnects the client, as its queue is full, after the current publish.
     func condemn() {
-        guard !self.isCondemned, self.isOpen, !self.isBridgeLink else { return }
-        self.isCondemned = true
+        guard !self.isBridgeLink, self.core.condemn() else { return }
         self.shard.note(.queue, self.metadata)
         let bound = NIOLoopBound(self, eventLoop: self.shard.eventLoop)
         self.shard.eventLoop.execute {
@@ -110,17 +104,10 @@ extension Connection {
 
     /// Drops QoS 0 messages that wait in the connection, the oldest first.
     func shed(keepBytes: Int) {
-        let count = self.shedOutbound(keepBytes: keepBytes)
+        let count = self.outbound.shed(keepBytes: keepBytes, version: self.version)
         guard count > 0 else { return }
         self.shard.statistics.droppedSlowConsumer += UInt64(count)
         self.noteDropped(.slow, count)
         self.logDrop("its send buffer is full (setting: --max-queued-bytes)")
     }
-}
-
-/// How a connection is counted.
-struct Admitted {
-    /// The limit that it exceeds.
-    var limit: Limit?
-    var origin: Admission.Origin?
 }

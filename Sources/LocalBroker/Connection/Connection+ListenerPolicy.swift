@@ -38,11 +38,7 @@ extension Connection {
             throw ProtocolError(reason: reason, requirement: requirement, offset: 0, message: text)
         }
         guard let mountPoint = self.listener.mountPoint else { return }
-        self.shard.mountedTopic.clear()
-        self.shard.mountedTopic.writeBytes(mountPoint.bytes)
-        self.shard.mountedTopic.writeBytes(message.topic)
-        // This buffer stays unchanged until the next PUBLISH is read.
-        message.topic = self.shard.mountedTopic.withUnsafeReadableBytes { $0 }
+        message.topic = self.shard.buffers.topic(message.topic, below: mountPoint)
     }
 
     /// A filter of the client as the broker has it.
@@ -50,35 +46,5 @@ extension Connection {
     func mounted(_ filter: [UInt8]) -> [UInt8] {
         guard self.checksMessages, let mountPoint = self.listener.mountPoint else { return filter }
         return mountPoint.mounted(filter)
-    }
-
-    /// A message as the client gets it. Nil if it is not below the mount point: the session may be from another listener.
-    func unmounted(_ message: MessageView) -> MessageView? {
-        guard let mountPoint = self.listener.mountPoint else { return message }
-        guard let topic = mountPoint.unmounted(message.topic) else { return nil }
-        var message = message
-        message.topic = topic
-        return message
-    }
-
-    /// Makes the user name of an accepted client its identifier.
-    ///
-    /// - Returns: false if the client was refused.
-    func takeUserNameAsClientID(_ client: AcceptedClient, _ login: Login) -> Bool {
-        // Where nothing authenticates clients they choose their identifiers freely anyway.
-        let isChecked: Bool = self.shard.shared.access.configuration.checksCredentials(with: self.passwordFile)
-        let claimed = isChecked ? nil : login.request.userName
-        guard let name = client.userName ?? claimed, !name.isEmpty else {
-            self.refuse(.notAuthorized, "client refused: a user name is required (setting: --user-name-as-client-id)")
-            return false
-        }
-        login.request.clientID = name
-        login.session.clientID = ClientID(text: name)
-        if self.connect.assignedClientID != nil { self.connect.assignedClientID = name }
-        // A bridge may report its state under its own identifier only.
-        if self.will?.withMessage(expiry: 0, { $0.isClosed(to: login.session.clientID) }) == true {
-            (self.will, login.will) = (nil, nil)
-        }
-        return true
     }
 }

@@ -37,7 +37,7 @@ extension Connection {
 
     /// Logs, at most once a minute, that messages for the client are dropped.
     func logDrop(_ reason: String) {
-        guard self.dropLines.take(self.shard.now) else { return }
+        guard self.traffic.mayLogDrop(now: self.shard.now) else { return }
         self.log(.warning, "dropping messages for a client: \(reason)")
     }
 

@@ -26,7 +26,7 @@ extension Connection {
             messageExpiryInterval: expiry,
             subscriptionIdentifier: subscriptionIdentifier
         )
-        guard !self.changesTopics else {
+        guard !self.topics.changesOutgoing else {
             self.sendChanged(message, header) { self.takes($0) }
             return
         }
@@ -43,30 +43,14 @@ extension Connection {
         _ header: PublishHeader,
         if isRight: (_ size: Int) -> Bool
     ) -> Bool {
-        guard let message = self.unmounted(message) else { return false }
+        guard let message = self.topics.unmounted(message) else { return false }
         var header = header
-        let outgoing = self.withAlias(message, &header)
+        let outgoing = self.topics.withAlias(message, &header)
         guard isRight(header.encodedLength(of: outgoing)) else { return false }
         self.countSent(message.payload.count)
         self.append { header.encode(outgoing, into: &$0) }
-        // Only now will the client learn the alias.
-        if header.topicAlias != 0, !outgoing.topic.isEmpty {
-            self.outboundAliases?.commit(header.topicAlias, message.topic)
-        }
+        self.topics.onSent(outgoing, header)
         return true
-    }
-
-    /// Chooses whether to send the topic, an alias, or both. Returns the message to encode.
-    private func withAlias(_ message: MessageView, _ header: inout PublishHeader) -> MessageView {
-        var outgoing = message
-        switch self.outboundAliases?.choose(message.topic) {
-        case .known(let alias)?:
-            header.topicAlias = alias
-            outgoing.topic = UnsafeRawBufferPointer(start: nil, count: 0)
-        case .new(let alias)?: header.topicAlias = alias
-        case OutboundAliases.Choice.none?, nil: break
-        }
-        return outgoing
     }
 
     @inline(__always)
@@ -96,7 +80,8 @@ extension Connection {
     @inline(__always)
     func canSendAtOnce(_ message: MessageView, _ header: PublishHeader, of session: Session) -> Bool {
         (header.qos == .atLeastOnce || header.qos == .exactlyOnce && session.state.storedNumber == 0)
-            && message.expiry == 0 && !self.changesTopics && self.isTaking && self.queueFilter == nil
+            && message.expiry == 0 && !self.topics.changesOutgoing && self.isTaking
+            && self.authorization.queueFilter == nil
             && session.state.ledger == nil && session.state.log.canSendAtOnce(window: session.window)
             && header.encodedLength(of: message) <= self.maximumPacketSize
     }
@@ -123,14 +108,14 @@ extension Connection {
         )
         self.countSent(message.payload.count)
         self.append { header.encode(message, into: &$0) }
-        self.messagesTaken &+= 1
+        self.progress.onMessageSent()
     }
 
     /// Spares most acknowledgements the call.
     @inline(__always)
     func pumpIfNeeded(_ session: Session) {
         if session.state.log.hasUnsent || session.state.log.hasChanges || session.mayBeReplaying
-            || self.queueFilter != nil
+            || self.authorization.queueFilter != nil
         {
             self.pump()
         }
@@ -149,7 +134,7 @@ extension Connection {
             if self.isBridgeLink { session.state.log.updateGaps() }
             if session.mayBeReplaying { self.advanceWillGate(by: 1, of: session) }
         }
-        if self.queueFilter != nil, !session.state.log.hasUnsent { self.queueFilter = nil }
+        if self.authorization.queueFilter != nil, !session.state.log.hasUnsent { self.authorization.onQueueDrained() }
         if session.state.carriedIdentifiers.count > 0 { self.releaseCarriedIdentifiers(of: session) }
         self.shard.storeChanges(of: session)
         self.shard.readTail(of: session)
@@ -220,7 +205,9 @@ extension Connection {
         guard let message = MessageRecord.read(record) else {
             preconditionFailure("a session's log holds only records that this process wrote")
         }
-        if self.queueFilter?.allows(message.topic) == false || self.changesTopics && self.unmounted(message) == nil {
+        if self.authorization.queueFilter?.allows(message.topic) == false
+            || self.topics.changesOutgoing && self.topics.unmounted(message) == nil
+        {
             // The client may have got it before, and would take the next message with its identifier for the same.
             if isDuplicate, entry.qos == .exactlyOnce {
                 _ = self.releasedUnknown.insert(entry.packetID)
@@ -276,12 +263,12 @@ extension Connection {
         if message.stamp != 0, entry.share == 0, let session {
             self.shard.retainedCatchUp.onSent(message, to: session.clientID, hasLedger: session.state.ledger != nil)
         }
-        self.messagesTaken &+= 1
+        self.progress.onMessageSent()
         return true
     }
 
     private func sendIfTaken(_ message: MessageView, _ header: PublishHeader) -> Bool {
-        guard !self.changesTopics else {
+        guard !self.topics.changesOutgoing else {
             return self.sendChanged(message, header) { $0 <= self.maximumPacketSize }
         }
         guard header.encodedLength(of: message) <= self.maximumPacketSize else { return false }

@@ -1,34 +1,11 @@
 /// Keeps messages from a client that it may not read.
-///
-/// A message is judged when it comes to the session, so that what is forbidden does not fill the queue. What has waited in the
-/// queue since before the client connected or the rules changed is judged when it is sent.
 extension Connection {
-    /// The client is about to get a subscription that its rules cover in part.
-    func beginFiltering() {
-        guard let session = self.session, session.readable.filter == nil, let access = self.clientAccess else { return }
-        session.readable = .filtered(self.makeFilter(access, session, needsApproval: false))
-    }
-
     /// New subscriptions have been approved.
-    func onSubscribed(_ change: SubscriptionChange) {
-        guard let access: ClientAccess = self.clientAccess, access.asksAboutTopics else { return }
-        for case .subscribe(let filter, _) in change.operations {
-            access.suspension.unapproved.remove(FilterKey(filter))
+    func onSubscribed(_ change: SubscriptionChange, byApplication: Bool = false) {
+        guard self.authorization.onSubscribed(change.operations, of: self.session, byApplication: byApplication) else {
+            return
         }
-        if self.queueFilter?.approved != nil || self.session?.readable.filter?.approved != nil { self.judgeMessages() }
-    }
-
-    /// The application or its hook has chosen the filters, which the rules may not allow.
-    func onSubscribedByApplication(_ change: SubscriptionChange) {
-        guard let access: ClientAccess = self.clientAccess else { return }
-        var isCovered: Bool = true
-        for case .subscribe(let filter, let route) in change.operations {
-            let coverage: TopicRules.Coverage = access.rules?.coverage(of: filter, qos: route.options.qos) ?? .whole
-            if coverage != .whole { isCovered = false }
-            if coverage == .nothing { access.suspension.exempt.insert(FilterKey(filter)) }
-        }
-        self.onSubscribed(change)
-        if !isCovered { self.judgeMessages() }
+        self.judgeMessages()
     }
 
     /// The rules have changed, or the session has subscriptions or messages that they were not asked about.
@@ -36,42 +13,13 @@ extension Connection {
         guard let session = self.session else { return }
         session.listener = self.listener
         self.updateSuspension(of: session)
-        guard let access = self.clientAccess, access.hasRules else {
-            (session.readable, self.queueFilter) = (.all, nil)
-            self.retainedGate?.filter = nil
-            return
-        }
-        let hasUnapproved: Bool = !access.suspension.unapproved.isEmpty
-        let filter: ReadFilter = self.makeFilter(access, session, needsApproval: hasUnapproved)
-        let isNeeded: Bool = hasUnapproved || access.rules?.coversAllSubscriptions(of: session) == false
-        // Filtering never ends: messages for a subscription that has ended may still be on their way.
-        session.readable = isNeeded || session.readable.filter != nil ? .filtered(filter) : .all
-        // Nobody was asked while the client was offline, and it may have unsubscribed since to avoid the question.
-        let needsApproval: Bool = hasUnapproved || access.service != nil
-        self.queueFilter =
-            session.state.log.hasUnsent ? self.makeFilter(access, session, needsApproval: needsApproval) : nil
-        if let gate = self.retainedGate, !gate.isEmpty { gate.filter = filter }
-    }
-
-    private func makeFilter(_ access: ClientAccess, _ session: Session, needsApproval: Bool) -> ReadFilter {
-        let approved = session.state.subscriptions.keys.lazy.filter { !access.suspension.unapproved.contains($0) }
-        return ReadFilter(
-            [access.rules ?? TopicRules(allowsOthers: true)],
-            exempt: TopicRules.Filters(subscriptions: access.suspension.exempt),
-            approved: needsApproval ? TopicRules.Filters(subscriptions: approved) : nil
-        )
-    }
-}
-
-extension TopicRules.Filters {
-    fileprivate init(subscriptions: some Sequence<FilterKey>) {
-        self.init()
-        for filter in subscriptions { self.append(Array(TopicRules.matchingPart(of: filter.bytes))) }
+        let filter: ReadFilter? = self.authorization.updateFilters(of: session)
+        if let gate = self.retainedGate, filter == nil || !gate.isEmpty { gate.filter = filter }
     }
 }
 
 extension TopicRules {
-    fileprivate func coversAllSubscriptions(of session: Session) -> Bool {
+    func coversAllSubscriptions(of session: Session) -> Bool {
         session.state.subscriptions.allSatisfy { self.coverage(of: $0.key.bytes, qos: $0.value.options.qos) == .whole }
     }
 }

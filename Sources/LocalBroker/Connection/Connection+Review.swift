@@ -39,7 +39,7 @@ extension Connection {
     private func needsNoVerdict(_ packet: PublishedPacket, _ session: Session, open: Int = 0) -> Bool {
         guard packet.qos == .exactlyOnce else { return false }
         return session.state.received.contains(packet.packetID)
-            || session.state.received.count + open >= self.receivedLimit
+            || session.state.received.count + open >= self.connect.receivedLimit
     }
 
     // MARK: Hooks that decide at once
@@ -225,7 +225,7 @@ extension Connection {
             }
             judgement.record.withUnsafeReadableBytes { record in
                 guard let message = self.publishable(record, ClientID(text: access.clientID)) else { return }
-                self.delivery.publish(message, from: nil, publisher: nil, scope: .everyone)
+                self.delivery.publish(message)
             }
         }
     }

@@ -3,36 +3,20 @@ import NIOCore
 import Protocol
 import Support
 
-/// The subscriptions and the will that a connected client has but may not use at present. They are kept, because the
-/// client is not told of a revocation and would not set them up again after the permission returns.
-struct Suspension {
-    var filters: Set<FilterKey> = []
-    /// Subscriptions of a resumed session that the authorizer or the service has not approved.
-    var unapproved: Set<FilterKey> = []
-    /// Subscriptions that the application has made although the current rules forbid them.
-    var exempt: Set<FilterKey> = []
-    var hasWill: Bool = false
-    var isRecheckPending: Bool = false
-}
-
+/// Logs and applies the changes of a client's `Suspension`.
 extension Connection {
     /// Applies new rules to the will and the subscriptions. A migrating session is checked when it arrives.
     func reauthorizeTopics() {
-        self.isJudgedByTopicOnly = false
-        if let access: ClientAccess = self.clientAccess, let session: Session = self.session {
-            access.suspension.exempt = []
-            self.reauthorizeWill(access, session)
+        self.authorization.checkNextMessage()
+        if let access: ClientAccess = self.clientAccess, let session: Session = self.session,
+            access.suspension.onNewRules(access.rules, will: self.will), let will: StoredWill = self.will
+        {
+            self.onChanged(will, isDenied: access.suspension.hasWill, session)
         }
         self.judgeMessages()
     }
 
-    private func reauthorizeWill(_ access: ClientAccess, _ session: Session) {
-        guard let will: StoredWill = self.will else { return }
-        // The pointer does not escape.
-        let isDenied: Bool = will.topic.withUnsafeBytes {
-            access.rules?.allowsPublish(to: $0, qos: will.qos, retain: will.retain) == false
-        }
-        guard exchange(&access.suspension.hasWill, with: isDenied) != isDenied else { return }
+    private func onChanged(_ will: StoredWill, isDenied: Bool, _ session: Session) {
         // A restart or failover publishes whatever is stored.
         if isDenied { self.shard.forgetWill(of: session) } else { self.shard.storeWill(will, of: session) }
         let event: String = isDenied ? "suspended: client is not" : "resumed: client is again"
@@ -51,7 +35,7 @@ extension Connection {
     /// if the authorizer or the service did not respond in time.
     func authorizeSubscriptions(of session: Session, _ body: @escaping (_ isDecided: Bool) -> Void) {
         guard let access: ClientAccess = self.clientAccess, access.hasRules else { return body(true) }
-        if access.asksAboutTopics { access.suspension.unapproved = Set(session.state.subscriptions.keys) }
+        if access.asksAboutTopics { access.suspension.requireApproval(of: session) }
         self.requestApproval(access, session) { (isDecided: Bool) in
             if isDecided { self.updateSuspension(of: session) }
             body(isDecided)
@@ -64,14 +48,14 @@ extension Connection {
             guard let qos: UInt8 = session.state.subscriptions[filter]?.options.qos,
                 let question: TopicQuestion = access.question(about: filter.bytes, qos: qos)
             else {
-                access.suspension.unapproved.remove(filter)
+                access.suspension.approve(filter)
                 continue
             }
             if access.rules?.coverage(of: filter.bytes, qos: qos) != .nothing { questions[filter] = question }
         }
         guard !questions.isEmpty else { return body(true) }
         self.inquire(Array(questions.values), access) { (answers: [TopicQuestion: Bool], isComplete: Bool) in
-            access.suspension.unapproved.subtract(questions.filter { answers[$0.value] == true }.keys)
+            for (filter, question) in questions where answers[question] == true { access.suspension.approve(filter) }
             body(isComplete)
         }
     }
@@ -79,13 +63,8 @@ extension Connection {
     /// Determines which subscriptions are suspended.
     func updateSuspension(of session: Session) {
         guard let access: ClientAccess = self.clientAccess else { return self.shard.suspendShares([], of: session) }
-        var suspended: Set<FilterKey> = []
-        for (filter, held) in session.state.subscriptions where !access.suspension.exempt.contains(filter) {
-            let isDenied: Bool =
-                access.suspension.unapproved.contains(filter)
-                || access.rules?.coverage(of: filter.bytes, qos: held.options.qos) == .nothing
-            if isDenied { suspended.insert(filter) }
-            guard isDenied != access.suspension.filters.contains(filter) else { continue }
+        for filter in access.suspension.update(access.rules, of: session) {
+            let isDenied: Bool = access.suspension.filters.contains(filter)
             let event: String = isDenied ? "suspended: client is not" : "resumed: client is again"
             let name: String = String(decoding: filter.bytes, as: UTF8.self).logged
             self.shard.logger.notice(
@@ -93,21 +72,19 @@ extension Connection {
                 metadata: self.metadata
             )
         }
-        access.suspension.filters = suspended
-        self.shard.suspendShares(suspended.filter(\.isShared), of: session)
+        self.shard.suspendShares(access.suspension.filters.filter(\.isShared), of: session)
         if self.session != nil { self.scheduleRecheck(access) }
     }
 
     /// No event reports that the authorizer or the service has changed its decision.
     private func scheduleRecheck(_ access: ClientAccess) {
-        guard !access.suspension.unapproved.isEmpty, !access.suspension.isRecheckPending else { return }
-        access.suspension.isRecheckPending = true
+        guard access.suspension.beginRecheck() else { return }
         let delay: TimeAmount = min(max(self.cacheTime(access), .seconds(1)), .minutes(1))
         self.shard.eventLoop.assumeIsolated().scheduleTask(in: delay) { [weak self] in
             guard let self, let session: Session = self.session else { return }
             self.shard.beginTick()
             self.requestApproval(access, session) { _ in
-                access.suspension.isRecheckPending = false
+                access.suspension.endRecheck()
                 self.judgeMessages()
             }
         }

@@ -7,13 +7,7 @@ extension Connection {
     /// Checks whether a time limit is over.
     func onTimer() {
         let now = self.shard.now
-        // Ignore a timer that was replaced by an earlier one.
-        guard now >= self.timerDue else { return }
-        self.timerDue = .distantPast
-        guard now >= self.checkDue else {
-            self.check(at: self.checkDue)
-            return
-        }
+        guard self.timer.onTimer(now: now, schedule: self.scheduleTimer) else { return }
         switch self.core.phase {
         case .awaitingConnect, .authenticating:
             self.shard.note(.connectTime, self.metadata)
@@ -32,8 +26,8 @@ extension Connection {
             return
         }
         // Silence counts only while the client is read from.
-        if self.isStalled { self.lastRead = now }
-        switch self.core.checkSilence(since: self.lastRead, now: now) {
+        if self.isStalled { self.timer.lastPacket = now }
+        switch self.core.checkSilence(since: self.timer.lastPacket, now: now) {
         case .isAllowed: self.scheduleSilenceCheck()
         case .isDoubtful: self.check(at: now)
         case .isTooLong:
@@ -45,20 +39,17 @@ extension Connection {
     /// Schedules a check for when the client has been silent too long or its credentials expire.
     func scheduleSilenceCheck() {
         var due = self.clientAccess?.expiry ?? .distantFuture
-        if let limit = self.core.silenceLimit { due = min(due, self.lastRead + limit) }
+        if let limit = self.core.silenceLimit { due = min(due, self.timer.lastPacket + limit) }
         guard due < .distantFuture else { return }
         self.check(at: due)
     }
 
     /// Schedules a check, in place of any that was scheduled before.
     func check(at due: NIODeadline) {
-        self.checkDue = due
-        let now = self.shard.now
-        // If the timer is due earlier, it will schedule this check again.
-        guard self.timerDue <= now || self.timerDue > due else { return }
-        self.timerDue = self.shard.schedule(
-            .connection(self.id),
-            at: self.timerReach.next(until: due, now: now)
-        )
+        self.timer.check(at: due, now: self.shard.now, schedule: self.scheduleTimer)
+    }
+
+    private func scheduleTimer(at time: NIODeadline) -> NIODeadline {
+        self.shard.schedule(.connection(self.id), at: time)
     }
 }

@@ -7,13 +7,6 @@ import Support
 
 /// What is below MQTT: the client's address and certificate, and transport errors.
 extension Connection {
-    /// A proxy has named the client's address; nil if it has not, and the socket's address holds.
-    func onProxied(source: SocketAddress?) {
-        guard let source else { return }
-        self.isBehindPublicProxy = !AddressRule.isPrivate(self.remoteAddress)
-        self.remoteAddress = source
-    }
-
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         if case TLSUserEvent.handshakeCompleted? = event as? TLSUserEvent { self.onHandshake() }
     }
@@ -21,9 +14,8 @@ extension Connection {
     /// TLS is established. Takes the name from the client's certificate, which is verified.
     private func onHandshake() {
         guard let bytes = self.certificate else { return }
-        let certificate = PeerCertificate(der: bytes)
-        let usesSubject = self.listener.tls?.options.usesWholeSubject == true
-        self.peerCommonName = usesSubject ? certificate?.subject : certificate?.commonName
+        let usesSubject: Bool = self.listener.tls?.options.usesWholeSubject == true
+        self.remote.onHandshake(PeerCertificate(der: bytes), usesWholeSubject: usesSubject)
         self.checkRevocation()
     }
 
@@ -36,7 +28,7 @@ extension Connection {
         self.shard.statistics.tlsFailures += 1
         self.log(
             .warning,
-            "disconnecting client: the certificate of '\((self.peerCommonName ?? "").logged)' or of its CA is revoked"
+            "disconnecting client: the certificate of '\((self.remote.certificateName ?? "").logged)' or of its CA is revoked"
         )
         self.disconnect(.notAuthorized)
     }

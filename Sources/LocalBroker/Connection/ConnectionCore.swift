@@ -37,6 +37,15 @@ struct ConnectionCore {
     private var doubtfulSince: NIODeadline?
     /// CONNECT named a method of authentication, so the client may authenticate again. [MQTT-4.12.1-1]
     private var mayAuthenticateAgain = false
+    /// The client has broken a rule, so nothing more that it sends is handled.
+    private var hasFailed: Bool = false
+    /// The client has closed its side, so there is nothing left to slow down.
+    private(set) var isEnding: Bool = false
+    /// The client has been told that it is connected.
+    private(set) var isAnnounced: Bool = false
+    private var isCondemned: Bool = false
+
+    var handlesPackets: Bool { self.phase != .closed && !self.hasFailed }
 
     /// Whether a packet of this type may be handled now.
     func onPacket(_ type: PacketType) -> PacketVerdict {
@@ -93,6 +102,15 @@ struct ConnectionCore {
         self.doubtfulSince = lastRead
         return .isDoubtful
     }
+
+    mutating func onAnnounced() { self.isAnnounced = true }
+
+    mutating func onFailure() { self.hasFailed = true }
+
+    mutating func onEndOfInput() { self.isEnding = true }
+
+    /// The client's queue is full. Returns whether a disconnection must be scheduled.
+    mutating func condemn() -> Bool { self.phase != .closed && !exchange(&self.isCondemned, with: true) }
 
     mutating func onClosed() {
         self.phase = .closed

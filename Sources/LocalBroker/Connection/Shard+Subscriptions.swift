@@ -20,7 +20,7 @@ extension Shard {
         let change = self.beginSubscribing(session, count: requests.count, identifier: identifier)
         for request in requests { self.subscribe(session, to: request, change) }
         if session.connection == nil { session.readable = .unknown }
-        session.connection?.onSubscribedByApplication(change)
+        session.connection?.onSubscribed(change, byApplication: true)
         return change
     }
 
@@ -156,10 +156,7 @@ extension Shard {
     }
 
     func endUnsubscribing(_ session: Session) {
-        guard let access: ClientAccess = session.connection?.clientAccess, !access.suspension.exempt.isEmpty else {
-            return
-        }
-        access.suspension.exempt.formIntersection(session.state.subscriptions.keys)
+        guard session.connection?.clientAccess?.suspension.onUnsubscribed(session) == true else { return }
         session.connection?.judgeMessages()
     }
 

@@ -17,5 +17,13 @@ extension Delivery {
         var awaits = AnswerWait()
         /// Why the publisher should wait, if it has no connection that can be stalled.
         var stall: StallReason?
+
+        /// Applies the requirements of the deliveries to the publisher.
+        @inline(__always)
+        mutating func conclude(_ context: PublishContext, source: Connection?) {
+            self.awaits = context.awaits
+            guard let reason: StallReason = context.stall else { return }
+            if let source { source.stall(reason) } else { self.stall = reason }
+        }
     }
 }

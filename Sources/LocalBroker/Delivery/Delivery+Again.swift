@@ -8,52 +8,48 @@ extension Delivery {
     func publishAgain(_ message: MessageView, from source: Connection) {
         var message = message
         self.identify(&message)
-        self.nodeAtHand = Crossing.ownOrigin
-        if message.retain { self.retainAgain(&message, from: source) }
+        var context = PublishContext()
+        self.describePublisher(source, source.session, in: &context)
+        if message.retain { self.retainAgain(&message, &context) }
         self.shard.enterTable()
         self.reader.match(topic: message.topic, into: &self.matches)
         self.publishSerial &+= 1
         self.beginMessage()
         self.beginJoining()
-        let question = self.shareQuestion(message, publisher: source.session, scope: .everyone)
-        var touched: UInt64 = 0
+        let question = self.shareQuestion(message, context)
         for index in 0..<self.matches.runCount {
             for route in self.matches[index] {
                 if route.subscriber.isGroup {
-                    self.shareAgain(message, group: route.subscriber.slot, question, from: source, touched: &touched)
+                    self.shareAgain(message, group: route.subscriber.slot, question, &context)
                 } else if route.subscriber.isPeer {
-                    self.deliverToPeer(message, by: route, from: source, scope: .everyone, touched: &touched)
+                    self.deliverToPeer(message, by: route, &context)
                 } else if route.options.mayMissRepeated {
-                    self.deliverAgain(message, by: route, from: source, touched: &touched)
+                    self.deliverAgain(message, by: route, &context)
                 }
             }
         }
-        self.finish(message, touched: touched)
-        self.deliverJoined(message)
-        self.forwardShares(message, from: source, key: question.key, hops: 0)
-        self.shard.flushOverdue()
-        if let reason = self.stallRequest.take() { source.stall(reason) }
+        self.finish(message, &context)
+        self.deliverJoined(message, &context)
+        self.forwardShares(message, key: question.key, hops: 0, &context)
+        self.shard.flushes.flushOverdue()
+        if let reason = context.stall { source.stall(reason) }
     }
 
-    private func deliverAgain(
-        _ message: MessageView,
-        by route: Route,
-        from source: Connection,
-        touched: inout UInt64
-    ) {
+    private func deliverAgain(_ message: MessageView, by route: Route, _ context: inout PublishContext) {
         let receiver = Outbox.Receiver(route, message: message)
         let shard = Int(route.subscriber.shard)
         guard shard == self.shard.index else {
-            return self.add(receiver, of: message, from: source, toShard: shard, touched: &touched)
+            return self.add(receiver, of: message, toShard: shard, &context)
         }
-        guard let session = self.slots[Int(receiver.slot)], !route.options.noLocal || session !== source.session
+        guard let session = self.sessions[slot: receiver.slot],
+            !route.options.noLocal || ObjectIdentifier(session) != context.publisher
         else { return }
         self.join(receiver, session: session)
     }
 
     /// Retained stores become equal by themselves, but the peers' subscribers must get the message too. If another
     /// message has been retained for the topic since, this one is sent as an ordinary one.
-    private func retainAgain(_ message: inout MessageView, from source: Connection) {
+    private func retainAgain(_ message: inout MessageView, _ context: inout PublishContext) {
         let payload = message.payload
         let entry = self.shared.retained.message(topic: message.topic, nowMilliseconds: self.shard.nowMilliseconds)
         let isSame = entry?.withRecord { MessageRecord.read($0)?.payload.elementsEqual(payload) } == true
@@ -62,7 +58,7 @@ extension Delivery {
             return
         }
         message.stamp = entry.stamp.rawValue
-        self.forwardToAllPeers(message, from: source)
+        self.forwardToAllPeers(message, &context)
     }
 
     /// Sends a group's message to a peer or to a member that is here only since then, unless another member here has got it.
@@ -71,8 +67,7 @@ extension Delivery {
         _ message: MessageView,
         group: UInt32,
         _ question: ShareChooser.Question,
-        from source: Connection,
-        touched: inout UInt64
+        _ context: inout PublishContext
     ) {
         if self.shareChooser.strategy == .local,
             self.groupsServedBefore.contains(FilterKey(self.reader.filter(ofGroup: group)))
@@ -94,6 +89,6 @@ extension Delivery {
             }
         }
         guard let route else { return }
-        self.deliverToMember(message, by: route, ofGroup: group, from: source, touched: &touched)
+        self.deliverToMember(message, by: route, ofGroup: group, &context)
     }
 }

@@ -78,8 +78,8 @@ extension Delivery {
 
     /// Whether the current message has too many receivers, or must stay behind one that waits.
     @inline(__always)
-    func mustQueue(_ qos: QoS, from source: Connection?, scope: Scope) -> Bool {
-        self.isForTurns(qos, self.matches.routeCount) || (!self.fanOuts.isEmpty && self.isBehind(source, scope))
+    func mustQueue(_ qos: QoS, _ context: PublishContext) -> Bool {
+        self.isForTurns(qos, self.matches.routeCount) || (!self.fanOuts.isEmpty && self.isBehind(context))
     }
 
     @inline(__always)
@@ -88,28 +88,24 @@ extension Delivery {
         return qos != .atMostOnce || receivers > self.receiversAtOnceNow || !self.fanOuts.isEmpty
     }
 
-    private func isBehind(_ source: Connection?, _ scope: Scope) -> Bool {
+    private func isBehind(_ context: PublishContext) -> Bool {
+        let hasConnection: Bool = context.connection != 0 && context.connection != FanOut.Origin.application
         // A will must come after its client's last messages, and these may have come by any connection.
-        guard source != nil || scope == .clients else { return true }
-        return self.isBehind(FanOut.Origin(shard: self.shard.index, connection: source?.id ?? 0))
+        guard hasConnection || context.scope == .clients else { return true }
+        return self.isBehind(FanOut.Origin(shard: self.shard.index, connection: context.connection))
     }
 
     func isBehind(_ origin: FanOut.Origin) -> Bool {
         self.fanOuts.contains { $0.origin == origin }
     }
 
-    /// By which fan-outs and other shards know the publisher of the current message.
-    func number(of source: Connection?) -> UInt64 {
-        source?.id ?? (self.isApplicationAtHand ? FanOut.Origin.application : 0)
-    }
-
     /// Queues the current message for the receivers in `receivers`. The turns begin at the end of the tick.
-    func queue(_ message: MessageView, from origin: FanOut.Origin) {
+    func queue(_ message: MessageView, from origin: FanOut.Origin, _ context: inout PublishContext) {
         guard !self.receivers.isEmpty else { return }
         let size = MessageRecord.size(of: message, keepsOrigin: true)
         let work = self.receivers.count * (1 + size / 1024)
         self.lastFanOut += 1
-        if self.mayJoinLastFanOut(size: size, from: origin) {
+        if self.mayJoinLastFanOut(size: size, from: origin, node: context.node) {
             self.fanOuts.modify(self.fanOuts.index(before: self.fanOuts.endIndex)) { last in
                 FanOut.append(message, size: size, to: &last.records)
                 last.count += 1
@@ -125,7 +121,7 @@ extension Delivery {
                     receivers: self.receivers,
                     identifiers: self.joinedIdentifiers,
                     work: work,
-                    node: self.nodeAtHand,
+                    node: context.node,
                     number: self.lastFanOut
                 )
             )
@@ -137,20 +133,20 @@ extension Delivery {
             // Publishers such as peers cannot be slowed, so the queue needs a bound.
             self.deliverFanOuts(until: .distantFuture)
         } else if self.isFull {
-            self.stallRequest = .turn
+            context.stall = .turn
         }
     }
 
-    private func mayJoinLastFanOut(size: Int, from origin: FanOut.Origin) -> Bool {
+    private func mayJoinLastFanOut(size: Int, from origin: FanOut.Origin, node: PeerSlot) -> Bool {
         guard let last = self.fanOuts.last, last.next == 0, last.afterwards.isEmpty, last.origin == origin,
-            last.node == self.nodeAtHand, last.count < FanOut.countMax,
+            last.node == node, last.count < FanOut.countMax,
             last.records.readableBytes + size <= FanOut.bytesMax, last.identifiers.isEmpty,
             self.joinedIdentifiers.isEmpty, last.receivers == self.receivers
         else { return false }
         // What a hook is shown and what is stored are made once for all who get a message one after the other.
         guard self.hook == nil else { return false }
         return last.count > 1 || self.shared.storage == nil
-            || last.receivers.allSatisfy { self.slots[Int($0.slot)]?.state.storedNumber ?? 0 == 0 }
+            || last.receivers.allSatisfy { self.sessions[slot: $0.slot]?.state.storedNumber ?? 0 == 0 }
     }
 
     /// Whether publishers should wait.
@@ -161,45 +157,48 @@ extension Delivery {
         // A shard that stops comes here before it closes its clients.
         if self.shard.isStopping { self.closeEntrance() }
         while var fanOut = self.fanOuts.popFirst() {
-            self.goOn(with: &fanOut, until: end)
+            var context = PublishContext(node: fanOut.node, fanOut: fanOut.number)
+            self.goOn(with: &fanOut, until: end, &context)
             let isDone = fanOut.next == fanOut.receivers.count
             if isDone { self.fanOutWork -= fanOut.work } else { self.fanOuts.prepend(fanOut) }
-            if let reason = self.stallRequest.take() { self.stall(fanOut.origin, reason) }
-            self.shard.flushOverdue()
+            if let reason = context.stall { self.stall(fanOut.origin, reason) }
+            self.shard.flushes.flushOverdue()
             guard isDone else { return }
             for body in fanOut.afterwards { body() }
             if self.shard.eventLoop.now >= end { return }
         }
     }
 
-    private func goOn(with fanOut: inout FanOut, until end: NIODeadline) {
+    private func goOn(with fanOut: inout FanOut, until end: NIODeadline, _ context: inout PublishContext) {
         fanOut.records.withUnsafeReadableBytes { records in
             let messages = FanOut.messages(in: records)
             self.beginMessage()
-            self.nodeAtHand = fanOut.node
-            self.fanOutAtHand = fanOut.number
             self.joinedIdentifiers = fanOut.identifiers
             repeat {
                 let receiver = fanOut.receivers[fanOut.next]
                 if messages.count == 1 {
-                    self.deliverJoined(messages[0], to: receiver, isShared: true)
+                    self.deliverJoined(messages[0], to: receiver, isShared: true, &context)
                 } else {
-                    self.deliver(messages, numberedFrom: fanOut.number, to: receiver)
+                    self.deliver(messages, numberedFrom: fanOut.number, to: receiver, &context)
                 }
                 fanOut.next += 1
             } while fanOut.next < fanOut.receivers.count && (fanOut.next % 4 != 0 || self.shard.eventLoop.now < end)
         }
-        self.fanOutAtHand = 0
     }
 
-    private func deliver(_ messages: [MessageView], numberedFrom first: UInt64, to receiver: Outbox.Receiver) {
-        guard let session = self.slots[Int(receiver.slot)] else { return }
-        self.fanOutAtHand = first
+    private func deliver(
+        _ messages: [MessageView],
+        numberedFrom first: UInt64,
+        to receiver: Outbox.Receiver,
+        _ context: inout PublishContext
+    ) {
+        guard let session = self.sessions[slot: receiver.slot] else { return }
+        context.fanOut = first
         for message in messages {
             // The session may be a stored one by now.
             self.storedMessage = 0
-            self.deliver(message, to: session, receiver: receiver, isShared: false)
-            self.fanOutAtHand += 1
+            self.deliver(message, to: session, receiver: receiver, isShared: false, &context)
+            context.fanOut += 1
         }
     }
 

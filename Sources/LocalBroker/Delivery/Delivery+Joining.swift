@@ -31,18 +31,23 @@ extension Delivery {
         }
     }
 
-    func deliverJoined(_ message: MessageView) {
+    func deliverJoined(_ message: MessageView, _ context: inout PublishContext) {
         let isShared = self.receivers.count > 2
-        for receiver in self.receivers { self.deliverJoined(message, to: receiver, isShared: isShared) }
+        for receiver in self.receivers { self.deliverJoined(message, to: receiver, isShared: isShared, &context) }
     }
 
-    func deliverJoined(_ message: MessageView, to receiver: Outbox.Receiver, isShared: Bool) {
-        guard let session = self.slots[Int(receiver.slot)] else { return }
+    func deliverJoined(
+        _ message: MessageView,
+        to receiver: Outbox.Receiver,
+        isShared: Bool,
+        _ context: inout PublishContext
+    ) {
+        guard let session = self.sessions[slot: receiver.slot] else { return }
         if receiver.furtherIdentifiers == 0 {
-            self.deliver(message, to: session, receiver: receiver, isShared: isShared)
+            self.deliver(message, to: session, receiver: receiver, isShared: isShared, &context)
         } else {
             self.withFurtherIdentifiers(of: receiver, message) {
-                self.deliver($0, to: session, receiver: receiver, isShared: false)
+                self.deliver($0, to: session, receiver: receiver, isShared: false, &context)
             }
         }
     }
@@ -53,8 +58,8 @@ extension Delivery {
         _ message: MessageView,
         _ body: (MessageView) -> Void
     ) {
-        var properties = self.shard.takeBuffer()
-        defer { self.shard.recycle(properties) }
+        var properties = self.shard.buffers.take()
+        defer { self.shard.buffers.recycle(properties) }
         var next = receiver.furtherIdentifiers
         while next != 0 {
             let (identifier, following) = self.joinedIdentifiers[Int(next) - 1]

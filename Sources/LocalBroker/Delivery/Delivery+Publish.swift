@@ -4,35 +4,31 @@ import Synchronization
 
 /// The way of a message from its publisher to its receivers' buffers.
 extension Delivery {
-    /// Who a message may go to.
-    enum Scope {
-        /// Clients of this node and peers.
-        case everyone
-        /// Clients of this node: the message came from a peer and must not cross another link.
-        case clients
-        /// Clients of this node. For `$SYS` topics: the retained store has them already.
-        case status
-    }
-
     /// Routes one message to all who want it.
     ///
     /// - Parameters:
     ///   - source: the publisher's connection, to be slowed down if receivers do not keep up; nil if the publisher is
     ///     not a client of this shard.
-    ///   - publisher: the publishing session. Its subscriptions with No Local do not match. [MQTT-3.8.3-3]
+    ///   - publisher: the publishing session.
     /// - Returns: what the publisher is told, and when.
     @discardableResult
-    func publish(_ message: MessageView, from source: Connection?, publisher: Session?, scope: Scope) -> Outcome {
+    func publish(
+        _ message: MessageView,
+        from source: Connection? = nil,
+        publisher: Session? = nil,
+        _ context: PublishContext = PublishContext()
+    ) -> Outcome {
         var message = message
+        var context: PublishContext = context
+        self.describePublisher(source, publisher, in: &context)
+        let scope: PublishContext.Scope = context.scope
         if scope == .everyone { self.identify(&message) }
         var outcome = Outcome()
-        self.nodeAtHand = scope == .clients ? self.peerAtHand : Crossing.ownOrigin
-        self.awaited = AnswerWait()
         if message.retain, scope != .status {
-            self.awaited.storage = self.shared.storage != nil
-            self.shard.addPublisher(publisher, to: &message)
+            context.awaits.storage = self.shared.storage != nil
+            self.shard.retainedPublishers.add(publisher, to: &message)
             let isOwn: Bool = scope == .everyone && (message.id.isWill || publisher?.isApplication == true)
-            outcome.isTaken = self.shard.storeRetained(&message, isOwn: isOwn)
+            outcome.isTaken = self.shard.storeRetained(&message, isOwn: isOwn, isFromStraggler: context.isFromStraggler)
             // A bridge would retry a refused message forever, so it is delivered without being retained.
             if publisher?.isBridge == true { outcome.isTaken = true }
             // MQTT 5 can tell the publisher that the message was refused, and so can the application be. Then nobody gets it.
@@ -43,7 +39,7 @@ extension Delivery {
             }
             // Each peer keeps all retained messages, so it gets the message even without a subscription.
             if scope == .everyone, self.shared.peerCount.load(ordering: .relaxed) > 0 {
-                self.forwardToAllPeers(message, from: source)
+                self.forwardToAllPeers(message, &context)
             }
         }
         self.shard.notePublished(message, by: publisher, scope)
@@ -51,139 +47,81 @@ extension Delivery {
         self.reader.match(topic: message.topic, into: &self.matches)
         guard !self.matches.isEmpty else {
             self.shard.noteUnrouted(message, by: publisher, scope)
-            outcome.awaits = self.awaited
             // A retained message goes to peers also without subscribers, and their links may be full.
-            outcome.stall = self.slowDown(source)
+            outcome.conclude(context, source: source)
             return outcome
         }
-        if let name = self.stragglerAtHand {
-            // A redirected message may not reach the old owner, and the session's ledger removes it if it does.
-            let mayRefuse: Bool = scope == .clients && !(message.id.isPresent && message.isRedirected)
-            // Read this after the match: a session's slot is listed before any route names it.
-            self.placesWithoutNodeAtHand = mayRefuse ? self.shared.stragglers.places(without: name) : []
-        }
+        // A redirected message may not reach the old owner, and the session's ledger removes it if it does.
+        if context.isFromStraggler, message.id.isPresent, message.isRedirected { context.isFromStraggler = false }
         self.publishSerial &+= 1
         self.beginMessage()
-        if self.mustQueue(message.qos, from: source, scope: scope) {
-            self.collect(message, from: source, publisher: publisher, scope: scope)
-            self.queue(message, from: FanOut.Origin(shard: self.shard.index, connection: self.number(of: source)))
+        if self.mustQueue(message.qos, context) {
+            self.collect(message, &context)
+            self.queue(message, from: FanOut.Origin(shard: self.shard.index, connection: context.connection), &context)
         } else if self.matches.routeCount > Self.receiversAtOnceMin {
-            self.shard.writeLater { self.deliverMatches(message, from: source, publisher: publisher, scope: scope) }
+            self.shard.flushes.writeLater { self.deliverMatches(message, &context) }
         } else {
-            self.deliverMatches(message, from: source, publisher: publisher, scope: scope)
+            self.deliverMatches(message, &context)
         }
         if !self.remoteShares.isEmpty {
-            let key = self.shareQuestion(message, publisher: publisher, scope: scope).key
-            self.forwardShares(message, from: source, key: key, hops: 0)
+            self.forwardShares(message, key: self.shareQuestion(message, context).key, hops: 0, &context)
         }
-        // Read this first: `flushOverdue` may close a connection and publish its will.
-        outcome.awaits = self.awaited
-        self.shard.flushOverdue()
-        outcome.stall = self.slowDown(source)
+        self.shard.flushes.flushOverdue()
+        outcome.conclude(context, source: source)
         return outcome
     }
 
     @inline(__always)
-    private func deliverMatches(
-        _ message: MessageView,
-        from source: Connection?,
-        publisher: Session?,
-        scope: Scope
-    ) {
-        if self.matches.runCount == 1, self.placesWithoutNodeAtHand.isEmpty {
-            self.deliverRun(message, from: source, publisher: publisher, scope: scope)
+    func describePublisher(_ source: Connection?, _ publisher: Session?, in context: inout PublishContext) {
+        if let source { context.connection = source.id }
+        guard let publisher else { return }
+        context.publisher = ObjectIdentifier(publisher)
+        if self.shareChooser.strategy == .hashClient { context.clientKey = publisher.clientID.withBytes(Self.shareKey) }
+    }
+
+    @inline(__always)
+    private func deliverMatches(_ message: MessageView, _ context: inout PublishContext) {
+        if self.matches.runCount == 1, !context.isFromStraggler {
+            self.deliverRun(message, &context)
         } else {
-            self.deliverRuns(message, from: source, publisher: publisher, scope: scope)
+            // Each subscriber gets one copy, even if several of its filters match. [MQTT-3.3.4-2]
+            self.collect(message, &context)
+            self.deliverJoined(message, &context)
         }
     }
 
     /// One filter matched, so no subscriber occurs twice.
-    private func deliverRun(
-        _ message: MessageView,
-        from source: Connection?,
-        publisher: Session?,
-        scope: Scope
-    ) {
+    private func deliverRun(_ message: MessageView, _ context: inout PublishContext) {
         let routes = self.matches[0]
         let isShared = routes.count > 2
-        if isShared { self.noteWork(routes.count) }
-        var touched: UInt64 = 0
+        if isShared { self.noteWork(routes.count, &context) }
         for route in routes {
             guard route.subscriber.isSession else {
-                self.deliverToPeerOrGroup(
-                    message,
-                    by: route,
-                    from: source,
-                    publisher: publisher,
-                    scope: scope,
-                    touched: &touched
-                )
+                self.deliverToPeerOrGroup(message, by: route, collects: false, &context)
                 continue
             }
             let receiver = Outbox.Receiver(route, message: message)
-            let shard = Int(route.subscriber.shard)
-            guard shard == self.shard.index else {
-                self.add(receiver, of: message, from: source, toShard: shard, touched: &touched)
-                continue
-            }
-            guard let session = self.slots[Int(receiver.slot)] else { continue }
-            if route.options.noLocal, session === publisher {
-                if session.isBridge { self.shard.reconciler.histories.exclude(message.id, from: session) }
-                continue
-            }
-            if receiver.isAwaited { self.awaited.storage = true }
-            self.deliver(message, to: session, receiver: receiver, isShared: isShared)
+            guard let session: Session = self.dispatch(message, by: route, to: receiver, &context) else { continue }
+            self.deliver(message, to: session, receiver: receiver, isShared: isShared, &context)
         }
-        self.finish(message, touched: touched)
-    }
-
-    /// Several filters matched. Each subscriber gets one copy. [MQTT-3.3.4-2]
-    private func deliverRuns(
-        _ message: MessageView,
-        from source: Connection?,
-        publisher: Session?,
-        scope: Scope
-    ) {
-        self.collect(message, from: source, publisher: publisher, scope: scope)
-        self.deliverJoined(message)
+        self.finish(message, &context)
     }
 
     /// Collects the receivers of this shard, and hands the message to all other shards.
-    private func collect(
-        _ message: MessageView,
-        from source: Connection?,
-        publisher: Session?,
-        scope: Scope
-    ) {
+    private func collect(_ message: MessageView, _ context: inout PublishContext) {
         self.beginJoining()
         let isOnly = self.matches.runCount == 1
-        var touched: UInt64 = 0
+        // A session is listed before any route names its slot, so this covers all matches.
+        let refusing: Set<SubscriberID>? = context.isFromStraggler ? self.sessions(refusing: context.node) : nil
         for index in 0..<self.matches.runCount {
             for route in self.matches[index] {
                 guard route.subscriber.isSession else {
-                    self.collectPeerOrGroup(
-                        message,
-                        by: route,
-                        from: source,
-                        publisher: publisher,
-                        scope: scope,
-                        touched: &touched
-                    )
+                    self.deliverToPeerOrGroup(message, by: route, collects: true, &context)
                     continue
                 }
-                if self.isWithoutNodeAtHand(route.subscriber) { continue }
+                if refusing?.contains(route.subscriber) == true { continue }
                 let receiver = Outbox.Receiver(route, message: message)
-                let shard = Int(route.subscriber.shard)
-                guard shard == self.shard.index else {
-                    self.add(receiver, of: message, from: source, toShard: shard, touched: &touched)
-                    continue
-                }
-                guard let session = self.slots[Int(receiver.slot)] else { continue }
-                if route.options.noLocal, session === publisher {
-                    if session.isBridge { self.shard.reconciler.histories.exclude(message.id, from: session) }
-                    continue
-                }
-                if receiver.isAwaited { self.awaited.storage = true }
+                guard let session: Session = self.dispatch(message, by: route, to: receiver, &context) else { continue }
                 if isOnly {
                     self.receivers.append(receiver)
                 } else {
@@ -191,36 +129,50 @@ extension Delivery {
                 }
             }
         }
-        self.finish(message, touched: touched)
+        self.finish(message, &context)
     }
 
-    /// Whether the session refuses messages of the node that published this one: see `Stragglers`.
+    /// Hands a receiver of another shard to that shard.
+    ///
+    /// - Returns: the session, if it belongs to this shard and is to get the message.
     @inline(__always)
-    private func isWithoutNodeAtHand(_ subscriber: SubscriberID) -> Bool {
-        !self.placesWithoutNodeAtHand.isEmpty && self.placesWithoutNodeAtHand.contains(subscriber)
-    }
-
-    func deliverToPeer(
+    private func dispatch(
         _ message: MessageView,
         by route: Route,
-        from source: Connection?,
-        scope: Scope,
-        touched: inout UInt64
-    ) {
-        guard scope == .everyone else { return }
-        let receiver = Outbox.Receiver(route, message: message)
-        self.add(receiver, of: message, from: source, toShard: Shard.linkShard, touched: &touched)
+        to receiver: Outbox.Receiver,
+        _ context: inout PublishContext
+    ) -> Session? {
+        let shard = Int(route.subscriber.shard)
+        guard shard == self.shard.index else {
+            self.add(receiver, of: message, toShard: shard, &context)
+            return nil
+        }
+        guard let session: Session = self.sessions[slot: receiver.slot] else { return nil }
+        if route.options.noLocal, ObjectIdentifier(session) == context.publisher {
+            if session.isBridge { self.shard.reconciler.histories.exclude(message.id, from: session) }
+            return nil
+        }
+        if receiver.isAwaited { context.awaits.storage = true }
+        return session
     }
 
-    /// Adds a receiver of another shard. A peer of this shard gets the message at once.
-    func add(
-        _ receiver: Outbox.Receiver,
-        of message: MessageView,
-        from source: Connection?,
-        toShard shard: Int,
-        touched: inout UInt64
-    ) {
-        if receiver.kind != .session, message.qos != .atMostOnce { self.noteForwarding(message, to: receiver) }
+    /// The sessions that refuse a peer's messages for now: see `Stragglers`.
+    func sessions(refusing peer: PeerSlot) -> Set<SubscriberID> {
+        guard !self.shared.stragglers.isEmpty, let name: String = self.outlets[Int(peer)]?.name else { return [] }
+        return self.shared.stragglers.places(without: name)
+    }
+
+    func deliverToPeer(_ message: MessageView, by route: Route, _ context: inout PublishContext) {
+        guard context.scope == .everyone else { return }
+        self.add(Outbox.Receiver(route, message: message), of: message, toShard: Shard.linkShard, &context)
+    }
+
+    /// Adds a receiver of another shard. A peer of this shard gets the message at once. `finish` must follow.
+    func add(_ receiver: Outbox.Receiver, of message: MessageView, toShard shard: Int, _ context: inout PublishContext)
+    {
+        if receiver.kind != .session, message.qos != .atMostOnce {
+            self.noteForwarding(message, to: receiver, &context)
+        }
         if shard == self.shard.index {
             self.forward(message, to: receiver, isOnly: self.matches.runCount == 1)
             return
@@ -228,13 +180,13 @@ extension Delivery {
         if receiver.kind != .session, self.encode(message, for: receiver) { return }
         let bit: UInt64 = 1 << UInt64(shard)
         if receiver.isAwaited, receiver.kind == .session {
-            self.awaited.storage = true
+            context.awaits.storage = true
             self.shard.journal.awaitedShards |= bit
         }
-        let isFirst = touched & bit == 0
-        touched |= bit
+        let isFirst = context.touchedShards & bit == 0
+        context.touchedShards |= bit
         self.outbox(shard) { outbox in
-            if isFirst { outbox.begin(publisher: self.number(of: source)) }
+            if isFirst { outbox.begin(publisher: context.connection) }
             outbox.add(receiver)
         }
     }
@@ -250,25 +202,25 @@ extension Delivery {
     }
 
     /// Notes that a QoS 1 or 2 message goes to a peer.
-    private func noteForwarding(_ message: MessageView, to receiver: Outbox.Receiver) {
+    private func noteForwarding(_ message: MessageView, to receiver: Outbox.Receiver, _ context: inout PublishContext) {
         if receiver.isAwaited {
-            self.awaited.peers = true
+            context.awaits.peers = true
             self.shard.awaitPeer(receiver)
         }
         if self.shared.congestedPeers.isAny,
             receiver.kind == .allPeers || self.shared.congestedPeers.contains(receiver.slot)
         {
-            self.stallRequest = .congestedLink
-        } else if self.shared.pressure.has(.slow, for: message), self.stallRequest != .congestedLink {
-            self.stallRequest = .slowConsumer
+            context.stall = .congestedLink
+        } else if self.shared.pressure.has(.slow, for: message), context.stall != .congestedLink {
+            context.stall = .slowConsumer
         }
     }
 
-    func finish(_ message: MessageView, touched: UInt64) {
-        var touched = touched
-        while touched != 0 {
-            self.outbox(touched.trailingZeroBitCount) { $0.finish(message) }
-            touched &= touched - 1
+    /// Adds the message to the outboxes that have receivers for it.
+    func finish(_ message: MessageView, _ context: inout PublishContext) {
+        while context.touchedShards != 0 {
+            self.outbox(context.touchedShards.trailingZeroBitCount) { $0.finish(message) }
+            context.touchedShards &= context.touchedShards - 1
         }
     }
 
@@ -282,24 +234,25 @@ extension Delivery {
             // A peer's messages come from the link shard, and may have overtaken a will from any other shard.
             if message.id.isWill, sender != Shard.linkShard, self.shard.wills.drops(message.id) { return }
             let origin = FanOut.Origin(shard: sender, connection: publisher)
-            self.nodeAtHand = node
-            self.deliverPosted(message, receivers, from: origin)
-            self.shard.flushOverdue()
-            if let reason = self.stallRequest.take() { self.stall(origin, reason) }
+            var context = PublishContext(node: node)
+            self.deliverPosted(message, receivers, from: origin, &context)
+            self.shard.flushes.flushOverdue()
+            if let reason = context.stall { self.stall(origin, reason) }
         }
     }
 
     private func deliverPosted(
         _ message: MessageView,
         _ receivers: UnsafeRawBufferPointer,
-        from origin: FanOut.Origin
+        from origin: FanOut.Origin,
+        _ context: inout PublishContext
     ) {
         self.publishSerial &+= 1
         self.beginMessage()
         let count = receivers.count / Outbox.receiverSize
         let mustQueue = self.isForTurns(message.qos, count) || (!self.fanOuts.isEmpty && self.isBehind(origin))
         if count == 1, !mustQueue {
-            self.deliverAlone(message, to: Outbox.receiver(0, in: receivers))
+            self.deliverAlone(message, to: Outbox.receiver(0, in: receivers), &context)
             return
         }
         self.beginJoining()
@@ -307,7 +260,7 @@ extension Delivery {
             let receiver = Outbox.receiver(index, in: receivers)
             if receiver.kind != .session {
                 self.forward(message, to: receiver, isOnly: false)
-            } else if let session = self.slots[Int(receiver.slot)] {
+            } else if let session = self.sessions[slot: receiver.slot] {
                 if receiver.share == 0 {
                     self.join(receiver, session: session)
                 } else {
@@ -316,18 +269,18 @@ extension Delivery {
             }
         }
         if mustQueue {
-            self.queue(message, from: origin)
+            self.queue(message, from: origin, &context)
         } else if count > Self.receiversAtOnceMin {
-            self.shard.writeLater { self.deliverJoined(message) }
+            self.shard.flushes.writeLater { self.deliverJoined(message, &context) }
         } else {
-            self.deliverJoined(message)
+            self.deliverJoined(message, &context)
         }
     }
 
-    private func deliverAlone(_ message: MessageView, to receiver: Outbox.Receiver) {
+    private func deliverAlone(_ message: MessageView, to receiver: Outbox.Receiver, _ context: inout PublishContext) {
         if receiver.kind == .session {
-            guard let session = self.slots[Int(receiver.slot)] else { return }
-            self.deliver(message, to: session, receiver: receiver, isShared: false)
+            guard let session = self.sessions[slot: receiver.slot] else { return }
+            self.deliver(message, to: session, receiver: receiver, isShared: false, &context)
         } else {
             self.forward(message, to: receiver, isOnly: true)
         }
@@ -372,7 +325,7 @@ extension Delivery {
         if !outlet.isDirty { self.shard.markDirty(outlet) }
     }
 
-    func forwardToAllPeers(_ message: MessageView, from source: Connection?) {
+    func forwardToAllPeers(_ message: MessageView, _ context: inout PublishContext) {
         let everyone = Outbox.Receiver(
             slot: 0,
             kind: .allPeers,
@@ -382,9 +335,8 @@ extension Delivery {
             isAwaited: true
         )
         self.publishSerial &+= 1
-        var touched: UInt64 = 0
-        self.add(everyone, of: message, from: source, toShard: Shard.linkShard, touched: &touched)
-        self.finish(message, touched: touched)
+        self.add(everyone, of: message, toShard: Shard.linkShard, &context)
+        self.finish(message, &context)
     }
 }
 

@@ -44,13 +44,12 @@ extension Delivery {
     private func redirect(_ message: MessageView, through peers: Set<PeerSlot>?) {
         guard message.qos != .atMostOnce else { return }
         if message.id.isWill, !self.shard.wills.admit(message.id, isOwn: true) { return }
-        self.nodeAtHand = Crossing.ownOrigin
+        var context = PublishContext()
         self.shard.enterTable()
         self.reader.match(topic: message.topic, into: &self.matches)
         self.publishSerial &+= 1
         self.beginMessage()
         self.beginJoining()
-        var touched: UInt64 = 0
         for index in 0..<self.matches.runCount {
             for route in self.matches[index] where !route.subscriber.isGroup && route.options.isKept {
                 let receiver: Outbox.Receiver = Outbox.Receiver(route, message: message)
@@ -58,16 +57,15 @@ extension Delivery {
                 guard receiver.qos != .atMostOnce else { continue }
                 if route.subscriber.isPeer, peers?.contains(receiver.slot) == false { continue }
                 if route.subscriber.isPeer || shard != self.shard.index {
-                    self.add(receiver, of: message, from: nil, toShard: shard, touched: &touched)
-                } else if let session = self.slots[Int(receiver.slot)] {
+                    self.add(receiver, of: message, toShard: shard, &context)
+                } else if let session = self.sessions[slot: receiver.slot] {
                     self.join(receiver, session: session)
                 }
             }
         }
-        self.finish(message, touched: touched)
-        self.deliverJoined(message)
-        self.shard.flushOverdue()
-        self.stallRequest = nil
+        self.finish(message, &context)
+        self.deliverJoined(message, &context)
+        self.shard.flushes.flushOverdue()
     }
 }
 

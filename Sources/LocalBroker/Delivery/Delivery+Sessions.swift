@@ -6,12 +6,18 @@ import Synchronization
 extension Delivery {
     /// Gives a session of this shard a message that it has subscribed to, if its client may read it.
     @inline(__always)
-    func deliver(_ message: MessageView, to session: Session, receiver: Outbox.Receiver, isShared: Bool) {
+    func deliver(
+        _ message: MessageView,
+        to session: Session,
+        receiver: Outbox.Receiver,
+        isShared: Bool,
+        _ context: inout PublishContext
+    ) {
         guard self.shard.mayRead(message.topic, session) else {
             if receiver.share != 0 { self.reassign(message, share: receiver.share, of: session) }
             return
         }
-        self.deliverAllowed(message, to: session, receiver: receiver, isShared: isShared)
+        self.deliverAllowed(message, to: session, receiver: receiver, isShared: isShared, &context)
     }
 
     /// Gives a session of this shard a message: directly into the connection's buffer if possible, else into its queue.
@@ -19,7 +25,8 @@ extension Delivery {
         _ message: MessageView,
         to session: Session,
         receiver: Outbox.Receiver,
-        isShared: Bool
+        isShared: Bool,
+        _ context: inout PublishContext
     ) {
         if message.isSentAgain, receiver.share == 0 {
             // Deliveries at QoS 0 are in no history, so a redirected message could arrive twice.
@@ -32,28 +39,31 @@ extension Delivery {
         }
         let retain = receiver.retainAsPublished && message.retain
         if let queue = BridgeQueue(session, shard: self.shard) {
-            return queue.deliver(message, subscribed: receiver.qos, retain: retain)
+            return queue.deliver(message, subscribed: receiver.qos, retain: retain, &context)
         }
-        if session.mayBeReplaying, self.putBehindRetained(message, for: session, receiver, retain: retain) { return }
+        if session.mayBeReplaying, self.putBehindRetained(message, for: session, receiver, retain: retain, &context) {
+            return
+        }
         guard receiver.qos == .atMostOnce, !self.queuesAtMostOnce(session) else {
-            if receiver.share != 0 { return self.enqueueJob(message, for: session, receiver, retain: retain) }
+            if receiver.share != 0 { return self.enqueueJob(message, for: session, receiver, retain: retain, &context) }
             self.enqueue(
                 message,
                 for: session,
                 qos: receiver.qos,
                 retain: retain,
                 subscriptionIdentifier: receiver.subscriptionIdentifier,
-                share: receiver.share
+                share: receiver.share,
+                &context
             )
             return
         }
         guard let connection = session.connection, session.phase == .present else {
-            if let feed = session.feed { self.feed(message, to: feed) }
+            if let feed = session.feed { self.feed(message, to: feed, &context) }
             return
         }
         if message.id.isPresent, receiver.share == 0, session.hasBeenSent(message.id) { return }
         if isShared, !retain, receiver.subscriptionIdentifier == 0, message.expiry == 0,
-            !connection.changesTopics
+            !connection.topics.changesOutgoing
         {
             self.template.withBytes(of: message, version: connection.version) {
                 connection.send(encoded: $0, payloadCount: message.payload.count)
@@ -65,7 +75,10 @@ extension Delivery {
                 subscriptionIdentifier: receiver.subscriptionIdentifier
             )
         }
-        self.slowPublishers(connection, backlog: connection.backlog)
+        let bytesMax: Int = self.shard.limits.queuedBytesMax
+        if connection.progress.update(unsentBytes: connection.backlog, limit: bytesMax, now: self.shard.now) {
+            context.stall = .slowConsumer
+        }
     }
 
     /// Ensures that a live message does not overtake the retained messages of a new subscription, or a queued will.
@@ -76,7 +89,8 @@ extension Delivery {
         _ message: MessageView,
         for session: Session,
         _ receiver: Outbox.Receiver,
-        retain: Bool
+        retain: Bool,
+        _ context: inout PublishContext
     ) -> Bool {
         guard let connection = session.connection, session.phase == .present else {
             if receiver.qos != .atMostOnce || self.queuesAtMostOnce(session) { self.shard.queueRetained(for: session) }
@@ -87,7 +101,7 @@ extension Delivery {
         guard receiver.share == 0 else { return false }
         let isPersistent: Bool = session.state.expirySeconds > 0 || session.state.storedNumber != 0
         guard isPersistent, receiver.qos != .atMostOnce else {
-            if connection.holdAtGate(message, receiver, retain: retain, session) { return true }
+            if connection.holdAtGate(message, receiver, retain: retain, session, &context) { return true }
             return receiver.qos == .atMostOnce
                 && connection.holdBehindWills(
                     message,
@@ -117,20 +131,30 @@ extension Delivery {
         qos: QoS,
         retain: Bool,
         subscriptionIdentifier: UInt32,
-        share: UInt16 = 0
+        share: UInt16 = 0,
+        _ context: inout PublishContext
     ) {
         if let crossing = session.crossing,
-            !crossing.takes(from: self.nodeAtHand, fanOut: self.fanOutAtHand, isShared: share != 0)
+            !crossing.takes(from: context.node, fanOut: context.fanOut, isShared: share != 0)
         {
-            self.shard.migration.leave(message, to: crossing, session, qos, retain, subscriptionIdentifier, share)
+            self.shard.migration.leave(
+                message,
+                to: crossing,
+                session,
+                qos,
+                retain,
+                subscriptionIdentifier,
+                share,
+                context
+            )
             return
         }
         // Whether an arriving session has had a repeated message is known only when the session is here.
         guard !message.hasOnlyTime, session.phase != .arriving || share != 0 || !message.isSentAgain else {
-            return self.append(message, to: session, qos, retain, subscriptionIdentifier, share)
+            return self.append(message, to: session, qos, retain, subscriptionIdentifier, share, &context)
         }
         PublicationTime.with(self.shard.wallMilliseconds, asOriginOf: message) {
-            self.append($0, to: session, qos, retain, subscriptionIdentifier, share)
+            self.append($0, to: session, qos, retain, subscriptionIdentifier, share, &context)
         }
     }
 
@@ -140,7 +164,8 @@ extension Delivery {
         _ qos: QoS,
         _ retain: Bool,
         _ subscriptionIdentifier: UInt32,
-        _ share: UInt16
+        _ share: UInt16,
+        _ context: inout PublishContext
     ) {
         if message.id.isWill, self.shared.reconciliation.isRecording.load(ordering: .relaxed) {
             // Both a primary and its replica may publish the will, so even a clean session needs a ledger.
@@ -165,7 +190,7 @@ extension Delivery {
         }
         if session.state.storedNumber != 0, self.shard.continuesInTail(session) {
             self.shard.enqueueInTail(message, for: session, qos, retain, subscriptionIdentifier, share)
-        } else if self.sendAtOnce(message, to: session, qos, retain, subscriptionIdentifier, share) {
+        } else if self.sendAtOnce(message, to: session, qos, retain, subscriptionIdentifier, share, &context) {
             return
         } else {
             session.state.log.append(
@@ -189,13 +214,18 @@ extension Delivery {
         guard !session.isBridge else { return }
         if message.id.isWill { connection.closeWillGate(of: session) }
         if session.state.log.waitingCount > 0 { self.noteStuck() }
-        self.applyBackpressure(for: session, connection, after: message)
+        self.applyBackpressure(for: session, connection, after: message, &context)
     }
 
     @inline(__always)
-    private func applyBackpressure(for session: Session, _ connection: Connection, after message: MessageView) {
+    private func applyBackpressure(
+        for session: Session,
+        _ connection: Connection,
+        after message: MessageView,
+        _ context: inout PublishContext
+    ) {
         guard connection.updateCongestion(of: session) else { return }
-        self.stallRequest = .slowConsumer
+        context.stall = .slowConsumer
         self.shard.pressure.watch(session, receiving: message)
     }
 
@@ -207,7 +237,8 @@ extension Delivery {
         _ qos: QoS,
         _ retain: Bool,
         _ subscriptionIdentifier: UInt32,
-        _ share: UInt16
+        _ share: UInt16,
+        _ context: inout PublishContext
     ) -> Bool {
         // The queue checks a QoS 2 job against `CompletedJobs`.
         guard let connection = session.connection, share == 0 || qos != .exactlyOnce else { return false }
@@ -221,30 +252,7 @@ extension Delivery {
         let number = session.state.storedNumber == 0 ? 0 : self.storedNumber(for: session)
         connection.sendAtOnce(message, header, share: share, storedAs: number, of: session)
         if number != 0 { self.shard.storeLastDelivery(message, of: session) }
-        if !session.isBridge { self.applyBackpressure(for: session, connection, after: message) }
+        if !session.isBridge { self.applyBackpressure(for: session, connection, after: message, &context) }
         return true
-    }
-
-    /// Asks for the publisher to be slowed down if too many bytes wait for the receiver.
-    private func slowPublishers(_ connection: Connection, backlog: Int) {
-        self.slowPublishers(
-            &connection.byteCongestion,
-            backlog: backlog,
-            limit: self.shard.limits.queuedBytesMax,
-            taken: connection.bytesTaken,
-            lastTaken: connection.lastTaken
-        )
-    }
-
-    func slowPublishers(
-        _ congestion: inout Congestion,
-        backlog: Int,
-        limit: Int,
-        taken: UInt64,
-        lastTaken: NIODeadline
-    ) {
-        if congestion.update(backlog: backlog, limit: limit, taken: taken, lastTaken: lastTaken, now: self.shard.now) {
-            self.stallRequest = .slowConsumer
-        }
     }
 }

@@ -50,85 +50,43 @@ extension Delivery {
     @inline(__always)
     private func keepsUp(_ route: Route) -> Bool {
         guard Int(route.subscriber.shard) == self.shard.index else { return true }
-        guard let session = self.slots[Int(route.subscriber.slot)] else { return false }
+        guard let session = self.sessions[slot: route.subscriber.slot] else { return false }
         guard let connection = session.connection else { return session.feed?.keepsUp ?? false }
         return connection.isTaking && session.state.log.waitingCount == 0
     }
 
     /// What the choice of a group's member depends on.
-    func shareQuestion(_ message: MessageView, publisher: Session?, scope: Scope) -> ShareChooser.Question {
+    func shareQuestion(_ message: MessageView, _ context: PublishContext = PublishContext()) -> ShareChooser.Question {
         var question = ShareChooser.Question()
-        question.isOwnOnly = scope != .everyone
+        question.isOwnOnly = context.scope != .everyone
         switch self.shareChooser.strategy {
-        case .hashClient where publisher != nil:
-            publisher?.clientID.withBytes { question.key = Self.shareKey($0) }
-        case .hashClient, .hashTopic:
-            question.key = Self.shareKey(message.topic)
-        case .local, .random, .roundRobin, .sticky:
-            break
+        case .hashClient, .hashTopic: question.key = context.clientKey ?? Self.shareKey(message.topic)
+        case .local, .random, .roundRobin, .sticky: break
         }
         return question
     }
 
-    private static func shareKey(_ bytes: UnsafeRawBufferPointer) -> UInt32 {
+    static func shareKey(_ bytes: UnsafeRawBufferPointer) -> UInt32 {
         UInt32(truncatingIfNeeded: StableHash.hash(bytes))
     }
 
     // MARK: Delivering
 
-    /// As `deliverToPeerOrGroup`, but a member of this shard is only added to the receivers.
-    func collectPeerOrGroup(
-        _ message: MessageView,
-        by route: Route,
-        from source: Connection?,
-        publisher: Session?,
-        scope: Scope,
-        touched: inout UInt64
-    ) {
-        guard route.subscriber.isGroup else {
-            self.deliverToPeer(message, by: route, from: source, scope: scope, touched: &touched)
-            return
+    /// - Parameter collects: a member on this shard is only added to `receivers`.
+    func deliverToPeerOrGroup(_ message: MessageView, by route: Route, collects: Bool, _ context: inout PublishContext)
+    {
+        guard route.subscriber.isGroup else { return self.deliverToPeer(message, by: route, &context) }
+        let group: UInt32 = route.subscriber.slot
+        // Peers name the share groups that a message is for; one without names is for no group.
+        guard context.scope != .clients,
+            let member: Route = self.chooseMember(ofGroup: group, self.shareQuestion(message, context))
+        else { return }
+        guard collects, Int(member.subscriber.shard) == self.shard.index, !member.subscriber.isPeer else {
+            return self.deliverToMember(message, by: member, ofGroup: group, &context)
         }
-        let group = route.subscriber.slot
-        guard let member = self.chooseMember(ofGroup: group, message, publisher, scope) else { return }
-        if Int(member.subscriber.shard) == self.shard.index, !member.subscriber.isPeer {
-            let receiver = Outbox.Receiver(member, message: message)
-            if receiver.isAwaited { self.awaited.storage = true }
-            self.receivers.append(receiver)
-        } else {
-            self.deliverToMember(message, by: member, ofGroup: group, from: source, touched: &touched)
-        }
-    }
-
-    func deliverToPeerOrGroup(
-        _ message: MessageView,
-        by route: Route,
-        from source: Connection?,
-        publisher: Session?,
-        scope: Scope,
-        touched: inout UInt64
-    ) {
-        guard route.subscriber.isGroup else {
-            self.deliverToPeer(message, by: route, from: source, scope: scope, touched: &touched)
-            return
-        }
-        let group = route.subscriber.slot
-        guard let member = self.chooseMember(ofGroup: group, message, publisher, scope) else { return }
-        self.deliverToMember(message, by: member, ofGroup: group, from: source, touched: &touched)
-    }
-
-    /// Peers name the share groups that a message is for; one without names is for no group.
-    private func chooseMember(
-        ofGroup group: UInt32,
-        _ message: MessageView,
-        _ publisher: Session?,
-        _ scope: Scope
-    ) -> Route? {
-        guard scope != .clients else { return nil }
-        return self.chooseMember(
-            ofGroup: group,
-            self.shareQuestion(message, publisher: publisher, scope: scope)
-        )
+        let receiver = Outbox.Receiver(member, message: message)
+        if receiver.isAwaited { context.awaits.storage = true }
+        self.receivers.append(receiver)
     }
 
     /// A message for a share group is never joined with the member's other subscriptions.
@@ -136,22 +94,15 @@ extension Delivery {
         _ message: MessageView,
         by route: Route,
         ofGroup group: UInt32,
-        from source: Connection?,
-        touched: inout UInt64
+        _ context: inout PublishContext
     ) {
-        guard !route.subscriber.isPeer else {
-            self.noteShare(message, atPeer: route, ofGroup: group)
-            return
-        }
+        guard !route.subscriber.isPeer else { return self.noteShare(message, atPeer: route, ofGroup: group) }
         let receiver = Outbox.Receiver(route, message: message)
         let shard = Int(route.subscriber.shard)
-        guard shard == self.shard.index else {
-            self.add(receiver, of: message, from: source, toShard: shard, touched: &touched)
-            return
-        }
-        guard let session = self.slots[Int(receiver.slot)] else { return }
-        if receiver.isAwaited { self.awaited.storage = true }
-        self.deliver(message, to: session, receiver: receiver, isShared: false)
+        guard shard == self.shard.index else { return self.add(receiver, of: message, toShard: shard, &context) }
+        guard let session = self.sessions[slot: receiver.slot] else { return }
+        if receiver.isAwaited { context.awaits.storage = true }
+        self.deliver(message, to: session, receiver: receiver, isShared: false, &context)
     }
 
     /// Gives the messages that a member took for its groups, and has not delivered, to other members: its session ends.
@@ -166,32 +117,32 @@ extension Delivery {
                 return
             }
             if message.id.isWill, !self.shard.wills.admit(message.id, isOwn: true) { return }
-            let question = self.shareQuestion(message, publisher: nil, scope: .everyone)
+            let question = self.shareQuestion(message)
+            var context = PublishContext()
             self.beginMessage()
-            if !self.deliverToGroup(message, filter, question), session.crossing != nil {
+            if !self.deliverToGroup(message, filter, question, &context), session.crossing != nil {
                 NamedGroups.append(message, forGroup: filter, key: question.key, to: &unassigned)
             }
-            self.forwardShares(message, from: nil, key: question.key, hops: 0, keepsStamp: true)
+            self.forwardShares(message, key: question.key, hops: 0, keepsStamp: true, &context)
         }
         // A migrating session has not ended, and may be on a node that this one cannot reach.
         if unassigned.readableBytes > 0 { _ = self.keepUnassigned?(unassigned) }
-        self.shard.flushOverdue()
-        self.stallRequest = nil
+        self.shard.flushes.flushOverdue()
     }
 
     /// - Returns: whether there is a member.
     private func deliverToGroup(
         _ message: MessageView,
         _ filter: [UInt8],
-        _ question: ShareChooser.Question
+        _ question: ShareChooser.Question,
+        _ context: inout PublishContext
     ) -> Bool {
         guard let group = self.reader.group(filter) else { return false }
         let ready: Route? = message.stamp == 0 ? nil : self.chooseReadyMember(ofGroup: group, filter, question)
         guard let member = ready ?? self.chooseMember(ofGroup: group, question) else { return false }
         self.publishSerial &+= 1
-        var touched: UInt64 = 0
-        self.deliverToMember(message, by: member, ofGroup: group, from: nil, touched: &touched)
-        self.finish(message, touched: touched)
+        self.deliverToMember(message, by: member, ofGroup: group, &context)
+        self.finish(message, &context)
         return true
     }
 
@@ -214,16 +165,16 @@ extension Delivery {
     /// - Parameter keepsStamp: the message's stamp, if it has one, is the time when it was first queued.
     func forwardShares(
         _ message: MessageView,
-        from source: Connection?,
         key: UInt32,
         hops: UInt8,
-        keepsStamp: Bool = false
+        keepsStamp: Bool = false,
+        _ context: inout PublishContext
     ) {
         guard !self.remoteShares.isEmpty else { return }
         var shares = self.remoteShares
         self.remoteShares.removeAll(keepingCapacity: true)
-        var names = self.shard.takeBuffer()
-        defer { self.shard.recycle(names) }
+        var names = self.shard.buffers.take()
+        defer { self.shard.buffers.recycle(names) }
         while var receiver = shares.first?.receiver {
             NamedGroups.begin(key: key, hops: hops + 1, in: &names)
             for share in shares where share.receiver.slot == receiver.slot {
@@ -238,9 +189,8 @@ extension Delivery {
                 copy.qos = receiver.qos
                 if !keepsStamp { copy.stamp = 0 }
                 self.publishSerial &+= 1
-                var touched: UInt64 = 0
-                self.add(receiver, of: copy, from: source, toShard: Shard.linkShard, touched: &touched)
-                self.finish(copy, touched: touched)
+                self.add(receiver, of: copy, toShard: Shard.linkShard, &context)
+                self.finish(copy, &context)
             }
         }
     }
@@ -252,8 +202,8 @@ extension Delivery {
     /// - Returns: what must happen before the peer may forget the message.
     @discardableResult
     func publishToGroups(_ message: MessageView, isOwnFirst: Bool) -> AnswerWait {
-        self.awaited = AnswerWait()
-        guard let groups = NamedGroups(message.groups) else { return self.awaited }
+        guard let groups = NamedGroups(message.groups) else { return AnswerWait() }
+        var context = PublishContext()
         self.shard.enterTable()
         self.beginMessage()
         var message = message
@@ -261,20 +211,18 @@ extension Delivery {
         var unassigned = ByteBuffer()
         for filter in groups.filters {
             var question = ShareChooser.Question(key: groups.key, isOwnOnly: true, isForwarded: isOwnFirst)
-            if isOwnFirst, self.deliverToGroup(message, filter, question) { continue }
+            if isOwnFirst, self.deliverToGroup(message, filter, question, &context) { continue }
             if self.copiedShares?.withhold(message, for: filter, key: groups.key) == true { continue }
             question.isOwnOnly = groups.hops >= NamedGroups.hopsMax
-            if self.deliverToGroup(message, filter, question) || message.qos == .atMostOnce { continue }
+            if self.deliverToGroup(message, filter, question, &context) || message.qos == .atMostOnce { continue }
             NamedGroups.append(message, forGroup: filter, key: groups.key, to: &unassigned)
         }
-        self.forwardShares(message, from: nil, key: groups.key, hops: groups.hops, keepsStamp: true)
+        self.forwardShares(message, key: groups.key, hops: groups.hops, keepsStamp: true, &context)
         if unassigned.readableBytes > 0, self.keepUnassigned?(unassigned) == true, self.shared.storage != nil {
-            self.awaited.storage = true
+            context.awaits.storage = true
         }
-        let awaited = self.awaited
-        self.shard.flushOverdue()
-        self.stallRequest = nil
-        return awaited
+        self.shard.flushes.flushOverdue()
+        return context.awaits
     }
 
     /// The owner of this stand-in counts as dead: what it might have delivered goes to members elsewhere.

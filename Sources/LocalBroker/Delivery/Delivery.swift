@@ -10,9 +10,8 @@ final class Delivery {
     let shard: Shard
     let shared: BrokerShared
     let reader: RoutingReader
+    let sessions: SessionTable
 
-    /// Sessions by slot, as routes name them.
-    @exclusivity(unchecked) var slots: [Session?] = []
     /// The peers' outlets; only on the link loop's shard.
     var outlets: [PeerOutlet?] = []
 
@@ -25,31 +24,15 @@ final class Delivery {
     /// Peers that get it for one of their members of a group, with the group's number.
     @exclusivity(unchecked) var remoteShares: [(receiver: Outbox.Receiver, group: UInt32)] = []
     @exclusivity(unchecked) var publishSerial: UInt64 = 0
-    /// The node that published it, and its number in the fan-out queue; 0 if it did not wait there.
-    @exclusivity(unchecked) var nodeAtHand = Crossing.ownOrigin
-    @exclusivity(unchecked) var fanOutAtHand: UInt64 = 0
     /// The number and the record under which it is stored; 0 while it is not.
     @exclusivity(unchecked) var storedMessage: UInt64 = 0
     @exclusivity(unchecked) private var record: [UInt8]?
     @exclusivity(unchecked) private var recordScratch = ByteBuffer()
-    /// The application publishes it: see `publishLocal`.
-    @exclusivity(unchecked) var isApplicationAtHand = false
-    /// What its acknowledgement must wait for, as far as is known.
-    @exclusivity(unchecked) var awaited = AnswerWait()
-    /// Why its publisher should be slowed down.
-    @exclusivity(unchecked) var stallRequest: StallReason?
     @exclusivity(unchecked) var template = PublishTemplate()
     /// Its origin if this node has written that.
     @exclusivity(unchecked) var originBytes = ByteBuffer()
     /// The identity of the last message that was published on this shard.
     @exclusivity(unchecked) private var lastID: MessageID
-
-    // The peer whose messages are being published, on the link loop.
-
-    var peerAtHand = Crossing.ownOrigin
-    /// Its name if some sessions refuse its messages for now, and the slots of these sessions.
-    @exclusivity(unchecked) var stragglerAtHand: String?
-    @exclusivity(unchecked) var placesWithoutNodeAtHand: Set<SubscriberID> = []
 
     // Deferred work.
 
@@ -93,6 +76,7 @@ final class Delivery {
         self.shard = shard
         self.shared = shard.shared
         self.reader = shard.reader
+        self.sessions = shard.sessions
         self.lastID = MessageID(stream: shard.shared.firstStream + UInt64(shard.index), sequence: 0)
         self.outboxes = Array(repeating: Outbox(), count: shard.shared.shardCount)
         self.shareChooser = ShareChooser(strategy: shard.configuration.shareStrategy, start: shard.index)
@@ -101,7 +85,7 @@ final class Delivery {
         self.copiedShares = shard.shared.configuration.standsIn == nil ? nil : CopiedShares()
     }
 
-    // MARK: The message at hand
+    // MARK: The current message
 
     /// Begins the next message.
     @inline(__always)
@@ -148,9 +132,9 @@ final class Delivery {
     static let workMax = 16 * 1024
 
     /// Counts a message with many receivers.
-    func noteWork(_ receivers: Int) {
+    func noteWork(_ receivers: Int, _ context: inout PublishContext) {
         self.tickWork += receivers
-        if self.tickWork > Self.workMax, self.stallRequest == nil { self.stallRequest = .turn }
+        if self.tickWork > Self.workMax, context.stall == nil { context.stall = .turn }
     }
 
     /// Counts a message that was kept for a client which does not keep up. Finding memory for it takes much longer than
@@ -160,15 +144,9 @@ final class Delivery {
         self.lastStuckSecond = self.shard.now.seconds
     }
 
-    /// Slows the publisher down if the message at hand asks for it.
-    ///
-    /// - Returns: why the publisher should be slowed down if it is not a client of this shard.
-    @inline(__always)
-    func slowDown(_ source: Connection?) -> StallReason? {
-        guard let reason = self.stallRequest.take() else { return nil }
-        guard let source else { return reason }
-        source.stall(reason)
-        return nil
+    /// Whether a stall that has run its time must be followed by another.
+    func stillApplies(_ reason: StallReason) -> Bool {
+        reason == .congestedLink && self.shared.congestedPeers.isAny || reason == .turn && self.isFull
     }
 
     // MARK: Between shards

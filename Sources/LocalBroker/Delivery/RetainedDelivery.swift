@@ -30,17 +30,16 @@ extension Connection {
         }
     }
 
-    /// Runs `body`, which delivers messages that have no publisher to slow down.
+    /// Runs `body`, whose deliveries must not start another replay.
     func whileReplaying(_ body: () -> Void) {
-        let stallRequest: StallReason? = self.delivery.stallRequest
         self.isReplaying = true
         body()
         self.isReplaying = false
-        self.delivery.stallRequest = stallRequest
     }
 
     private func sendRetainedChunks(to session: Session) {
         var chunks: Int = 0
+        var context = PublishContext()
         while self.isTaking, let replay = session.state.retained.first {
             guard chunks < RetainedDelivery.chunksPerTick else {
                 if !self.isDirty { self.shard.markDirty(self) }
@@ -54,7 +53,14 @@ extension Connection {
                 guard qos != .atMostOnce else {
                     return self.send(message, retain: true, subscriptionIdentifier: identifier)
                 }
-                self.delivery.enqueue(message, for: session, qos: qos, retain: true, subscriptionIdentifier: identifier)
+                self.delivery.enqueue(
+                    message,
+                    for: session,
+                    qos: qos,
+                    retain: true,
+                    subscriptionIdentifier: identifier,
+                    &context
+                )
                 self.closeGateBehindQueue(of: session)
             }
             self.shard.advanceReplay(of: session, to: chunk.next)
@@ -117,7 +123,7 @@ extension Shard {
             guard var message = MessageRecord.read(record) else {
                 preconditionFailure("the store holds only records that were readable when they came")
             }
-            guard self.mayRead(message.topic, session), self.isSourceAllowed(message) else { return }
+            guard self.mayRead(message.topic, session), self.retainedPublishers.mayPublish(message) else { return }
             message.expiry = entry.expiryMilliseconds ?? 0
             guard let gate = session.connection?.retainedGate else { return body(message) }
             gate.withOldestValue(of: message, body)

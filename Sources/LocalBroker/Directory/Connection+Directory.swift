@@ -1,37 +1,12 @@
-import Logging
 import Protocol
 
-/// The directory's checks. Each closes the connection if it fails.
 extension Connection {
-    func passesBans(clientID: String?, userName: String?) -> Bool {
-        let isBanned: Bool = self.shard.shared.access.directory.isBanned(
-            clientID: clientID,
-            userName: userName,
-            address: self.remoteAddress,
-            now: self.shard.shared.wallClock
-        )
-        if isBanned { self.revoke(.banned, "its client ID, user name or address is banned", .info) }
-        return !isBanned
-    }
-
-    /// Applies to every client with the name of a directory user, however it was authenticated.
-    func passesAccount(clientID: String, userName: String?) -> Bool {
-        let directory: DirectoryAccess = self.shard.shared.access.directory
-        guard let account: DirectoryAccount = directory.account(named: userName) else { return true }
-        guard account.allowsLogin(clientID: Array(clientID.utf8)) else {
-            self.revoke(.badUserNameOrPassword, account.lockReason ?? "the user is restricted to another client ID")
-            return false
+    /// Refuses a connecting client, or disconnects a connected one with 0x87 unless it should retry.
+    func revoke(_ revocation: Revocation) {
+        guard self.core.phase == .connected else {
+            return self.refuse(revocation.reason, "client refused: \(revocation.explanation)", revocation.level)
         }
-        guard directory.lacksRole(of: account) else { return true }
-        // Serving the client without rights would drop its messages.
-        self.revoke(.serverBusy, "one of the user's roles has not reached this node yet")
-        return false
-    }
-
-    /// Refuses a connecting client with `reason`, or disconnects a connected one with 0x87 unless it should retry.
-    func revoke(_ reason: ReasonCode, _ explanation: String, _ level: Logger.Level = .warning) {
-        guard self.core.phase == .connected else { return self.refuse(reason, "client refused: \(explanation)", level) }
-        self.endForAccess(reason == .serverBusy ? reason : .notAuthorized, explanation)
+        self.endForAccess(revocation.reason == .serverBusy ? .serverBusy : .notAuthorized, revocation.explanation)
     }
 }
 

@@ -1,6 +1,22 @@
+import Logging
 import NIOCore
+import Protocol
 import Support
 import Synchronization
+
+/// Why a client may not connect or stay connected.
+struct Revocation {
+    let reason: ReasonCode
+    /// For the log.
+    let explanation: String
+    let level: Logger.Level
+
+    init(_ reason: ReasonCode, _ explanation: String, _ level: Logger.Level = .warning) {
+        self.reason = reason
+        self.explanation = explanation
+        self.level = level
+    }
+}
 
 /// Looks up clients in the directory, and keeps the state that this node derives from it. Safe on any thread.
 final class DirectoryAccess: Sendable {
@@ -85,6 +101,25 @@ final class DirectoryAccess: Sendable {
                 now: Int64(clamping: now())
             )
         }
+    }
+
+    func ban(clientID: String?, userName: String?, address: SocketAddress?, now: () -> UInt64) -> Revocation? {
+        guard self.isBanned(clientID: clientID, userName: userName, address: address, now: now) else { return nil }
+        return Revocation(.banned, "its client ID, user name or address is banned", .info)
+    }
+
+    /// Applies to every client with the name of a directory user, however it was authenticated.
+    func lock(clientID: String, userName: String?) -> Revocation? {
+        guard let account: DirectoryAccount = self.account(named: userName) else { return nil }
+        guard account.allowsLogin(clientID: Array(clientID.utf8)) else {
+            return Revocation(
+                .badUserNameOrPassword,
+                account.lockReason ?? "the user is restricted to another client ID"
+            )
+        }
+        // Serving the client without rights would drop its messages.
+        guard self.lacksRole(of: account) else { return nil }
+        return Revocation(.serverBusy, "one of the user's roles has not reached this node yet")
     }
 
     /// Nil if the directory has never held the name.

@@ -16,7 +16,7 @@ final class DirectorySweep: Sendable {
     }
 
     func start(on shard: Shard) {
-        shard.lastRetainedSource = nil
+        shard.retainedPublishers.onRulesChanged()
         self.checkConnections(Array(shard.connections.keys)[...], shard)
     }
 
@@ -38,19 +38,28 @@ final class DirectorySweep: Sendable {
         guard connection.isOpen, !connection.isBridgeLink, connection.core.phase != .awaitingConnect else { return 1 }
         let userName: String? = connection.clientAccess?.userName
         let user: UserName? = userName.map { UserName($0) }
+        let shared: BrokerShared = connection.shard.shared
         var steps: Int = 1
         if self.impact.deletes(user) {
             connection.will = nil
-            connection.revoke(.badUserNameOrPassword, "the user was deleted")
+            connection.revoke(Revocation(.badUserNameOrPassword, "the user was deleted"))
         } else if self.impact.endsOpenAccess, user == nil, connection.isOpenByDefault {
             connection.will = nil
-            connection.revoke(.notAuthorized, AccessControl.ignoredUsers)
+            connection.revoke(Revocation(.notAuthorized, AccessControl.ignoredUsers))
         } else if self.impact.affectsRights(of: user) {
             steps = Self.stepsPerChange * (1 + (connection.session?.state.subscriptions.count ?? 0))
-            if connection.passesAccount(clientID: connection.clientID, userName: userName) { connection.reauthorize() }
+            let lock: Revocation? = shared.access.directory.lock(clientID: connection.clientID, userName: userName)
+            if let lock { connection.revoke(lock) } else { connection.reauthorize() }
         }
-        if self.impact.hasBans, connection.isOpen {
-            _ = connection.passesBans(clientID: connection.clientID, userName: userName)
+        if self.impact.hasBans, connection.isOpen,
+            let ban: Revocation = shared.access.directory.ban(
+                clientID: connection.clientID,
+                userName: userName,
+                address: connection.remoteAddress,
+                now: shared.wallClock
+            )
+        {
+            connection.revoke(ban)
         }
         return connection.isOpen ? steps : steps + Self.stepsPerChange
     }

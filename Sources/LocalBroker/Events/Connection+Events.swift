@@ -4,7 +4,7 @@ import Protocol
 extension Connection {
     /// The client has been told that it is connected.
     func noteConnected() {
-        self.isAnnounced = true
+        self.core.onAnnounced()
         self.shard.tell(.connected, of: self.clientID)
         self.publishEvent(ending: nil)
         guard self.shard.notes([.connected, .disconnected]) else { return }
@@ -15,7 +15,7 @@ extension Connection {
 
     /// Must be called before the connection loses its session, and with it the client identifier.
     func noteDisconnected() {
-        guard self.isAnnounced else { return }
+        guard self.core.isAnnounced else { return }
         self.shard.tell(.disconnected(self.ending), of: self.clientID)
         self.publishEvent(ending: self.ending)
         guard self.shard.notes(.disconnected) else { return }

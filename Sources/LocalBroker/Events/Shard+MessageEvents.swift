@@ -6,7 +6,7 @@ import Protocol
 extension Shard {
     /// A message was taken from a client of this node.
     @inline(__always)
-    func notePublished(_ message: MessageView, by publisher: Session?, _ scope: Delivery.Scope) {
+    func notePublished(_ message: MessageView, by publisher: Session?, _ scope: PublishContext.Scope) {
         if self.notes(.published), scope == .everyone {
             self.note(.published(self.copy(message), by: publisher?.clientID.text ?? ""))
         }
@@ -14,7 +14,7 @@ extension Shard {
 
     /// Nobody subscribes to a message that was taken from a client of this node.
     @inline(__always)
-    func noteUnrouted(_ message: MessageView, by publisher: Session?, _ scope: Delivery.Scope) {
+    func noteUnrouted(_ message: MessageView, by publisher: Session?, _ scope: PublishContext.Scope) {
         if self.notes(.unrouted), scope == .everyone {
             self.note(.unrouted(self.copy(message), by: publisher?.clientID.text ?? ""))
         }

@@ -27,6 +27,8 @@ struct ShardLimits {
     /// others.
     var takeoverLines = Allowance(most: Self.clientLinesMax, in: .seconds(10))
 
+    var retainedQueueBudget = RetainedQueueBudget()
+
     init(_ configuration: BrokerConfiguration) {
         self.apply(configuration)
     }

@@ -21,6 +21,10 @@ final class ListenerContext: Sendable {
     let connectSizeMax: Int
     /// Whether messages are written a few times a second, and not at once.
     let isPaced: Bool
+    /// Whether nothing is between the socket and `Connection`, so that this gets the socket's reads directly.
+    let isBare: Bool
+    /// Whether the socket sends exactly what `Connection` writes.
+    let writesToSocket: Bool
     /// Set for the link of a bridge, which has no socket.
     let bridgeName: String?
     /// Open connections, whether they have sent something or not.
@@ -40,6 +44,8 @@ final class ListenerContext: Sendable {
         self.checksMessages =
             self.mountPoint != nil || configuration.maximumQoS < .exactlyOnce || !broker.allowsRetained
             || bridgeName != nil
+        self.writesToSocket = configuration.tls == nil && configuration.webSocket == nil && bridgeName == nil
+        self.isBare = self.writesToSocket && !configuration.acceptsProxyProtocol
         self.connectRate = Mutex(configuration.connectRate)
         self.connectSizeMax =
             bridgeName == nil ? min(broker.maximumConnectSize, broker.maximumPacketSize) : FrameScanner.packetSizeMax
@@ -53,14 +59,6 @@ final class ListenerContext: Sendable {
         self.webSocketPayloadMax = broker.maximumPacketSize + 64 * 1024
     }
 
-    /// Whether nothing is between the socket and `Connection`, so that this gets the socket's reads directly.
-    var isBare: Bool { self.writesToSocket && !self.configuration.acceptsProxyProtocol }
-
-    /// Whether the socket sends exactly what `Connection` writes.
-    var writesToSocket: Bool {
-        self.configuration.tls == nil && self.configuration.webSocket == nil && self.bridgeName == nil
-    }
-
     /// Puts the handlers of a new connection into its channel, from the socket inwards.
     func addHandlers(to channel: any Channel, shard: Shard) throws {
         let pipeline = channel.pipeline.syncOperations
@@ -71,7 +69,7 @@ final class ListenerContext: Sendable {
             if !self.writesToSocket {
                 try options.setOption(.writeBufferWaterMark, value: .init(low: 64 * 1024, high: 256 * 1024))
             }
-            try options.setOption(.recvAllocator, value: shard.makeReadAllocator(isEncrypted: self.tls != nil))
+            try options.setOption(.recvAllocator, value: shard.buffers.makeReadAllocator(isEncrypted: self.tls != nil))
         }
         if !self.isBare { try pipeline.addHandler(ReadBufferHandler(shard: shard, isEncrypted: self.tls != nil)) }
         if self.configuration.acceptsProxyProtocol { try pipeline.addHandler(ProxyHeaderHandler(connection)) }

@@ -23,7 +23,7 @@ final class ReadBufferHandler: ChannelInboundHandler {
         let buffer = self.unwrapInboundIn(data)
         if self.firstBuffer == nil { self.firstBuffer = buffer }
         context.fireChannelRead(data)
-        self.shard.giveReadBuffer(buffer, isEncrypted: self.isEncrypted)
+        self.shard.buffers.recycle(read: buffer, isEncrypted: self.isEncrypted)
     }
 }
 

@@ -17,8 +17,7 @@ struct LocalPublishing {
     var publisher: Session?
     /// Receivers do not keep up, so the application must wait, as a client would.
     var isStalled = false
-    /// How often in a row it had to wait.
-    var stallsInRow = 0
+    var backoff = StallBackoff()
     /// Calls whose messages are still to be stored or confirmed by peers, in order.
     var held = CircularBuffer<Held>(initialCapacity: 1)
     /// The broker stops.
@@ -63,9 +62,7 @@ extension Delivery {
         if batch.receipt?.isRefused == true {
             outcome.bytes = batch.records.readableBytes
         } else {
-            self.isApplicationAtHand = true
             outcome = self.publish(batch.records, self.session(standingFor: batch.publisher), budget: budget)
-            self.isApplicationAtHand = false
         }
         budget -= outcome.cost
         if let receipt = batch.receipt { self.hold(receipt, outcome.awaits) }
@@ -93,6 +90,7 @@ extension Delivery {
     private func publish(_ records: ByteBuffer, _ publisher: Session, budget: Int) -> LocalOutcome {
         records.withUnsafeReadableBytes { records in
             var result = LocalOutcome()
+            let context = PublishContext(connection: FanOut.Origin.application)
             while result.bytes < records.count, result.cost < budget, !self.local.isStalled {
                 guard let message = MessageRecord.next(in: records, at: &result.bytes) else {
                     preconditionFailure("the application's messages are records that this process wrote")
@@ -102,7 +100,7 @@ extension Delivery {
                     result.refusal = refusal == .diskFull ? .unstored : .queueFull
                     break
                 }
-                let outcome = self.publish(message, from: nil, publisher: publisher, scope: .everyone)
+                let outcome = self.publish(message, publisher: publisher, context)
                 if message.qos != .atMostOnce {
                     result.awaits.storage = result.awaits.storage || outcome.awaits.storage
                     result.awaits.peers = result.awaits.peers || outcome.awaits.peers
@@ -144,7 +142,7 @@ extension Delivery {
         // A session that moves between nodes takes it here: it comes by no other way.
         let crossing = session.crossing.take()
         defer { session.crossing = crossing }
-        self.nodeAtHand = Crossing.ownOrigin
+        var context = PublishContext()
         self.publishSerial &+= 1
         self.beginMessage()
         var isStored = false
@@ -158,11 +156,10 @@ extension Delivery {
                 retainAsPublished: false,
                 subscriptionIdentifier: 0
             )
-            self.deliverAllowed(message, to: session, receiver: receiver, isShared: false)
+            self.deliverAllowed(message, to: session, receiver: receiver, isShared: false, &context)
             isStored = message.qos != .atMostOnce && session.state.storedNumber != 0
         }
-        self.shard.flushOverdue()
-        self.stallRequest = nil
+        self.shard.flushes.flushOverdue()
         self.hold(receipt, AnswerWait(storage: isStored))
         receipt.end()
         return true
@@ -196,22 +193,16 @@ extension Delivery {
     func stallLocal(_ reason: StallReason) {
         guard !self.local.isStalled, !self.local.isClosed else { return }
         self.local.isStalled = true
-        var time = self.isFull ? Connection.queueTime : Connection.turnTime
-        if reason != .turn {
-            time = .nanoseconds(Connection.stallTime.nanoseconds << Int64(self.local.stallsInRow))
-            self.local.stallsInRow = min(self.local.stallsInRow + 1, Connection.stallDoublingsMax)
-        }
+        let time: TimeAmount = self.local.backoff.next(for: reason, isFanOutQueueFull: self.isFull)
         self.schedule(in: time) { $0.endLocalStall(reason) }
     }
 
     private func endLocalStall(_ reason: StallReason) {
         guard self.local.isStalled else { return }
         self.local.isStalled = false
-        if reason == .congestedLink && self.shared.congestedPeers.isAny || reason == .turn && self.isFull {
-            return self.stallLocal(reason)
-        }
+        if self.stillApplies(reason) { return self.stallLocal(reason) }
         self.publishLocal()
-        if !self.local.isStalled { self.local.stallsInRow = 0 }
+        if !self.local.isStalled { self.local.backoff.reset() }
     }
 
     private func schedule(in time: TimeAmount, _ body: @escaping (Delivery) -> Void) {
@@ -241,6 +232,6 @@ extension Delivery {
 
     private func onLoopEnd() {
         while let held = self.local.held.popFirst() { held.receipt.end(.stopped) }
-        for session in self.slots { session?.feed?.end() }
+        for session in self.sessions.slots { session?.feed?.end() }
     }
 }

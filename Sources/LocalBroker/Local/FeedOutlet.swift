@@ -66,26 +66,27 @@ extension FeedOutlet: Sendable {}
 
 extension Delivery {
     /// Gives a message to the reader of a session that is one in this process.
-    func feed(_ message: MessageView, to outlet: FeedOutlet) {
+    func feed(_ message: MessageView, to outlet: FeedOutlet, _ context: inout PublishContext) {
         outlet.append(message)
         let limits = outlet.feed.buffer
         guard limits.whenFull == .slowPublishers else { return }
         let load = outlet.load
-        self.slowPublishers(
-            &outlet.byteCongestion,
+        let hasManyBytes: Bool = outlet.byteCongestion.update(
             backlog: load.bytes,
             limit: limits.bytes,
             taken: load.bytesTaken,
-            lastTaken: load.lastTaken
+            lastTaken: load.lastTaken,
+            now: self.shard.now
         )
         // Scaled, so that a reader that takes nothing is also found out if only a few messages may wait.
         let scale = Congestion.takenMin
-        self.slowPublishers(
-            &outlet.messageCongestion,
+        let hasManyMessages: Bool = outlet.messageCongestion.update(
             backlog: load.count * scale,
             limit: limits.count * scale,
             taken: load.countTaken * UInt64(scale),
-            lastTaken: load.lastTaken
+            lastTaken: load.lastTaken,
+            now: self.shard.now
         )
+        if hasManyBytes || hasManyMessages { context.stall = .slowConsumer }
     }
 }

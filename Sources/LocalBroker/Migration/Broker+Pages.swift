@@ -65,7 +65,7 @@ extension Broker {
     /// Calls `body` on the claiming shard. The session is nil if it has ended.
     private func withTarget(of claim: SessionClaim, _ body: @escaping @Sendable (Shard, Session?) -> Void) {
         let run: @Sendable (Shard) -> Void = { shard in
-            let session: Session? = shard.delivery.slots[Int(claim.target.slot)]
+            let session: Session? = shard.sessions[slot: claim.target.slot]
             body(shard, session?.clientID == ClientID(text: claim.clientID) ? session : nil)
         }
         let index: Int = Int(claim.target.shard)

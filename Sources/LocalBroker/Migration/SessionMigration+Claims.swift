@@ -203,7 +203,7 @@ extension SessionMigration {
 
     /// Completes the claim for another node's older session, whether or not one arrived.
     private func onUnited(_ session: Session, _ reply: ClaimReply, tail: NumberRuns) {
-        guard session.phase == .present, self.shard.delivery.slots[Int(session.slot)] === session else {
+        guard session.phase == .present, self.shard.sessions.contains(session) else {
             // The session here has ended meanwhile, and the other node's ends with it.
             let from: SubscriberID = session.subscriberID
             session.wasSubscribed = true

@@ -117,11 +117,13 @@ extension SessionMigration {
     /// - Returns: the session, or nil if it has moved to another slot.
     func add(_ rest: OutboundLog, ofMove move: UInt64, _ clientID: ClientID, at place: SubscriberID?) -> Session? {
         guard place == self.shard.shared.stragglers.place(of: move),
-            let session = place.map({ self.shard.delivery.slots[Int($0.slot)] }) ?? self.shard.sessions[clientID],
+            let session = place.map({ self.shard.sessions[slot: $0.slot] }) ?? self.shard.sessions[clientID],
             session.clientID == clientID
         else { return nil }
         self.shard.beginTick()
         let holdsJournal: Bool = self.shard.journal.arriving.contains(session.slot)
+        // The publisher is at another node, so there is nobody to slow down here.
+        var context = PublishContext()
         rest.forEachWaiting { entry, record in
             guard let message = MessageRecord.read(record), self.shard.mayRead(message.topic, session) else { return }
             if self.shard.wills.drops(message.id) { return }
@@ -144,15 +146,14 @@ extension SessionMigration {
                 for: session,
                 qos: entry.qos,
                 retain: entry.retain,
-                subscriptionIdentifier: entry.subscriptionIdentifier
+                subscriptionIdentifier: entry.subscriptionIdentifier,
+                &context
             )
             session.crossing = crossing
         }
         // A session that was found by its client may be waiting for pages, which need the journal.
         if place == nil, !holdsJournal { self.shard.onArrivalStored(session) }
-        self.shard.flushOverdue()
-        // The publisher is at another node, so there is nobody to slow down here.
-        self.shard.delivery.stallRequest = nil
+        self.shard.flushes.flushOverdue()
         return session
     }
 

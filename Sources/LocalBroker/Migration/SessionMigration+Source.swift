@@ -93,14 +93,11 @@ extension SessionMigration {
         _ qos: QoS,
         _ retain: Bool,
         _ subscriptionIdentifier: UInt32,
-        _ share: UInt16
+        _ share: UInt16,
+        _ context: PublishContext
     ) {
         guard crossing.side == .departing else { return }
-        let isRest: Bool = crossing.isOfStraggler(
-            self.shard.delivery.nodeAtHand,
-            fanOut: self.shard.delivery.fanOutAtHand,
-            isShared: share != 0
-        )
+        let isRest: Bool = crossing.isOfStraggler(context.node, fanOut: context.fanOut, isShared: share != 0)
         guard isRest || share != 0 || !crossing.isLeft else { return }
         let bytesMax: Int = session.isBridge ? BridgeQueue.transientBytes : self.shard.limits.queuedBytesMax
         guard session.isBridge || crossing.keptCount < self.shard.configuration.maximumQueuedMessages,
@@ -133,7 +130,7 @@ extension SessionMigration {
         self.forgetStoredBeside(session, crossing)
         self.shard.forgetStored(session, hasEnded: false)
         self.shard.shared.directory.release(session.clientID, owner: session.owner)
-        if keepsRoutes { self.hide(session) }
+        if keepsRoutes { self.shard.sessions.hide(session) }
         let from: SubscriberID = session.subscriberID
         let filters: [FilterKey] = session.state.subscriptions.keys.filter { !keepsRoutes || $0.isShared }
         self.shard.retire(session, filters.map { .unsubscribe(filter: $0.bytes, from) }) { session in
@@ -145,14 +142,6 @@ extension SessionMigration {
             session.state.log = OutboundLog()
             if !keepsRoutes { self.onRoutesRemoved(session) }
         }
-    }
-
-    /// Removes the session from those that clients can find here.
-    private func hide(_ session: Session) {
-        if self.shard.sessions[session.clientID] === session { self.shard.sessions[session.clientID] = nil }
-        self.shard.leavingSessions[session.owner.token] = nil
-        for handOver in session.heldHandOvers { handOver.reply(nil) }
-        session.heldHandOvers = []
     }
 
     /// Removes the remaining routes of a migrated session once no peer uses them.

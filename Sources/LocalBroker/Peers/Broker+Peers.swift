@@ -200,21 +200,11 @@ extension Shard {
         stored: @escaping () -> Void
     ) -> (count: Int, areStored: Bool) {
         self.beginTick()
-        self.delivery.peerAtHand = peer
         // Sessions may change their slots while the messages are delivered. Which nodes' messages they refuse is
         // decided on this loop, so it stays the same.
-        if !self.shared.stragglers.isEmpty, let name = self.delivery.outlets[Int(peer)]?.name,
-            !self.shared.stragglers.places(without: name).isEmpty
-        {
-            self.delivery.stragglerAtHand = name
-        }
-        defer {
-            self.delivery.peerAtHand = Crossing.ownOrigin
-            self.delivery.stragglerAtHand = nil
-            self.delivery.placesWithoutNodeAtHand = []
-        }
-        var intake: PeerIntake = PeerIntake()
-        if let routed, self.delivery.stragglerAtHand == nil, self.delivery.isCurrent(routed) {
+        let isStraggler: Bool = !self.delivery.sessions(refusing: peer).isEmpty
+        var intake = PeerIntake(context: PublishContext(scope: .clients, node: peer, isFromStraggler: isStraggler))
+        if let routed, !isStraggler, self.delivery.isCurrent(routed) {
             self.apply(routed, of: records, &intake)
         } else {
             self.publish(records: records, &intake)
@@ -223,8 +213,9 @@ extension Shard {
         return (intake.count, intake.areStored)
     }
 
-    /// The outcome of delivering a peer's records.
+    /// The delivery of a peer's records.
     private struct PeerIntake {
+        let context: PublishContext
         var count: Int = 0
         var areStored: Bool = true
         /// Some have QoS 2.
@@ -239,7 +230,7 @@ extension Shard {
                 // The range is within bounds because it was computed from these same records.
                 self.publish(records: UnsafeRawBufferPointer(rebasing: records[range]), &intake)
             case .matched(let run):
-                self.delivery.apply(run, from: &outboxes)
+                self.delivery.apply(run, from: &outboxes, peer: intake.context.node)
                 intake.count += run.count
                 if run.storingShards != 0 { intake.areStored = false }
                 if run.hasExactlyOnce { intake.isExact = true }
@@ -262,7 +253,7 @@ extension Shard {
             let awaits =
                 message.groups.count > 0
                 ? self.delivery.publishToGroups(message, isOwnFirst: true)
-                : self.delivery.publish(message, from: nil, publisher: nil, scope: .clients).awaits
+                : self.delivery.publish(message, intake.context).awaits
             if awaits.storage, message.qos != .atMostOnce { intake.areStored = false }
             // A share group's message was passed on. Waiting for that peer could deadlock if it does the same.
             if awaits.peers, self.storeForwarded() { intake.areStored = false }

@@ -113,7 +113,7 @@ extension Delivery {
     /// Delivers a run to the link shard's sessions, and passes it on to the other shards.
     ///
     /// - Parameter outboxes: the batch's outboxes, read up to the start of the run.
-    func apply(_ run: RoutedBatch.Run, from outboxes: inout [ByteBuffer]) {
+    func apply(_ run: RoutedBatch.Run, from outboxes: inout [ByteBuffer], peer: PeerSlot) {
         if !run.origins.isEmpty {
             self.shared.takenMessages.withLock { for origin in run.origins { $0.note(origin) } }
         }
@@ -121,7 +121,7 @@ extension Delivery {
             let length: Int = end - outboxes[shard].readerIndex
             guard length > 0, let entries = outboxes[shard].readSlice(length: length) else { continue }
             if shard == self.shard.index {
-                self.deliverPosted(entries, from: shard, node: self.peerAtHand)
+                self.deliverPosted(entries, from: shard, node: peer)
             } else {
                 self.shard.journal.awaitedShards |= run.storingShards & (1 << UInt64(shard))
                 self.outbox(shard) { $0.append(entries: entries) }

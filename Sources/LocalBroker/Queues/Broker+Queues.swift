@@ -30,7 +30,7 @@ extension Broker {
         let outcome: QueueScan.Outcome? = await self.shared.questions.ask { answer in
             self.shared.mailboxes[owner.shard].post(
                 .command { shard in
-                    guard let session: Session = shard.find(clientID, owner) else { return answer(.busy) }
+                    guard let session: Session = shard.sessions.find(clientID, owner) else { return answer(.busy) }
                     QueueScanStep(scan, of: session, on: shard, done: answer).run()
                 }
             )
@@ -48,7 +48,7 @@ extension Session {
     func delaySeconds(on shard: Shard) -> Int {
         guard let connection: Connection = self.connection else { return 0 }
         var seconds: Int =
-            connection.backlog > 0 ? Int((shard.now - connection.lastTaken).nanoseconds / 1_000_000_000) : 0
+            connection.backlog > 0 ? Int((shard.now - connection.progress.lastTaken).nanoseconds / 1_000_000_000) : 0
         if let entry: OutboundLog.Entry = self.state.log.entries.first(where: { $0.state != .done && $0.hasRecord }) {
             var time: UInt64 = .max
             self.state.log.withBytes(of: entry) { time = MessageRecord.read($0).flatMap(PublicationTime.of) ?? .max }

@@ -14,7 +14,7 @@ extension Connection {
     func closeGateBehindQueue(of session: Session) {
         guard session.state.log.hasUnsent else { return }
         let count: Int = session.state.log.waitingCount + session.state.log.unfinishedCount
-        self.requireGate(for: session).opensAt = self.messagesTaken + UInt64(count)
+        self.requireGate(for: session).opensAt = self.progress.messages + UInt64(count)
     }
 
     /// Closes the gate if a resumed session has retained messages in its queue.
@@ -68,12 +68,18 @@ extension Connection {
     // MARK: Holding and releasing
 
     private func isClosed(_ gate: RetainedGate, _ session: Session) -> Bool {
-        !session.state.retained.isEmpty || (self.messagesTaken < gate.opensAt && session.state.log.hasUnsent)
+        !session.state.retained.isEmpty || (self.progress.messages < gate.opensAt && session.state.log.hasUnsent)
             || gate.awaitsSubAck
     }
 
     /// - Returns: false if the caller must deliver the message now.
-    func holdAtGate(_ message: MessageView, _ receiver: Outbox.Receiver, retain: Bool, _ session: Session) -> Bool {
+    func holdAtGate(
+        _ message: MessageView,
+        _ receiver: Outbox.Receiver,
+        retain: Bool,
+        _ session: Session,
+        _ context: inout PublishContext
+    ) -> Bool {
         guard let gate = self.retainedGate, !gate.hasOverflowed else { return false }
         for index in gate.pending.indices where !gate.pending[index].holdsMessages {
             if gate.pending[index].matches(message) { gate.pending[index].holdsMessages = true }
@@ -88,20 +94,9 @@ extension Connection {
             return false
         }
         gate.hold(message, qos: receiver.qos, retain: retain, subscriptionIdentifier: receiver.subscriptionIdentifier)
-        self.delivery.slowPublishers(
-            &gate.byteCongestion,
-            backlog: gate.byteCount,
-            limit: bytesMax,
-            taken: self.bytesTaken,
-            lastTaken: self.lastTaken
-        )
-        self.delivery.slowPublishers(
-            &gate.messageCongestion,
-            backlog: gate.reliableCount,
-            limit: countMax,
-            taken: self.messagesTaken,
-            lastTaken: self.lastTaken
-        )
+        if gate.slowsPublishers(self.progress, countMax: countMax, bytesMax: bytesMax, now: self.shard.now) {
+            context.stall = .slowConsumer
+        }
         return true
     }
 
@@ -124,6 +119,7 @@ extension Connection {
     private func releaseMessages(of gate: RetainedGate, to session: Session) {
         guard !gate.isEmpty else { return }
         let filter: ReadFilter? = gate.filter.take()
+        var context = PublishContext()
         gate.takeMessages().forEachWaiting { entry, record in
             guard let message = MessageRecord.read(record), filter?.allows(message.topic) != false else { return }
             if entry.qos == .atMostOnce,
@@ -140,7 +136,8 @@ extension Connection {
                 for: session,
                 qos: entry.qos,
                 retain: entry.retain,
-                subscriptionIdentifier: entry.subscriptionIdentifier
+                subscriptionIdentifier: entry.subscriptionIdentifier,
+                &context
             )
         }
         self.delivery.beginMessage()

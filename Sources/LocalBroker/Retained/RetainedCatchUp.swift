@@ -99,7 +99,7 @@ final class RetainedCatchUp {
             // There is no room to wait for a backlog. The pointer does not leave the closure.
             let topic = Topic(winner: stamp, isRepaired: true)
             let isWill: Bool = name.withUnsafeBytes { self.send($0, topic, to: Set(clients)) }
-            self.shard.flushOverdue()
+            self.shard.flushes.flushOverdue()
             guard isWill else { return }
             clients = []
         }
@@ -193,7 +193,7 @@ final class RetainedCatchUp {
     private func forEachSubscriber(to topic: UnsafeRawBufferPointer, _ body: (Route, Session) -> Void) {
         self.forEachRoute(to: topic) { route in
             guard Int(route.subscriber.shard) == self.shard.index else { return }
-            if let session: Session = self.shard.delivery.slots[Int(route.subscriber.slot)] { body(route, session) }
+            if let session: Session = self.shard.sessions[slot: route.subscriber.slot] { body(route, session) }
         }
     }
 
@@ -261,7 +261,7 @@ final class RetainedCatchUp {
             else { continue }
             self.forget(name)
         }
-        self.shard.flushOverdue()
+        self.shard.flushes.flushOverdue()
         if !wills.isEmpty { self.shard.wills.disconnectOwners(ofRetained: wills) }
         if !self.topics.isEmpty { self.schedule(in: self.ready.isEmpty ? .milliseconds(500) : .milliseconds(20)) }
     }
@@ -294,7 +294,8 @@ final class RetainedCatchUp {
             return false
         }
         return entry.withRecord { (record) -> Bool in
-            guard var value: MessageView = MessageRecord.read(record), self.shard.isSourceAllowed(value) else {
+            guard var value: MessageView = MessageRecord.read(record), self.shard.retainedPublishers.mayPublish(value)
+            else {
                 return false
             }
             let isWill: Bool = PublicationTime.of(value) != nil
@@ -311,7 +312,6 @@ final class RetainedCatchUp {
         let payload: UInt64 = StableHash.hash(value.payload)
         let clients: Set<ClientID> = clients.filter { topic.lastPayloads[$0] != payload }
         let delivery: Delivery = self.shard.delivery
-        delivery.nodeAtHand = Crossing.ownOrigin
         delivery.publishSerial &+= 1
         delivery.beginMessage()
         delivery.beginJoining()
@@ -326,8 +326,8 @@ final class RetainedCatchUp {
             }
             delivery.join(Outbox.Receiver(route, message: value), session: session)
         }
-        delivery.deliverJoined(value)
-        delivery.stallRequest = nil
+        var context = PublishContext()
+        delivery.deliverJoined(value, &context)
     }
 }
 

@@ -30,14 +30,14 @@ final class RetainedGate {
     private static let updateBytes: Int = 64
 
     var pending: [Pending] = []
-    /// The value of `Connection.messagesTaken` by which all queued retained messages have been sent.
+    /// The value of `ReceiverProgress.messages` by which all queued retained messages have been sent.
     var opensAt: UInt64 = 0
     /// The limit was reached, so live messages pass for the rest of the replay instead of being dropped.
     var hasOverflowed: Bool = false
     /// Set if the client's permissions have changed while messages were held.
     var filter: ReadFilter?
-    var byteCongestion: Congestion = Congestion()
-    var messageCongestion: Congestion = Congestion()
+    private var byteCongestion = Congestion()
+    private var messageCongestion = Congestion()
     private(set) var byteCount: Int = 0
     /// The number of QoS 1 and 2 messages held.
     private(set) var reliableCount: Int = 0
@@ -48,6 +48,25 @@ final class RetainedGate {
     var isEmpty: Bool { self.byteCount == 0 }
     var pausesQueue: Bool { self.pending.contains { $0.pausesQueue } }
     var awaitsSubAck: Bool { self.pending.contains { $0.holdsMessages } }
+
+    /// Whether the held messages call for backpressure.
+    func slowsPublishers(_ progress: ReceiverProgress, countMax: Int, bytesMax: Int, now: NIODeadline) -> Bool {
+        let hasManyBytes: Bool = self.byteCongestion.update(
+            backlog: self.byteCount,
+            limit: bytesMax,
+            taken: progress.bytes,
+            lastTaken: progress.lastTaken,
+            now: now
+        )
+        let hasManyMessages: Bool = self.messageCongestion.update(
+            backlog: self.reliableCount,
+            limit: countMax,
+            taken: progress.messages,
+            lastTaken: progress.lastTaken,
+            now: now
+        )
+        return hasManyBytes || hasManyMessages
+    }
 
     func hold(_ message: MessageView, qos: QoS, retain: Bool, subscriptionIdentifier: UInt32) {
         if message.retain {

@@ -9,7 +9,7 @@ extension Shard {
     ///
     /// - Parameter isOwn: the message is published here, but `WillOrdering` has chosen its stamp.
     /// - Returns: false if the store is full.
-    func storeRetained(_ message: inout MessageView, isOwn: Bool = false) -> Bool {
+    func storeRetained(_ message: inout MessageView, isOwn: Bool, isFromStraggler: Bool) -> Bool {
         let isFromPeer: Bool = message.stamp != 0 && !isOwn
         let outcome =
             message.stamp == 0
@@ -18,9 +18,7 @@ extension Shard {
         switch outcome {
         case .stored:
             // Some subscribers get such a message only through another node, and none at QoS 0.
-            if isFromPeer, message.isSentAgain || self.delivery.stragglerAtHand != nil {
-                self.retainedCatchUp.onRepaired(message)
-            }
+            if isFromPeer, message.isSentAgain || isFromStraggler { self.retainedCatchUp.onRepaired(message) }
             return true
         case .superseded:
             self.retainedCatchUp.onLateMessage()
@@ -81,8 +79,8 @@ extension Shard {
             // Each node has its own figures.
             if message.isSystemTopic, !ConnectionState.isTopic(message.topic) { return .superseded }
         }
-        var record = self.takeBuffer()
-        defer { self.recycle(record) }
+        var record = self.buffers.take()
+        defer { self.buffers.recycle(record) }
         var message = message
         if PublicationTime.of(message) == nil { message.origin = RetainedPublisher.split(message.origin).publisher }
         // Each new subscription receives it again.

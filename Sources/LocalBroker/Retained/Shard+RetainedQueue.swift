@@ -42,12 +42,14 @@ extension Shard {
             session.phase != .departing || session.state.expirySeconds > 0
         else { return }
         var messages: OutboundLog = OutboundLog()
-        while let replay = session.state.retained.first, self.retainedQueueBudget.isAvailable(at: self.now) {
+        while let replay = session.state.retained.first, self.limits.retainedQueueBudget.isAvailable(at: self.now) {
             let chunk: RetainedChunk<RetainedCursor> = self.nextChunk(of: replay)
             let bytes: Int = chunk.entries.reduce(0) { $0 + $1.recordCount }
             let steps: Int = chunk.next == nil ? chunk.entries.count + 1 : self.retainedChunkCount
             // `advanceReplay` takes time in proportion to the number of filters.
-            self.retainedQueueBudget.spend(bytes + steps * RetainedQueueBudget.stepBytes + session.state.retained.count)
+            self.limits.retainedQueueBudget.spend(
+                bytes + steps * RetainedQueueBudget.stepBytes + session.state.retained.count
+            )
             guard self.takeCredit(count: chunk.entries.count, bytes: bytes, for: session) else { break }
             self.forEachMessage(in: chunk, of: replay, for: session) { message, qos in
                 messages.append(message, qos: qos, retain: true, subscriptionIdentifier: replay.subscriptionIdentifier)

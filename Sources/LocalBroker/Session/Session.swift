@@ -231,10 +231,7 @@ final class Session {
     /// When the delayed will is really due, if it waits longer because its client's node may be alive. If the client comes
     /// here after that, the will is published at once.
     var heldWillDue = NIODeadline.distantFuture
-    /// The number under which the client's will is stored; 0 if none is.
-    var willNumber: UInt64 = 0
-    /// The session is not kept, and yet the storage names its client under that number.
-    var isClientOfWillStored = false
+    var storedWill = WillStore.Record()
     /// Counts lost connections, so that a timer set for an earlier loss can be ignored.
     var disconnects: UInt64 = 0
     /// When the delayed will is due, and when the session ends if its client stays away.

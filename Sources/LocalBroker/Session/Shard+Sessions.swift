@@ -73,10 +73,7 @@ extension Shard {
 
     func makeSession(_ clientID: ClientID, owner: SessionDirectory.Owner, phase: Session.Phase) -> Session {
         let session = self.makeInSlot(clientID, owner: owner, phase: phase)
-        // The client's earlier session on this shard keeps its slot until it is handed over.
-        if let earlier: Session = self.sessions.updateValue(session, forKey: clientID) {
-            self.leavingSessions[earlier.owner.token] = earlier
-        }
+        self.sessions.makeCurrent(session)
         return session
     }
 
@@ -90,19 +87,9 @@ extension Shard {
         owner: SessionDirectory.Owner,
         phase: Session.Phase
     ) -> Session {
-        let slot = self.freeSlots.popLast() ?? UInt32(self.delivery.slots.count)
-        let session = Session(clientID: clientID, slot: slot, owner: owner, phase: phase)
+        let session: Session = self.sessions.create(clientID, owner: owner, phase: phase)
         session.since = self.shared.wallClock()
-        if session.isBridge {
-            session.bridge = BridgeSession(clientID, registry: self.shared.bridges)
-            self.bridgeSessions.append(session)
-        }
-        for listing in self.listings { listing.newcomers.append(session) }
-        if Int(slot) == self.delivery.slots.count {
-            self.delivery.slots.append(session)
-        } else {
-            self.delivery.slots[Int(slot)] = session
-        }
+        if session.isBridge { session.bridge = BridgeSession(clientID, registry: self.shared.bridges) }
         return session
     }
 
@@ -238,7 +225,7 @@ extension Shard {
 
     /// Another connection or node takes over a session of this shard.
     func handOver(_ request: HandOver) {
-        guard let session = self.find(request.clientID, request.previous) else {
+        guard let session = self.sessions.find(request.clientID, request.previous) else {
             request.reply(nil)
             return
         }
@@ -257,10 +244,10 @@ extension Shard {
         // A new connection can overtake the last packets of the old one. Discarding them would lose messages and
         // acknowledgements, and publish the will of a client that sent DISCONNECT.
         if request.readMillisecondsLeft > 0, let connection = session.connection, connection.hasUnreadInput {
-            let (start, received): (NIODeadline, NIODeadline) = (self.eventLoop.now, connection.lastReceived)
+            let (start, received): (NIODeadline, NIODeadline) = (self.eventLoop.now, connection.timer.lastReceived)
             func awaitRead(_ request: HandOver, delay: TimeAmount) {
                 let waited = Int((self.eventLoop.now - start).nanoseconds / 1_000_000)
-                if delay < .seconds(5), connection.lastReceived == received, connection.hasUnreadInput {
+                if delay < .seconds(5), connection.timer.lastReceived == received, connection.hasUnreadInput {
                     // A loop polls its sockets only when no task is ready, so the checks must become rarer.
                     self.eventLoop.assumeIsolated().scheduleTask(in: delay) { awaitRead(request, delay: delay * 2) }
                     return
@@ -297,11 +284,6 @@ extension Shard {
         self.forgetWill(of: session)
         if !ends { self.retainedCatchUp.onDeparting(session) }
         self.giveUp(session, request, ends: ends)
-    }
-
-    func find(_ clientID: ClientID, _ owner: SessionDirectory.Owner) -> Session? {
-        if let session = self.sessions[clientID], session.owner == owner { return session }
-        return self.leavingSessions[owner.token]
     }
 
     /// Redirects or removes the session's routes, and replies when no message can come by the old ones any more.
@@ -402,19 +384,8 @@ extension Shard {
     }
 
     func forget(_ session: Session) {
-        if self.delivery.slots[Int(session.slot)] === session { self.delivery.slots[Int(session.slot)] = nil }
         self.shared.stragglers.forget(session.subscriberID)
-        if session.isBridge { self.bridgeSessions.removeAll { $0 === session } }
-        // Routes of the session that is being fetched may still name this slot. `forget` is called again after that.
-        if !session.isUniting, !session.isSlotFree {
-            session.isSlotFree = true
-            self.freeSlots.append(session.slot)
-        }
-        self.leavingSessions[session.owner.token] = nil
-        if self.sessions[session.clientID] === session { self.sessions[session.clientID] = nil }
-        // Requests that came since the session ended get nothing.
-        for handOver in session.heldHandOvers { handOver.reply(nil) }
-        session.heldHandOvers = []
+        self.sessions.remove(session)
     }
 
     // MARK: Disconnects

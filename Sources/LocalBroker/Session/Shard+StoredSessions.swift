@@ -130,7 +130,7 @@ extension Shard {
         if let endsAt = loaded.endsAt { session.endDue = self.due(at: endsAt) }
         if let (will, dueAt) = loaded.will {
             session.delayedWill = will
-            session.willNumber = loaded.state.storedNumber
+            session.storedWill = WillStore.Record(number: loaded.state.storedNumber)
             session.willDue = self.due(at: dueAt)
             session.noteWillPostponement()
         }

@@ -130,7 +130,7 @@ extension Shard {
     ///   - last: the session's highest message number at that time.
     private func take(_ page: [StoredMessage], for session: Session, number: UInt64, after: UInt64, last: UInt64) {
         // The session may have ended, or moved to another shard, which reads for itself.
-        guard self.delivery.slots[Int(session.slot)] === session else { return }
+        guard self.sessions.contains(session) else { return }
         session.isReadingTail = false
         guard session.state.storedNumber == number, session.state.log.tail.count > 0 else { return }
         guard session.state.log.tail.after == after else { return self.readTail(of: session) }

@@ -40,9 +40,9 @@ extension Shard {
         let expiry = will.expirySeconds.map { self.nowMilliseconds + UInt64($0) * 1000 } ?? 0
         will.withMessage(expiry: expiry) { (message: MessageView) -> Void in
             guard let admitted = self.wills.admit(own: message) else { return }
-            self.willCount += 1
+            self.willStore.onPublished()
             PublicationTime.with(self.shared.wallClock(), addedTo: admitted) { dated in
-                _ = self.delivery.publish(dated, from: nil, publisher: session, scope: .everyone)
+                _ = self.delivery.publish(dated, publisher: session)
             }
         }
         // A promise ties the deliveries on other shards to this submission. Otherwise the will's deletion could be stored
@@ -53,62 +53,25 @@ extension Shard {
     /// - Parameter dueAt: by the broker's clock; 0 while the client is connected.
     func storeWill(_ will: StoredWill, of session: Session, dueAt: UInt64 = 0) {
         guard self.shared.storage != nil else { return }
-        if session.willNumber == 0 {
-            let number = session.state.storedNumber
-            session.willNumber = number == 0 ? self.shared.makeSessionNumber() : number
-        }
-        var record = self.takeBuffer()
-        will.withMessage(expiry: UInt64(will.keepAliveSeconds)) { MessageRecord.append($0, qos: will.qos, to: &record) }
-        self.store(
-            .put(
-                .will(
-                    Stored.Will(
-                        session: session.willNumber,
-                        record: [UInt8](record.readableBytesView),
-                        expirySeconds: will.expirySeconds,
-                        delaySeconds: will.delaySeconds,
-                        dueAt: dueAt
-                    )
-                )
-            )
-        )
-        self.recycle(record)
-        self.storeClient(ofWill: session)
-    }
-
-    /// Says in the storage whose will it is, if the session is not kept: as a session that ends with its connection. By that
-    /// a node with a copy knows the client when it comes, and publishes the will before it lets the client go on.
-    private func storeClient(ofWill session: Session) {
-        guard session.willNumber != 0, session.willNumber != session.state.storedNumber,
-            session.state.expirySeconds == 0, self.shared.storage?.hasCopies == true
-        else { return }
-        session.isClientOfWillStored = true
-        let stored = Stored.Session(
-            number: session.willNumber,
-            clientID: session.clientID.text,
-            userName: session.state.userName?.text,
-            expirySeconds: 0,
-            disconnectedAt: 0
-        )
-        self.store(.put(.session(stored)))
+        self.store(self.willStore.put(will, of: session, dueAt: dueAt))
+        if let client: JournalEntry = self.willStore.putClient(of: session) { self.store(client) }
     }
 
     /// Copies begin while clients are connected.
     func storeClientsOfWills() {
         self.beginTick()
-        for session in self.sessions.values { self.storeClient(ofWill: session) }
+        for session in self.sessions.values {
+            if let client: JournalEntry = self.willStore.putClient(of: session) { self.store(client) }
+        }
     }
 
     /// Removes the stored will: it has been published, or never will be.
     func forgetWill(of session: Session) {
-        guard session.willNumber != 0 else { return }
-        self.store(.delete(.will(session: session.willNumber)))
-        if session.isClientOfWillStored {
-            self.store(.delete(.session(session.willNumber)))
-            self.reconciler.onEnded(session, storedAs: session.willNumber)
-        }
-        session.isClientOfWillStored = false
-        session.willNumber = 0
+        guard let (number, hasSessionRow) = self.willStore.remove(from: session) else { return }
+        self.store(.delete(.will(session: number)))
+        guard hasSessionRow else { return }
+        self.store(.delete(.session(number)))
+        self.reconciler.onEnded(session, storedAs: number)
     }
 
     /// The broker stops, and without storage its sessions end with it. Their wills are due then, whatever their delay.
@@ -124,8 +87,7 @@ extension Shard {
     /// Publishes wills from an earlier process, of clients whose sessions have ended.
     func publishLeftWills() {
         self.beginTick()
-        defer { self.leftWills = [] }
-        for (stored, owner) in self.leftWills {
+        for (stored, owner) in self.willStore.takeOrphans() {
             if let will = StoredWill(stored), owner.map({ self.isRevoked(will, of: $0) }) != true {
                 self.publish(will, of: nil)
             }

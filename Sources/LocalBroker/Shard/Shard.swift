@@ -20,14 +20,9 @@ final class Shard {
     let logger: Logger
 
     var connections: [UInt64: Connection] = [:]
-    var sessions: [ClientID: Session] = [:]
-    /// Sessions that are still to be handed over, while their clients have connected again on this shard; by token.
-    var leavingSessions: [UInt64: Session] = [:]
-    /// Listings of the clients that are in progress.
-    var listings: [ClientListing] = []
-    var freeSlots: [UInt32] = []
-    /// The sessions of bridges that have a slot.
-    var bridgeSessions: [Session] = []
+    let sessions = SessionTable()
+    let flushes = FlushQueue()
+    let buffers: BufferPool
     /// Changes of subscriptions that are not answered until the routing table has them.
     var awaitedRouteChanges = 0
     @exclusivity(unchecked) var spareChange: SubscriptionChange?
@@ -55,52 +50,29 @@ final class Shard {
     /// Changes still to be stored.
     @exclusivity(unchecked) var journal: ShardJournal
     var recentArrivals = RecentArrivals()
-    /// Wills to publish as soon as the broker serves clients.
-    var leftWills: [(will: Stored.Will, owner: OfflineAccess.Owner?)] = []
+    var willStore: WillStore
     /// On the link shard, until the cluster takes it.
     var loadedOutbox: StoredOutbox?
-    /// How many wills have been published here.
-    var willCount: UInt64 = 0
     @exclusivity(unchecked) var peerPromises = PeerPromises()
     /// What has happened in this tick, for those who read events.
     @exclusivity(unchecked) var newEvents: [BrokerEvent] = []
     /// Sessions that have lost messages within the last second.
     var droppingSessions: [Session] = []
-    /// Property bytes of the current PUBLISH, if they must be changed before they are forwarded.
-    var propertyScratch = ByteBuffer()
-    /// The topic of the current PUBLISH, if it came as an alias.
-    var topicScratch = ByteBuffer()
-    /// The same behind a mount point.
-    var mountedTopic = ByteBuffer()
-    /// The origin of the current message, if it is retained and names its publisher.
-    var retainedOrigin = ByteBuffer()
-    /// The publisher of the retained message that was judged last, and its rules: the next one is often of the same.
-    var lastRetainedSource: (bytes: [UInt8], rules: TopicRules?)?
-    var retainedQueueBudget: RetainedQueueBudget = RetainedQueueBudget()
+    let retainedPublishers: RetainedPublishers
+    @exclusivity(unchecked) var clock: ShardClock
 
-    private var lastConnection: UInt64 = 0
-    @exclusivity(unchecked) private var dirtyConnections: [Connection] = []
-    /// Connections of earlier ticks that are still to be written to.
-    @exclusivity(unchecked) private var lateConnections = CircularBuffer<Connection>(initialCapacity: 1)
-    @exclusivity(unchecked) private var overdueConnections: [Connection] = []
-    @exclusivity(unchecked) private var dirtyOutlets: [PeerOutlet] = []
-    @exclusivity(unchecked) private var spareBuffers: [ByteBuffer] = []
     @exclusivity(unchecked) private var inbox: [ShardMessage] = []
-    @exclusivity(unchecked) private var isTickScheduled = false
-    /// More was collected while the tick's end was running.
-    @exclusivity(unchecked) private var isTickWanted = false
+    @exclusivity(unchecked) private var tick: Tick = .idle
     @exclusivity(unchecked) private var isInTable = false
     private var tickEnd: @Sendable () -> Void = {}
-    private let readBuffers: NIOLoopBoundBox<ReadBufferPool>
-    private let encryptedReadBuffers: NIOLoopBoundBox<ReadBufferPool>
-    /// Receives the payloads of a WebSocket read.
-    var unmasked = ByteBuffer()
-    /// The loop's clock and the broker's, by which everything expires. Both are read once a tick.
-    @exclusivity(unchecked) private(set) var now: NIODeadline
-    @exclusivity(unchecked) private(set) var nowMilliseconds: UInt64 = 0
-    /// The system clock's lead over the broker's, as of the last second.
-    @exclusivity(unchecked) private var wallLead: (milliseconds: UInt64, until: NIODeadline) = (0, .distantPast)
-    var clockWatch: ClockWatch
+
+    private enum Tick {
+        case idle
+        /// `endTick` is scheduled or running.
+        case scheduled
+        /// More was collected meanwhile. If `endTick` is running, another tick must follow.
+        case extended
+    }
 
     /// The shard that owns all links to peers.
     static let linkShard = 0
@@ -109,43 +81,34 @@ final class Shard {
 
     /// The pause between two turns.
     static let pauseTime = TimeAmount.microseconds(20)
-    /// How many connections a tick's end writes to at once.
-    private static let flushesMax = 128
 
     init(index: Int, eventLoop: any EventLoop, shared: BrokerShared) {
         eventLoop.preconditionInEventLoop()
         self.index = index
         self.eventLoop = eventLoop
         self.turns = LoopTurns(loop: eventLoop)
-        self.now = eventLoop.now
         self.shared = shared
         self.logger = shared.configuration.logger
         self.configuration = shared.configuration
         self.limits = ShardLimits(shared.configuration)
         self.journal = ShardJournal(isAdaptive: shared.configuration.adaptsToLoad)
         self.reader = shared.routes.reader(index)
-        self.clockWatch = ClockWatch(
-            wallMilliseconds: shared.wallClock(),
-            steadyMilliseconds: shared.clock.milliseconds(at: eventLoop.now)
-        )
-        self.readBuffers = NIOLoopBoundBox(ReadBufferPool(capacity: ReadBufferPool.plainCapacity), eventLoop: eventLoop)
-        self.encryptedReadBuffers = NIOLoopBoundBox(
-            ReadBufferPool(capacity: ReadBufferPool.encryptedCapacity),
-            eventLoop: eventLoop
-        )
+        self.clock = ShardClock(shared.clock, now: eventLoop.now, wallMilliseconds: shared.wallClock())
+        self.buffers = BufferPool(eventLoop: eventLoop)
+        self.willStore = WillStore(shared)
+        self.retainedPublishers = RetainedPublishers(shared.access)
         let bound = NIOLoopBound(self, eventLoop: eventLoop)
         self.tickEnd = { bound.value.endTick() }
         shared.mailboxes[index].open { bound.value.drainMailbox() }
-        self.updateClocks()
     }
 
     // MARK: Connections
 
+    /// - Returns: its number. Connections are numbered from 1 in the order of their opening.
     func add(_ connection: Connection) -> UInt64 {
-        self.lastConnection += 1
-        self.connections[self.lastConnection] = connection
         self.statistics.connectionsOpened += 1
-        return self.lastConnection
+        self.connections[self.statistics.connectionsOpened] = connection
+        return self.statistics.connectionsOpened
     }
 
     func remove(_ connection: Connection) {
@@ -166,38 +129,22 @@ final class Shard {
 
     /// Makes sure that `endTick` runs after the current events, and updates the clocks.
     func beginTick() {
-        guard !self.isTickScheduled else {
-            self.isTickWanted = true
+        guard self.tick == .idle else {
+            self.tick = .extended
             return
         }
-        self.isTickScheduled = true
+        self.tick = .scheduled
         self.updateClocks()
         self.eventLoop.execute(self.tickEnd)
     }
 
     func markDirty(_ connection: Connection) {
-        connection.isDirty = true
-        self.dirtyConnections.append(connection)
+        self.flushes.add(connection)
         self.beginTick()
     }
 
-    /// The connection has collected so much that it is written to right after the current publish.
-    func markOverdue(_ connection: Connection) {
-        self.overdueConnections.append(connection)
-    }
-
-    /// Writes to these connections. Must not be called during a publish.
-    @inline(__always)
-    func flushOverdue() {
-        guard !self.overdueConnections.isEmpty else { return }
-        let overdue = self.overdueConnections
-        self.overdueConnections = []
-        for connection in overdue { connection.flush() }
-    }
-
     func markDirty(_ outlet: PeerOutlet) {
-        outlet.isDirty = true
-        self.dirtyOutlets.append(outlet)
+        self.flushes.add(outlet)
         self.beginTick()
     }
 
@@ -212,102 +159,45 @@ final class Shard {
     /// Sends everything that the tick has collected. The table is left only after the outboxes are posted: then, once
     /// every reader has left an old version of the routes, no delivery by it is still on its way to a mailbox.
     private func endTick() {
-        self.isTickWanted = false
+        self.tick = .scheduled
         self.delivery.tickWork = 0
         self.handOverEvents()
         self.delivery.postOutboxes()
-        for outlet in self.dirtyOutlets {
-            outlet.isDirty = false
-            outlet.onPending?()
-        }
-        if !self.dirtyOutlets.isEmpty { self.dirtyOutlets.removeAll(keepingCapacity: true) }
+        self.flushes.flushOutlets()
         self.answerDelivered()
-        self.flushOverdue()
-        self.flushDirty()
+        self.flushes.flushOverdue()
+        self.flushes.flushDirty()
         self.goOnFanningOut()
         self.handInJournal()
         self.requestPeerPromise()
-        self.flushLate()
+        if self.flushes.hasLate { self.flushes.flushLate(until: self.turnEnd(), on: self.eventLoop) }
         if self.isInTable, self.delivery.outboxesTouched == 0 {
             self.isInTable = false
             self.reader.leave()
         }
-        if !self.lateConnections.isEmpty || !self.delivery.fanOuts.isEmpty {
+        if self.flushes.hasLate || !self.delivery.fanOuts.isEmpty {
             self.updateClocks()
             // Pause, as a loop reads its sockets only when no task is ready.
             self.eventLoop.scheduleTask(in: Self.pauseTime, self.tickEnd)
-        } else if self.isTickWanted {
+        } else if self.tick == .extended {
             self.updateClocks()
             self.eventLoop.execute(self.tickEnd)
         } else {
-            self.isTickScheduled = false
+            self.tick = .idle
         }
     }
 
     /// Delivers some messages of the fan-out queue. Their receivers are written to last.
     private func goOnFanningOut() {
         guard !self.delivery.fanOuts.isEmpty else { return }
-        self.writeLater { self.delivery.deliverFanOuts(until: self.turnEnd()) }
+        self.flushes.writeLater { self.delivery.deliverFanOuts(until: self.turnEnd()) }
     }
 
-    /// Runs `deliver`, and writes to the connections that it touches after all others.
-    func writeLater(_ deliver: () -> Void) {
-        let dirty = self.dirtyConnections
-        self.dirtyConnections = []
-        deliver()
-        self.lateConnections.append(contentsOf: self.dirtyConnections)
-        self.dirtyConnections = dirty
-    }
+    private func updateClocks() { self.clock.advance(to: self.eventLoop.now) }
 
-    /// Writes to this tick's connections, but not to too many at once: a write takes ten microseconds, a message may
-    /// have a hundred thousand receivers, and other sockets must be read in between.
-    private func flushDirty() {
-        guard !self.dirtyConnections.isEmpty else { return }
-        // A flush may close its connection and publish a will, which touches further connections. These wait for the
-        // next tick.
-        var dirty: [Connection] = exchange(&self.dirtyConnections, with: [])
-        for index in 0..<min(dirty.count, Self.flushesMax) { self.flush(dirty[index]) }
-        if dirty.count > Self.flushesMax {
-            self.lateConnections.append(contentsOf: dirty.dropFirst(Self.flushesMax))
-        }
-        if self.dirtyConnections.isEmpty {
-            dirty.removeAll(keepingCapacity: true)
-            self.dirtyConnections = dirty
-        }
-    }
-
-    /// Writes to late connections for the length of a turn, in the order of their messages.
-    private func flushLate() {
-        guard !self.lateConnections.isEmpty else { return }
-        let end = self.turnEnd()
-        var count = 0
-        while let connection = self.lateConnections.popFirst() {
-            self.flush(connection)
-            count += 1
-            if count % 4 == 0, self.eventLoop.now >= end { return }
-        }
-    }
-
-    private func flush(_ connection: Connection) {
-        if connection.descriptor < 0, connection.putsOffFlush() { return }
-        connection.isDirty = false
-        connection.flush()
-        connection.pump()
-    }
-
-    private func updateClocks() {
-        self.now = self.eventLoop.now
-        self.nowMilliseconds = self.shared.clock.milliseconds(at: self.now)
-    }
-
-    /// The system clock at the start of the tick. It is read at most once a second.
-    var wallMilliseconds: UInt64 {
-        if self.now >= self.wallLead.until {
-            let steady: UInt64 = self.shared.clock.milliseconds(at: self.eventLoop.now)
-            self.wallLead = (self.shared.wallClock() &- steady, self.now + .seconds(1))
-        }
-        return UInt64(clamping: Int64(bitPattern: self.nowMilliseconds &+ self.wallLead.milliseconds))
-    }
+    var now: NIODeadline { self.clock.now }
+    var nowMilliseconds: UInt64 { self.clock.milliseconds }
+    var wallMilliseconds: UInt64 { self.clock.wallMilliseconds { (self.eventLoop.now, self.shared.wallClock()) } }
 
     /// When a turn that begins now should end.
     func turnEnd() -> NIODeadline { self.eventLoop.now + Self.turnTime }
@@ -328,36 +218,6 @@ final class Shard {
             }
         }
         self.inbox.removeAll(keepingCapacity: true)
-    }
-
-    // MARK: Buffers
-
-    /// Makes a new channel of this loop read into the loop's one large buffer.
-    func makeReadAllocator(isEncrypted: Bool) -> SharedReadBufferAllocator {
-        SharedReadBufferAllocator(pool: isEncrypted ? self.encryptedReadBuffers : self.readBuffers)
-    }
-
-    func giveReadBuffer(_ buffer: ByteBuffer, isEncrypted: Bool) {
-        if isEncrypted {
-            self.encryptedReadBuffers.value.give(buffer)
-        } else {
-            self.readBuffers.value.give(buffer)
-        }
-    }
-
-    /// An empty buffer for a connection's outbound bytes.
-    func takeBuffer() -> ByteBuffer {
-        guard var buffer = self.spareBuffers.popLast() else {
-            return ByteBufferAllocator().buffer(capacity: 1024)
-        }
-        buffer.clear()
-        return buffer
-    }
-
-    /// Takes a written buffer back for the next tick.
-    func recycle(_ buffer: ByteBuffer) {
-        guard self.spareBuffers.count < 64, buffer.storageCapacity <= 256 * 1024 else { return }
-        self.spareBuffers.append(buffer)
     }
 
     // MARK: Timers

@@ -211,9 +211,9 @@ extension BrokerStorage {
             }.get()
         }
         if let shard = shards.first {
-            let left: [(will: Stored.Will, owner: OfflineAccess.Owner?)] = wills.map { ($0, willOwners[$0.session]) }
+            let left: [WillStore.Orphan] = wills.map { ($0, willOwners[$0.session]) }
             try await shard.eventLoop.submit { [outbox] in
-                shard.value.leftWills = left
+                shard.value.willStore.load(left)
                 shard.value.loadedOutbox = outbox
             }.get()
         }

@@ -59,18 +59,18 @@ extension Shard {
     /// Only for a session that got its stored number on arrival. Any other may still have rows that were removed from its
     /// queue, and whose numbers must stay below those of new messages.
     func numberArrival(_ record: UnsafeRawBufferPointer, behind last: UInt64) -> UInt64 {
-        if let number: UInt64 = self.recentArrivals.number(of: record, after: last) { return number }
+        if let number: UInt64 = self.journal.recentArrivals.number(of: record, after: last) { return number }
         let number: UInt64 = self.nextMessage(behind: last)
-        self.recentArrivals.insert(record, as: number)
-        guard !exchange(&self.recentArrivals.isTimerArmed, with: true) else { return number }
+        self.journal.recentArrivals.insert(record, as: number)
+        guard !exchange(&self.journal.recentArrivals.isTimerArmed, with: true) else { return number }
         self.eventLoop.assumeIsolated().scheduleTask(in: RecentArrivals.lifetime) { [weak self] in
-            self?.recentArrivals = RecentArrivals()
+            self?.journal.recentArrivals = RecentArrivals()
         }
         return number
     }
 
     func storeArrival(_ entry: OutboundLog.Entry, record: UnsafeRawBufferPointer, of session: Session) {
-        let bytes: [UInt8] = self.recentArrivals.record(numbered: entry.message) ?? [UInt8](record)
+        let bytes: [UInt8] = self.journal.recentArrivals.record(numbered: entry.message) ?? [UInt8](record)
         self.store(.enqueue(Stored.Delivery(entry, session), record: bytes))
     }
 }

@@ -77,6 +77,7 @@ struct ShardJournal {
     var arriving: Set<UInt32> = []
     /// Sessions whose histories have changed since the last submission.
     var dirtyHistories: [Session] = []
+    var recentArrivals = RecentArrivals()
 
     init(isAdaptive: Bool) {
         self.policy = DeferralPolicy(isAdaptive: isAdaptive)

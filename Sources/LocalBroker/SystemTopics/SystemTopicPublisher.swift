@@ -39,7 +39,7 @@ extension Shard {
             retain: true
         )
         self.storeOwn(&message, in: self.shared.systemRetained)
-        self.delivery.publish(message, from: nil, publisher: nil, scope: .status)
+        self.delivery.publish(message, PublishContext(scope: .status))
     }
 }
 

@@ -24,8 +24,8 @@ extension Connection {
         }
         var fromClient = PacketReader(.fromClient, self.version)
         // The beginning of a packet is here already. What waits because the client is stalled is told later.
-        self.unparsed.withUnsafeReadableBytes { fromClient.take($0, at: self.shard.wallTime(ago: 0)) { _ in } }
-        let toClient = PacketReader(.toClient, self.version, skipping: self.outboundHead)
+        self.inbound.unparsed.withUnsafeReadableBytes { fromClient.take($0, at: self.shard.wallTime(ago: 0)) { _ in } }
+        let toClient = PacketReader(.toClient, self.version, skipping: self.outbound.head)
         self.trace = ConnectionTrace(trace, fromClient: fromClient, toClient: toClient)
     }
 

@@ -59,7 +59,9 @@ extension Connection {
     private func releaseMessages(of gate: WillGate, isForced: Bool) {
         while let messages = gate.takeNext(isForced: isForced) {
             messages.forEachWaiting { entry, record in
-                guard let message = MessageRecord.read(record), self.queueFilter?.allows(message.topic) != false else {
+                guard let message = MessageRecord.read(record),
+                    self.authorization.queueFilter?.allows(message.topic) != false
+                else {
                     return
                 }
                 self.send(message, retain: entry.retain, subscriptionIdentifier: entry.subscriptionIdentifier)

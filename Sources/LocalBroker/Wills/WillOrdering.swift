@@ -47,7 +47,7 @@ struct WillOrdering {
         guard connection.epoch != 0 else { return }
         let id: MessageID = self.registry.close(
             AcceptedConnection(session.clientID, epoch: connection.epoch),
-            lastReadSeconds: connection.lastReceived.seconds
+            lastReadSeconds: connection.timer.lastReceived.seconds
         )
         connection.will?.id = id
     }
@@ -74,7 +74,7 @@ struct WillOrdering {
             guard
                 let renewed = self.registry.renew(
                     old,
-                    lastReadSeconds: connection.lastReceived.seconds,
+                    lastReadSeconds: connection.timer.lastReceived.seconds,
                     nowSeconds: now
                 )
             else { continue }

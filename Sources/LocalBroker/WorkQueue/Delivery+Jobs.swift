@@ -107,16 +107,21 @@ extension Delivery {
         if member.subscriber.isPeer { member.options.isKept = true }
         self.beginMessage()
         self.publishSerial &+= 1
-        var touched: UInt64 = 0
-        self.deliverToMember(job, by: member, ofGroup: group, from: nil, touched: &touched)
-        self.finish(job, touched: touched)
-        self.forwardShares(job, from: nil, key: key, hops: 0, keepsStamp: true)
-        self.stallRequest = nil
+        var context = PublishContext()
+        self.deliverToMember(job, by: member, ofGroup: group, &context)
+        self.finish(job, &context)
+        self.forwardShares(job, key: key, hops: 0, keepsStamp: true, &context)
     }
 
     /// Queues a message for a member of its group.
     @inline(never)
-    func enqueueJob(_ message: MessageView, for session: Session, _ receiver: Outbox.Receiver, retain: Bool) {
+    func enqueueJob(
+        _ message: MessageView,
+        for session: Session,
+        _ receiver: Outbox.Receiver,
+        retain: Bool,
+        _ context: inout PublishContext
+    ) {
         var job: MessageView = message
         let waits: Bool =
             session.connection == nil || session.state.log.waitingCount > 0
@@ -132,7 +137,8 @@ extension Delivery {
             qos: receiver.qos,
             retain: retain,
             subscriptionIdentifier: receiver.subscriptionIdentifier,
-            share: receiver.share
+            share: receiver.share,
+            &context
         )
         if session.connection == nil {
             self.shard.jobs.onJob(receiver.share, for: session)

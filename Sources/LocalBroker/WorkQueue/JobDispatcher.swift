@@ -99,7 +99,7 @@ final class JobDispatcher {
         for _ in 0..<self.turns.count {
             guard let holder: Holder = self.turns.popFirst() else { break }
             let session: Session = holder.session
-            let exists: Bool = self.shard.delivery.slots[Int(session.slot)] === session && session.phase != .departing
+            let exists: Bool = self.shard.sessions.contains(session) && session.phase != .departing
             guard exists, !holder.shares.isEmpty else {
                 self.release(holder, exists: exists)
                 continue

@@ -73,7 +73,7 @@ struct JobPage {
             }
             done(count, firstKept)
         }
-        shard.flushOverdue()
+        shard.flushes.flushOverdue()
     }
 
     private enum Target {
@@ -102,7 +102,7 @@ struct JobPage {
         if job.id.isWill, !self.shard.wills.admit(job.id, isOwn: true) { return .nobody }
         if job.stamp == 0 { job.stamp = HybridTimestamp(milliseconds: max(1, self.session.since)).rawValue }
         let holder: SubscriberID = self.session.subscriberID
-        let question: ShareChooser.Question = delivery.shareQuestion(job, publisher: nil, scope: .everyone)
+        let question: ShareChooser.Question = delivery.shareQuestion(job)
         let member: Route? =
             toOfflineMembers && delivery.demand(ofGroup: filter, besides: holder) == .offline
             ? delivery.chooseOfflineMember(ofGroup: group, besides: holder)

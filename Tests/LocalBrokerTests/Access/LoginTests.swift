@@ -269,9 +269,9 @@ struct LoginTests {
             for shard in broker.broker.shards {
                 try await shard.eventLoop.submit {
                     for connection in shard.value.connections.values {
-                        (connection.checkDue, connection.timerDue) = (.distantPast, .distantPast)
+                        connection.timer = ConnectionTimer(now: shard.value.now)
                         connection.onTimer()
-                        connection.onVerdict(.anonymous)
+                        connection.login?.onVerdict(.anonymous)
                     }
                 }.get()
             }
@@ -297,7 +297,7 @@ struct LoginTests {
                 for shard in broker.broker.shards {
                     try await shard.eventLoop.submit {
                         for connection in shard.value.connections.values {
-                            connection.onVerdict(.accepted(AcceptedClient(userName: "alice"), .password([old])))
+                            connection.login?.onVerdict(.accepted(AcceptedClient(userName: "alice"), .password([old])))
                         }
                     }.get()
                 }

@@ -135,7 +135,7 @@ struct ClientListTests {
         let shard = try #require(broker.broker.shards.first)
         try await shard.eventLoop.submit {
             for id in ids {
-                let slot = shard.value.delivery.slots.count
+                let slot = shard.value.sessions.slots.count
                 let session = Session(
                     clientID: ClientID(text: id),
                     slot: UInt32(slot),
@@ -143,7 +143,7 @@ struct ClientListTests {
                     phase: .present
                 )
                 change(session)
-                shard.value.delivery.slots.append(session)
+                shard.value.sessions.slots.append(session)
             }
         }.get()
     }

@@ -70,7 +70,7 @@ struct InspectionTests {
             let future = BrokerShared.wallClock() + 86_400_000
             for shard in broker.broker.shards {
                 try await shard.eventLoop.submit {
-                    for session in shard.value.delivery.slots { session?.since = future }
+                    for session in shard.value.sessions.slots { session?.since = future }
                 }.get()
             }
             let query = ClientQuery(countMax: 2)

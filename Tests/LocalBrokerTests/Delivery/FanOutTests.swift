@@ -63,7 +63,7 @@ struct FanOutTests {
 
     private static func publish(_ shard: Shard, _ topic: String, _ source: Connection?, size: Int = 1) {
         withMessage(topic: topic, payload: String(repeating: "x", count: size)) {
-            _ = shard.delivery.publish($0, from: source, publisher: nil, scope: .everyone)
+            _ = shard.delivery.publish($0, from: source)
         }
     }
 

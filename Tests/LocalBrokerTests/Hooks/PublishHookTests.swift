@@ -345,7 +345,7 @@ extension Broker {
             self.shared.mailboxes[0].post(
                 .command { shard in
                     withMessage(topic: topic, payload: payload, qos: .atMostOnce) {
-                        _ = shard.delivery.publish($0, from: nil, publisher: nil, scope: .everyone)
+                        _ = shard.delivery.publish($0)
                     }
                     // Otherwise the message that the hook is deciding on could overtake this one.
                     shard.delivery.postOutboxes()

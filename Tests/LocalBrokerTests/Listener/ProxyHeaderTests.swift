@@ -191,7 +191,7 @@ struct ProxyHeaderTests {
                 clientID: "a",
                 version: .v5,
                 remoteAddress: connection.remoteAddress,
-                isBehindPublicProxy: connection.isBehindPublicProxy,
+                isBehindPublicProxy: connection.remote.isBehindPublicProxy,
                 listener: "mqtt"
             )
             let verdict = broker.shared.access.immediateVerdict(request, policy: policy)

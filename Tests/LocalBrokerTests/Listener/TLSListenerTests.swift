@@ -117,7 +117,7 @@ struct TLSListenerTests {
             if isServed {
                 try await client.send(.connect(.test("a")))
                 guard case .connAck = try await client.next() else { throw TestClient.Failure.closed }
-                #expect(try await broker.connection(of: "a") { $0.peerCommonName } == .some(name))
+                #expect(try await broker.connection(of: "a") { $0.remote.certificateName } == .some(name))
             } else {
                 // The write fails where the broker has closed before.
                 try? await client.send(.connect(.test("a")))

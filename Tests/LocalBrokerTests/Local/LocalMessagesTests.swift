@@ -138,7 +138,7 @@ struct LocalMessagesTests {
             try await eventually("the slots are free") {
                 var count = 0
                 for shard in broker.broker.shards {
-                    count += try await shard.eventLoop.submit { shard.value.delivery.slots.count { $0 != nil } }.get()
+                    count += try await shard.eventLoop.submit { shard.value.sessions.slots.count { $0 != nil } }.get()
                 }
                 return count == 0
             }
@@ -215,7 +215,7 @@ struct LocalMessagesTests {
                         shard.value.beginTick()
                         return (0..<8).contains { _ in
                             withMessage(topic: "t", payload: "0123456789") {
-                                shard.value.delivery.publish($0, from: nil, publisher: nil, scope: .everyone).stall
+                                shard.value.delivery.publish($0).stall
                                     != nil
                             }
                         }

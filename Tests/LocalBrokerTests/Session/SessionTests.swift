@@ -291,11 +291,11 @@ struct SessionTests {
                         try await shard.eventLoop.submit {
                             let shard = shard.value
                             return shard.sessions.isEmpty && shard.leavingSessions.isEmpty
-                                && shard.connections.isEmpty && shard.delivery.slots.allSatisfy { $0 == nil }
+                                && shard.connections.isEmpty && shard.sessions.slots.allSatisfy { $0 == nil }
                         }.get()
                     }
                 )
-                #expect(try await shard.eventLoop.submit { shard.value.delivery.slots.count }.get() < 5)
+                #expect(try await shard.eventLoop.submit { shard.value.sessions.slots.count }.get() < 5)
             }
         }
     }

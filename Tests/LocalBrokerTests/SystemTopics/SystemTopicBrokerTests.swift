@@ -154,7 +154,7 @@ struct SystemTopicBrokerTests {
                         options: SubscriptionOptions(qos: 0),
                         identifier: 0
                     )
-                    shard.value.delivery.slots.append(session)
+                    shard.value.sessions.slots.append(session)
                 }
             }.get()
             let status = try await broker.broker.status()

@@ -39,7 +39,7 @@ final class ProxyHeaderHandler: ChannelInboundHandler, RemovableChannelHandler {
             guard let header = try ProxyHeader.parse(self.held.readableBytesSpan) else { return }
             self.phase = .passing
             self.held.moveReaderIndex(forwardBy: header.length)
-            self.connection.onProxied(source: header.source)
+            self.connection.remote.onProxied(source: header.source)
             let rest = self.held
             self.held = ByteBuffer()
             if rest.readableBytes > 0 { context.fireChannelRead(self.wrapInboundOut(rest)) }

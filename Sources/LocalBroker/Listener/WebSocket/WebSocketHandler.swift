@@ -103,12 +103,11 @@ final class WebSocketHandler: ChannelDuplexHandler {
 
     private func readFrames(_ buffer: ByteBuffer, _ context: ChannelHandlerContext) {
         // The shard lends this buffer for the read. No later handler keeps it.
-        var payload = self.shard.unmasked
-        self.shard.unmasked = ByteBuffer()
-        payload.clear()
-        let end = self.decode(buffer, into: &payload, context)
-        if payload.readableBytes > 0 { context.fireChannelRead(self.wrapInboundOut(payload)) }
-        self.shard.unmasked = payload
+        let end = self.shard.buffers.withUnmasked { payload in
+            let end = self.decode(buffer, into: &payload, context)
+            if payload.readableBytes > 0 { context.fireChannelRead(self.wrapInboundOut(payload)) }
+            return end
+        }
         switch (end, self.phase) {
         case (.close(let code), .open):
             var frame = ByteBuffer()
@@ -192,7 +191,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
             return
         }
         let payload = self.unwrapOutboundIn(data)
-        var frame = self.shard.takeBuffer()
+        var frame = self.shard.buffers.take()
         WebSocketFraming.writeHeader(.binary, length: payload.readableBytes, into: &frame)
         if payload.readableBytes <= Self.copiedPayloadMax {
             frame.writeImmutableBuffer(payload)
@@ -201,7 +200,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
             context.write(self.wrapOutboundOut(frame), promise: nil)
             context.write(data, promise: promise)
         }
-        self.shard.recycle(frame)
+        self.shard.buffers.recycle(frame)
     }
 
     func close(context: ChannelHandlerContext, mode: CloseMode, promise: EventLoopPromise<Void>?) {

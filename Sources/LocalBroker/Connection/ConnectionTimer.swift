@@ -1,0 +1,36 @@
+import NIOCore
+
+/// When a client was last heard, and when its time limits are checked next.
+///
+/// Timers are never cancelled (`TimerWheel`), so this keeps at most one pending and ignores those that it has replaced.
+struct ConnectionTimer {
+    /// When the last complete packet arrived, or reading last resumed. The keep alive counts from then.
+    var lastPacket: NIODeadline
+    /// When data last arrived. Unlike `lastPacket`, it is not advanced by a stall.
+    var lastReceived: NIODeadline = .distantPast
+    private var checkDue: NIODeadline = .distantPast
+    private var timerDue: NIODeadline = .distantPast
+    private var reach = TimerReach()
+
+    init(now: NIODeadline) {
+        self.lastPacket = now
+    }
+
+    /// Replaces the next check.
+    ///
+    /// - Parameter schedule: sets a timer, and returns when it will fire.
+    mutating func check(at due: NIODeadline, now: NIODeadline, schedule: (NIODeadline) -> NIODeadline) {
+        self.checkDue = due
+        // If the timer fires earlier, it schedules this check again.
+        guard self.timerDue <= now || self.timerDue > due else { return }
+        self.timerDue = schedule(self.reach.next(until: due, now: now))
+    }
+
+    /// A timer has fired. Returns whether the check is due.
+    mutating func onTimer(now: NIODeadline, schedule: (NIODeadline) -> NIODeadline) -> Bool {
+        guard now >= self.timerDue else { return false }
+        self.timerDue = .distantPast
+        if now < self.checkDue { self.check(at: self.checkDue, now: now, schedule: schedule) }
+        return now >= self.checkDue
+    }
+}

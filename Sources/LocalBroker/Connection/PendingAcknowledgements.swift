@@ -1,0 +1,100 @@
+import NIOCore
+import Protocol
+
+/// A connection's acknowledgements that wait for storage or for peers. They are sent in the order of their packets.
+/// [MQTT-4.6.0-2], [MQTT-4.6.0-3]
+struct PendingAcknowledgements {
+    struct Entry {
+        var kind: AckKind
+        var packetID: UInt16
+        var reason: ReasonCode
+        var explanation: String?
+        /// Nil if nothing must be stored for it.
+        var storage: StoragePromise?
+        var peers: PeerPromise?
+        /// The entry also represents this many PUBACKs with the following packet identifiers.
+        var following: UInt16 = 0
+        /// See `AnswerWait.earlierMessages`.
+        var awaitsEarlierMessages: Bool = false
+
+        var packetIDs: ClosedRange<UInt16> { self.packetID...self.packetID + self.following }
+
+        fileprivate var outcome: StoragePromise.Outcome? {
+            if self.peers?.hasFailed == true { return .failed }
+            if self.awaitsEarlierMessages, self.storage?.isPartial == true { return .failed }
+            return self.storage?.outcome
+        }
+    }
+
+    /// As many may wait as there are packet identifiers.
+    private static let countMax = Int(UInt16.max)
+
+    /// Nil if none wait, so that an idle connection has no allocation for them.
+    private var entries: CircularBuffer<Entry>?
+    private var count: Int = 0
+    private var pace = PublisherPace()
+
+    var isEmpty: Bool { self.count == 0 }
+    /// The client has reused packet identifiers that are still in flight.
+    var isOverfull: Bool { self.count > Self.countMax }
+
+    /// The confirmations of peers that PUBREC packets still wait for.
+    var openReceipts: [PeerPromise] {
+        var promises: [PeerPromise] = []
+        for entry in self.entries ?? [] where entry.kind == .pubRec {
+            if let peers: PeerPromise = entry.peers, peers.isOpen, promises.last !== peers { promises.append(peers) }
+        }
+        return promises
+    }
+
+    /// Adds a PUBACK to the last entry, if both wait for this promise alone. Most clients count their identifiers up, so
+    /// all messages of a read take one entry.
+    @inline(__always)
+    mutating func extend(by packetID: UInt16, after promise: StoragePromise) -> Bool {
+        guard self.count < Self.countMax, let end = self.entries?.endIndex, let index = self.entries?.index(before: end)
+        else { return false }
+        let isNext: Bool? = self.entries?.modify(index) { last in
+            guard last.storage === promise, last.kind == .pubAck, last.reason == .success, last.peers == nil,
+                Int(packetID) == Int(last.packetID) + Int(last.following) + 1
+            else { return false }
+            last.following += 1
+            return true
+        }
+        if isNext == true { self.count += 1 }
+        return isNext == true
+    }
+
+    /// Call this before appending a PUBACK. Returns whether to report that the publisher waits for each PUBACK.
+    mutating func observePublisher(isAnyReported: Bool, now: NIODeadline) -> Bool {
+        self.pace.onArrival(beginsCycle: self.isEmpty, isAnyReported: isAnyReported, now: now)
+    }
+
+    mutating func append(_ entry: Entry) {
+        if self.isEmpty { self.entries = CircularBuffer(initialCapacity: 2) }
+        self.entries?.append(entry)
+        self.count += 1
+    }
+
+    /// Removes the first entry if it need not wait any longer.
+    ///
+    /// - Parameter storeAgain: returns a new promise for a PUBREL or PUBCOMP, which cannot report a failure.
+    mutating func popReady(now: NIODeadline, storeAgain: () -> StoragePromise) -> (entry: Entry, hasFailed: Bool)? {
+        guard let entry: Entry = self.entries?.first, entry.peers?.isOpen != true else { return nil }
+        let outcome: StoragePromise.Outcome? = entry.outcome
+        guard outcome != .open else { return nil }
+        if outcome == .failed, entry.kind == .pubRel || entry.kind == .pubComp, let first = self.entries?.startIndex {
+            let promise: StoragePromise = storeAgain()
+            self.entries?[first].storage = promise
+            return nil
+        }
+        self.count -= Int(entry.following) + 1
+        if self.isEmpty { self.entries = nil } else { self.entries?.removeFirst() }
+        if entry.kind == .pubAck { self.pace.onAcknowledged(count: Int(entry.following) + 1, now: now) }
+        return (entry, outcome == .failed)
+    }
+
+    mutating func removeAll() {
+        self.entries = nil
+        self.count = 0
+    }
+}

@@ -1,0 +1,29 @@
+import NIOCore
+import Support
+
+/// What the transport says about a client.
+struct RemoteEndpoint {
+    /// The socket's remote address, or the one that a proxy names.
+    private(set) var address: SocketAddress?
+    /// A proxy with a public address has named it.
+    private(set) var isBehindPublicProxy: Bool = false
+    /// The common name in the client's verified certificate, or its whole subject if the listener asks for that.
+    private(set) var certificateName: String?
+
+    init(_ address: SocketAddress?) {
+        self.address = address
+    }
+
+    var origin: Admission.Origin? { self.address.flatMap { Admission.Origin($0) } }
+
+    /// - Parameter source: nil if the proxy names no address, and the socket's applies.
+    mutating func onProxied(source: SocketAddress?) {
+        guard let source else { return }
+        self.isBehindPublicProxy = !AddressRule.isPrivate(self.address)
+        self.address = source
+    }
+
+    mutating func onHandshake(_ certificate: PeerCertificate?, usesWholeSubject: Bool) {
+        self.certificateName = usesWholeSubject ? certificate?.subject : certificate?.commonName
+    }
+}

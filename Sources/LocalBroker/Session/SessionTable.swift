@@ -1,0 +1,77 @@
+/// The sessions of one shard, by client ID and by slot. Routes refer to a session by its slot.
+///
+/// Owned by the shard's event loop.
+final class SessionTable {
+    /// Needs no exclusivity check, because no other code runs while it is being changed.
+    @exclusivity(unchecked) private(set) var slots: [Session?] = []
+    private var freeSlots: [UInt32] = []
+    private var byClient: [ClientID: Session] = [:]
+    /// Sessions that are still to be handed over, while their clients have connected again on this shard; by token.
+    private var superseded: [UInt64: Session] = [:]
+    /// The sessions of bridges.
+    private(set) var bridges: [Session] = []
+    /// Listings of clients that are in progress, and must learn of new sessions.
+    private var listings: [ClientListing] = []
+
+    /// The current session of each client.
+    var values: Dictionary<ClientID, Session>.Values { self.byClient.values }
+    var count: Int { self.byClient.count }
+    var isEmpty: Bool { self.byClient.isEmpty && self.superseded.isEmpty }
+
+    subscript(clientID: ClientID) -> Session? { self.byClient[clientID] }
+
+    @inline(__always)
+    subscript(slot slot: UInt32) -> Session? { self.slots[Int(slot)] }
+
+    /// Also finds a session that a later connection has superseded.
+    func find(_ clientID: ClientID, _ owner: SessionDirectory.Owner) -> Session? {
+        if let session: Session = self.byClient[clientID], session.owner == owner { return session }
+        return self.superseded[owner.token]
+    }
+
+    /// Whether the session still has its slot.
+    func contains(_ session: Session) -> Bool { self[slot: session.slot] === session }
+
+    func reserveCapacity(_ count: Int) { self.byClient.reserveCapacity(count) }
+
+    /// Creates a session in a free slot. It can be found by its client ID only after `makeCurrent`.
+    func create(_ clientID: ClientID, owner: SessionDirectory.Owner, phase: Session.Phase) -> Session {
+        let slot: UInt32 = self.freeSlots.popLast() ?? UInt32(self.slots.count)
+        let session = Session(clientID: clientID, slot: slot, owner: owner, phase: phase)
+        if Int(slot) == self.slots.count { self.slots.append(session) } else { self.slots[Int(slot)] = session }
+        if session.isBridge { self.bridges.append(session) }
+        for listing in self.listings { listing.newcomers.append(session) }
+        return session
+    }
+
+    /// The client's earlier session keeps its slot until it is handed over.
+    func makeCurrent(_ session: Session) {
+        guard let earlier: Session = self.byClient.updateValue(session, forKey: session.clientID) else { return }
+        self.superseded[earlier.owner.token] = earlier
+    }
+
+    /// Leaves the session only in its slot. Requests that are waiting for it get nothing.
+    func hide(_ session: Session) {
+        self.superseded[session.owner.token] = nil
+        if self.byClient[session.clientID] === session { self.byClient[session.clientID] = nil }
+        for handOver in exchange(&session.heldHandOvers, with: []) { handOver.reply(nil) }
+    }
+
+    func remove(_ session: Session) {
+        if self.contains(session) { self.slots[Int(session.slot)] = nil }
+        if session.isBridge { self.bridges.removeAll { $0 === session } }
+        // Routes of the session that is being fetched may still name this slot. `remove` is called again after that.
+        if !session.isUniting, !session.isSlotFree {
+            session.isSlotFree = true
+            self.freeSlots.append(session.slot)
+        }
+        self.hide(session)
+    }
+
+    func begin(_ listing: ClientListing) { self.listings.append(listing) }
+
+    func end(_ listing: ClientListing) { self.listings.removeAll { $0 === listing } }
+}
+
+@available(*, unavailable)
+extension SessionTable: Sendable {}

@@ -1,0 +1,84 @@
+import NIOCore
+
+/// The connections and peer outlets that a tick has written to, in the order in which they are flushed.
+///
+/// Owned by the shard's event loop. A flush can close its connection and publish a will, which adds further connections,
+/// so no list is being changed while a flush runs. The lists therefore need no exclusivity checks.
+final class FlushQueue {
+    /// How many connections the end of a tick flushes at once.
+    private static let flushesMax: Int = 128
+
+    @exclusivity(unchecked) private var dirty: [Connection] = []
+    /// Connections that are flushed in turns, after all others.
+    @exclusivity(unchecked) private var late = CircularBuffer<Connection>(initialCapacity: 1)
+    @exclusivity(unchecked) private var overdue: [Connection] = []
+    @exclusivity(unchecked) private var outlets: [PeerOutlet] = []
+
+    var hasLate: Bool { !self.late.isEmpty }
+
+    func add(_ connection: Connection) {
+        connection.isDirty = true
+        self.dirty.append(connection)
+    }
+
+    func add(_ outlet: PeerOutlet) {
+        outlet.isDirty = true
+        self.outlets.append(outlet)
+    }
+
+    /// The connection has collected so much that it is flushed right after the current publish.
+    func addOverdue(_ connection: Connection) {
+        self.overdue.append(connection)
+    }
+
+    /// Runs `deliver`, and flushes the connections that it touches after all others.
+    func writeLater(_ deliver: () -> Void) {
+        let dirty: [Connection] = exchange(&self.dirty, with: [])
+        deliver()
+        self.late.append(contentsOf: self.dirty)
+        self.dirty = dirty
+    }
+
+    func flushOutlets() {
+        guard !self.outlets.isEmpty else { return }
+        for outlet in self.outlets {
+            outlet.isDirty = false
+            outlet.onPending?()
+        }
+        self.outlets.removeAll(keepingCapacity: true)
+    }
+
+    /// Must not be called during a publish.
+    @inline(__always)
+    func flushOverdue() {
+        guard !self.overdue.isEmpty else { return }
+        for connection in exchange(&self.overdue, with: []) { connection.flush() }
+    }
+
+    /// Flushes this tick's connections, but not too many at once: a write takes ten microseconds, a message may have a
+    /// hundred thousand receivers, and other sockets must be read in between.
+    func flushDirty() {
+        guard !self.dirty.isEmpty else { return }
+        // Connections that are added meanwhile wait for the next tick.
+        var dirty: [Connection] = exchange(&self.dirty, with: [])
+        for index in 0..<min(dirty.count, Self.flushesMax) { dirty[index].flushAtEndOfTick() }
+        if dirty.count > Self.flushesMax { self.late.append(contentsOf: dirty.dropFirst(Self.flushesMax)) }
+        if self.dirty.isEmpty {
+            dirty.removeAll(keepingCapacity: true)
+            self.dirty = dirty
+        }
+    }
+
+    /// Flushes late connections in the order of their messages, until `end`.
+    func flushLate(until end: NIODeadline, on eventLoop: any EventLoop) {
+        var count: Int = 0
+        while let connection: Connection = self.late.popFirst() {
+            connection.flushAtEndOfTick()
+            count += 1
+            if count % 4 == 0, eventLoop.now >= end { return }
+        }
+    }
+}
+
+@available(*, unavailable)
+extension FlushQueue: Sendable {}
