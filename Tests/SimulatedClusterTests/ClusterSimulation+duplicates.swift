@@ -77,14 +77,14 @@ extension ClusterSimulation {
             && self.faults.wasSeparated(previous.node, will.node, from: previous.time, to: will.sentAt)
     }
 
-    /// Whether a message may have been queued both in the client's new session and by the `OrphanedRoutes` of its former
+    /// Whether a message may have been queued both in the client's new session and by the orphaned routes of its former
     /// one: the publisher's node missed a migration, and the session was then lost with the destination.
     private func mayMatchOrphanedRoutes(_ message: ClusterLedger.Message, of client: Int) -> Bool {
         guard self.clients[client].isKept else { return false }
         let record = self.ledger.clients[client]
         let visits: [ClusterLedger.Visit] = record.visits.filter(\.isConnected)
         // The source requests the marker at its second check. Noticing the failure and the round trip take extra time.
-        let lifetime: UInt64 = 2 * UInt64(OrphanedRoutes.interval.nanoseconds) + FaultHistory.second
+        let lifetime: UInt64 = 2 * UInt64(LeftoverTable.orphanInterval.nanoseconds) + FaultHistory.second
         for (source, destination) in zip(visits, visits.dropFirst()) where source.node != destination.node {
             guard let migratedAt = destination.connectedAt, let death = self.ledger.deaths[destination.epoch],
                 death < record.generationAt, death < message.sentAt,

@@ -24,12 +24,11 @@ extension TakeoverShell {
     }
 
     /// Whether sessions that another node has offered are arriving.
-    var isAdopting: Bool { self.core.transfersByClient.values.contains { self.core.claims[$0]?.isNew == true } }
+    var isAdopting: Bool { self.core.claims.hasTransfer(isNew: true) }
 
     /// Whether sessions are being merged or given away. Queued claims wait only while others are running.
     var isMerging: Bool {
-        self.core.transfersByClient.values.contains(where: { self.core.claims[$0]?.isNew == false })
-            || self.core.departures.values.contains(where: \.claim.isTransfer)
+        self.core.claims.hasTransfer(isNew: false) || self.core.departures.values.contains(where: \.claim.isTransfer)
     }
 
     func unite(_ claim: SessionClaim, _ peer: String) {

@@ -437,12 +437,12 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
         guard refusal != .interrupted || !oldOwners.isEmpty else { return self.onClaim(claim) }
         if claim.discards, refusal == nil { self.remnants.onCleanStart(of: claim.clientID) }
         let arrived = oldOwners.compactMap { self.arriving.removeValue(forKey: MoveKey(number: number, oldOwner: $0)) }
-        if let late = self.core.late[number] {
+        if let awaited = self.core.late.awaitedPeers(of: number) {
             self.logger.debug(
                 "accepting a client without waiting for unresponsive peers",
                 metadata: [
                     "client": "\(claim.clientID.logged)",
-                    "peers": "\(late.awaited.sorted().map { $0.nodeDisplayName }.joined(separator: ", "))",
+                    "peers": "\(awaited.sorted().map { $0.nodeDisplayName }.joined(separator: ", "))",
                 ]
             )
         }

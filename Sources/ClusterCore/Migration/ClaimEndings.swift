@@ -20,6 +20,15 @@ struct ClaimEndings: Sendable {
     private var endings: Deque<Ending> = []
     /// Claims that got no answer, as their node was taken for dead, and until when it waits for one.
     private var unanswered: [ClaimKey: NIODeadline] = [:]
+    /// Finished claims whose sessions are not stored yet, and the sources to tell when they are.
+    private var unstored: [UInt64: [String]] = [:]
+
+    mutating func awaitStorage(of number: UInt64, sources: [String]) {
+        if !sources.isEmpty { self.unstored[number] = sources }
+    }
+
+    /// - Returns: the sources that were waiting for this.
+    mutating func onStored(_ number: UInt64) -> [String] { self.unstored.removeValue(forKey: number) ?? [] }
 
     mutating func note(_ message: TakeoverMessage, to peer: String, until: NIODeadline, now: NIODeadline) {
         self.expire(now: now)

@@ -52,8 +52,8 @@ extension TakeoverCore {
     /// - Parameter clients: the hashes of all clients that the broker has or is creating sessions for.
     package mutating func takeCensus(of clients: [UInt64]) -> [Action] {
         self.lastCensus = self.lastNumber
-        let moving: [String] = self.claims.values.map(\.message.clientID) + self.departuresByClient.keys
+        let moving: [String] = self.claims.values.map(\.message.clientID) + self.departures.values.map(\.claim.clientID)
         let census = ClientCensus(of: clients + moving.map(StableHash.hash(_:)), seed: self.lastNumber)
-        return self.linked.sorted().map { .send(.census(census), to: $0) }
+        return self.peers.linked.sorted().map { .send(.census(census), to: $0) }
     }
 }

@@ -61,6 +61,7 @@ package struct Departure: Sendable {
         var awaitsStandIn: Bool = false
     }
 
+    let key: ClaimKey
     package let claim: TakeoverMessage.Claim
     var deadline: NIODeadline
     /// Other nodes' claims with a higher epoch, which are processed when this migration ends.
@@ -73,7 +74,8 @@ package struct Departure: Sendable {
     var inlineBytes: Int = 0
     private(set) var phase: Phase = .fencing(isCancelled: false, markerDeadline: nil)
 
-    init(claim: TakeoverMessage.Claim, deadline: NIODeadline) {
+    init(claim: TakeoverMessage.Claim, from peer: String, deadline: NIODeadline) {
+        self.key = ClaimKey(newOwner: peer, number: claim.number)
         self.claim = claim
         self.deadline = deadline
     }

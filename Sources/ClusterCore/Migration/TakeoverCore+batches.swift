@@ -4,9 +4,9 @@ package import NIOCore
 extension TakeoverCore {
     /// Whether the answer to a claim for this client depends only on the broker.
     func isUninvolved(with clientID: String) -> Bool {
-        self.offers == nil && self.givenAway[clientID] == nil && self.claimsByClient[clientID] == nil
-            && self.transfersByClient[clientID] == nil && self.departuresByClient[clientID] == nil
-            && self.bypassingClaims[clientID] == nil && !self.stragglings.hasMigration(of: clientID)
+        self.offers == nil && self.givenAway[clientID] == nil && !self.claims.contains(client: clientID)
+            && !self.departures.contains(client: clientID) && !self.late.hasBypass(for: clientID)
+            && !self.stragglings.hasMigration(of: clientID)
     }
 
     /// Replaces `onMessage` and `onFenced` if this node has no session. The caller sends the answer.
@@ -23,11 +23,11 @@ extension TakeoverCore {
     /// Equivalent to the answer `none` for each claim.
     package mutating func onNoSessions(_ numbers: [UInt64], from peer: String, now: NIODeadline) -> [Action] {
         self.onHeard(peer)
-        let node: NodeID = NodeID(name: peer, epoch: self.known[peer] ?? 0)
+        let node: NodeID = self.peers.presumedID(of: peer)
         var actions: [Action] = []
         var answer: EarlyAnswer = EarlyAnswer(node: node, sharesSets: numbers.count >= EarlyAnswer.sharingClaimsMin)
         for number in numbers {
-            if let index = self.claims.index(forKey: number), answer.record(in: &self.claims.values[index]) { continue }
+            if self.claims[number]?.record(&answer) == true { continue }
             actions += self.onAnswer(number, .none, epoch: 0, from: peer, now: now)
         }
         return actions
@@ -46,22 +46,22 @@ private struct EarlyAnswer {
     let node: NodeID
     let sharesSets: Bool
     var lastChange: (old: Sets, new: Sets)?
+}
 
+extension TakeoverCore.Claim {
     /// Records the answer if several others are outstanding, so that it cannot decide anything.
-    mutating func record(in claim: inout TakeoverCore.Claim) -> Bool {
-        guard claim.awaited.count > 2, !claim.isOverdue, claim.arrivals.isEmpty, claim.copies.isEmpty,
-            !claim.paging.isActive
+    fileprivate mutating func record(_ answer: inout EarlyAnswer) -> Bool {
+        guard self.awaited.count > 2, !self.isOverdue, self.arrivals.isEmpty, self.copies.isEmpty, !self.paging.isActive
         else { return false }
-        if let change = self.lastChange, claim.awaited == change.old.awaited, claim.answered == change.old.answered {
-            claim.awaited = change.new.awaited
-            claim.answered = change.new.answered
+        if let change = answer.lastChange, self.awaited == change.old.awaited, self.answered == change.old.answered {
+            (self.awaited, self.answered) = change.new
             return true
         }
-        let old: Sets? = self.sharesSets ? (claim.awaited, claim.answered) : nil
-        if claim.answered.isEmpty { claim.answered.reserveCapacity(claim.awaited.count) }
-        claim.answered.insert(self.node)
-        claim.awaited.remove(self.node.name)
-        if let old { self.lastChange = (old, (claim.awaited, claim.answered)) }
+        let old: EarlyAnswer.Sets? = answer.sharesSets ? (self.awaited, self.answered) : nil
+        if self.answered.isEmpty { self.answered.reserveCapacity(self.awaited.count) }
+        self.answered.insert(answer.node)
+        self.awaited.remove(answer.node.name)
+        if let old { answer.lastChange = (old, (self.awaited, self.answered)) }
         return true
     }
 }

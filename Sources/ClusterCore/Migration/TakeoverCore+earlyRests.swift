@@ -24,7 +24,7 @@ extension TakeoverCore {
     mutating func awaitEarlyRests(_ number: UInt64, _ oldOwner: String, now: NIODeadline) {
         guard let missing = self.claims[number]?.arrivals[oldOwner]?.missingBacklogs else { return }
         let awaited: Set<NodeID> = missing.filter {
-            self.isKnown($0) && self.isMember($0.name) && self.isMember(oldOwner)
+            self.isKnown($0) && self.peers.isMember($0.name) && self.peers.isMember(oldOwner)
         }
         let deadline: NIODeadline = now + self.settings.holdTimeout
         self.claims[number]?.arrivals[oldOwner]?.awaitBacklogs(of: awaited, until: deadline)

@@ -1,32 +1,9 @@
 import LocalBroker
 package import NIOCore
 
-/// The routes that a node keeps for sessions that have left. Stragglers do not know yet that these sessions have moved,
-/// and still send their messages here.
+/// Forwarding the messages that stragglers still send here for sessions that have left. See `LeftoverTable`.
 extension TakeoverCore {
-    /// How many are kept in all. Beyond that, stragglers' messages are lost.
-    private static let leftoversMax = 100_000
-    /// How many are kept for one client, not counting orphans. Beyond that, a backlog is redirected to the session.
-    private static let leftoversOfClientMax = 16
-
-    /// A session that has left and whose routes are still here.
-    struct Leftover: Sendable {
-        let clientID: String
-        /// Stragglers whose messages from before the marker have not been passed on yet.
-        var nodes: Set<NodeID>
-        /// Nodes whose markers have come.
-        var marked: Set<NodeID> = []
-        /// Nodes whose messages the broker is asked for.
-        var taking: Set<NodeID> = []
-        /// The move that brought the session here, if it is not over, and the stragglers whose earlier messages have
-        /// not come yet.
-        let earlier: UInt64?
-        var unsettled: Set<NodeID>
-        /// The destination has stopped or failed; see `OrphanedRoutes`.
-        var isOrphaned: Bool = false
-    }
-
-    package var isAtLeftoverLimit: Bool { self.leftovers.count >= Self.leftoversMax }
+    package var isAtLeftoverLimit: Bool { self.leftovers.isFull }
 
     /// Whether a node that this one knows may still send messages here for a session that has left.
     package func awaitsBacklog(_ key: ClaimKey) -> Bool {
@@ -35,7 +12,7 @@ extension TakeoverCore {
 
     /// Nodes whose markers have not come, or must not come yet.
     func stragglers(of key: ClaimKey, _ session: Departure.Session) -> Set<NodeID> {
-        self.knownNodes.subtracting(session.marked).filter { $0.name != key.newOwner }.union(session.unsettled)
+        self.peers.known.subtracting(session.marked).filter { $0.name != key.newOwner }.union(session.unsettled)
     }
 
     /// The new owner has the session.
@@ -60,25 +37,15 @@ extension TakeoverCore {
                 }
             } ?? []
         let nodes = Set(stragglers).subtracting(wait.earlyBacklogs)
-        let isKept =
-            !nodes.isEmpty && !self.isAtLeftoverLimit
-            && self.leftoversOfClient[clientID, default: 0] < Self.leftoversOfClientMax
+        let isKept: Bool = !nodes.isEmpty && self.leftovers.hasRoom(for: clientID)
         actions.append(.leave(key, keepsRoutes: isKept))
         guard isKept else { return actions + self.restsOfNothing(key, nodes.sorted()) + self.end(key, now: now) }
-        self.leftovers[key] = Leftover(
-            clientID: clientID,
-            nodes: nodes,
-            marked: session.marked,
-            earlier: session.earlier,
-            unsettled: session.unsettled
-        )
-        self.leftoversOfClient[clientID, default: 0] += 1
+        self.leftovers.insert(key, clientID: clientID, session: session, stragglers: nodes)
         if departure.awaitsStandIn {
             self.orphanRoutes(of: key, now: now)
             // A destination that is still alive would refuse these nodes' messages and wait for their backlogs.
             if !departure.isNewOwnerLost { actions += self.restsOfNothing(key, nodes.sorted()) }
         }
-        if let earlier = session.earlier { self.leftoversByMove[earlier] = key }
         for node in nodes.sorted() {
             let isOver = departure.isPastMarker(of: node) || !self.isKnown(node)
             let isSettled = !session.unsettled.contains(node)
@@ -100,36 +67,30 @@ extension TakeoverCore {
     /// messages of it.
     func tellIfReady(_ key: ClaimKey, _ node: NodeID) -> [Action] {
         guard let leftover = self.leftovers[key], leftover.nodes.contains(node), !leftover.unsettled.contains(node),
-            !leftover.isOrphaned, self.isKnown(node), self.linked.contains(node.name),
-            self.linked.contains(key.newOwner)
+            !leftover.isOrphaned, self.isKnown(node), self.peers.linked.contains(node.name),
+            self.peers.linked.contains(key.newOwner)
         else { return [] }
         return [.send(.ready(claim: key.number, straggler: node), to: key.newOwner)]
     }
 
     mutating func onLeftoverMarker(_ key: ClaimKey, _ origin: String) -> [Action] {
         guard let node = self.id(of: origin), let leftover = self.leftovers[key] else { return [] }
-        self.leftovers[key]?.marked.insert(node)
+        self.leftovers.onMarker(of: node, key)
         let marker = Action.markerForDeparting(key, origin: origin)
         // The new owner has asked for it without this node, as it took this one for dead. Earlier messages are still to come.
         return [marker] + (leftover.unsettled.contains(node) ? [] : self.takeRest(key, node))
     }
 
     mutating func takeRest(_ key: ClaimKey, _ node: NodeID) -> [Action] {
-        guard self.leftovers[key]?.nodes.contains(node) == true,
-            self.leftovers[key]?.taking.insert(node).inserted == true
-        else { return [] }
+        guard self.leftovers.requestBacklog(of: node, key) else { return [] }
         return [self.leftovers[key]?.isOrphaned == true ? .redirectRest(key, node: node) : .takeRest(key, node: node)]
     }
 
     /// The broker hands out what a straggler has sent before its marker.
     package mutating func onRestTaken(_ key: ClaimKey, node: NodeID, _ image: ByteBuffer) -> [Action] {
-        guard self.leftovers[key]?.nodes.remove(node) != nil else { return [] }
-        let isMarked = self.leftovers[key]?.marked.contains(node) == true
-        var actions = Self.sendRest(key, of: node, image, isMarked: isMarked)
-        if self.leftovers[key]?.nodes.isEmpty == true {
-            actions.append(self.endLeftover(key))
-        }
-        return actions
+        guard let leftover = self.leftovers[key], leftover.nodes.contains(node) else { return [] }
+        let actions: [Action] = Self.sendRest(key, of: node, image, isMarked: leftover.marked.contains(node))
+        return actions + (self.leftovers.remove(node, from: key) ? [.forget(key)] : [])
     }
 
     static func sendRest(_ key: ClaimKey, of node: NodeID, _ image: ByteBuffer, isMarked: Bool) -> [Action] {
@@ -142,26 +103,27 @@ extension TakeoverCore {
         }
     }
 
-    mutating func endLeftover(_ key: ClaimKey) -> Action {
-        if let leftover = self.leftovers.removeValue(forKey: key) {
-            if let earlier = leftover.earlier { self.leftoversByMove[earlier] = nil }
-            if !leftover.isOrphaned { self.uncountLeftover(of: leftover.clientID) }
-        }
-        return .forget(key)
-    }
-
-    mutating func uncountLeftover(of clientID: String) {
-        let count: Int = self.leftoversOfClient[clientID, default: 0] - 1
-        self.leftoversOfClient[clientID] = count > 0 ? count : nil
-    }
-
     /// Everything that a straggler had sent to where the session was before has come here.
     mutating func onSettled(_ number: UInt64, _ node: NodeID) -> [Action] {
-        if let key = self.departuresByMove[number] { self.departures[key]?.onSettled(node) }
-        guard let key = self.leftoversByMove[number], self.leftovers[key]?.unsettled.remove(node) != nil else {
-            return []
-        }
+        self.departures.onSettled(node, migration: number)
+        guard let key = self.leftovers.onSettled(node, migration: number) else { return [] }
         let isOver = self.leftovers[key]?.marked.contains(node) == true || !self.isKnown(node)
         return isOver ? self.takeRest(key, node) : self.tellIfReady(key, node)
+    }
+
+    // MARK: Orphaned routes
+
+    mutating func orphanRoutes(of key: ClaimKey, now: NIODeadline) {
+        if self.leftovers[key]?.isOrphaned == false { self.leftovers.orphan(key, number: self.nextNumber(), now: now) }
+    }
+
+    mutating func onOrphanTime(_ now: NIODeadline) -> [Action] {
+        self.leftovers.takeMarkerRequests(linked: self.peers.linked, now: now).filter { self.isKnown($0.node) }
+            .map { .send(.cut(claim: $0.number, oldOwner: self.name, tableSequence: 0), to: $0.node.name) }
+    }
+
+    /// The broker has redirected a peer's backlog.
+    package mutating func onRestRedirected(_ key: ClaimKey, node: NodeID) -> [Action] {
+        self.leftovers.remove(node, from: key) ? [.forget(key)] : []
     }
 }

@@ -27,8 +27,8 @@ extension TakeoverCore {
         )
         // A client that discards its old session, or has one here, need not wait for silent nodes.
         let owners = isNew && !discards ? self.likelyOwners(of: clientID, now) : [:]
-        let asked = self.reachable(now).union(owners.keys)
-        self.claims[message.number] = Claim(
+        let asked = self.peers.reachable(now).union(owners.keys)
+        let claim = Claim(
             message: message,
             isNew: isNew,
             awaited: asked,
@@ -36,16 +36,10 @@ extension TakeoverCore {
             owners: isNew ? owners.merging(self.standInsToAsk(asked, now)) { $1 } : owners,
             asked: asked
         )
-        if isNew, !discards {
-            self.awaitGoneOwner(of: clientID, for: message.number, now: now)
-            self.awaitBackup(of: clientID, for: message.number, now: now)
-        }
+        self.claims.insert(claim)
+        if isNew, !discards { self.awaitFailedOwner(of: clientID, for: message.number, now: now) }
         for owner in copies { _ = self.onCopy(message.number, of: owner, now: now) }
-        self.claimsByClient[clientID] = message.number
-        for peer in asked where self.silentSince[peer] == nil { self.silentSince[peer] = now }
-        if asked != self.lastAsked.peers { self.lastAsked.sorted = asked.sorted() }
-        self.lastAsked.peers = asked
-        let sends = self.lastAsked.sorted.map { Action.send(.claim(message), to: $0) }
+        let sends: [Action] = self.peers.onAsked(asked, now: now).map { .send(.claim(message), to: $0) }
         return (message.number, sends + self.finishIfDone(message.number, now: now))
     }
 
@@ -58,9 +52,9 @@ extension TakeoverCore {
         from peer: String,
         now: NIODeadline
     ) -> (number: UInt64, actions: [Action]) {
-        let isReachable = self.reachable(now).contains(peer)
+        let isReachable = self.peers.isReachable(peer, now: now)
         // Try again when there is a link. Epoch 0, as the peer's session is the older one in any case.
-        if !isReachable { self.untried[peer, default: [:]][clientID] = 0 }
+        if !isReachable { self.peers.compareLater(clientID, epoch: 0, at: peer) }
         // The peer's claim may have arrived after the broker reserved the session for this merge. It then waits for the
         // merge, which the peer would hold in turn. End the merge at once; the peer's claim resolves the duplicate.
         let asksPeer: Bool = isReachable && (isNew || !self.isFencing(clientID, for: peer))
@@ -72,7 +66,7 @@ extension TakeoverCore {
             userName: userName,
             isTransfer: true
         )
-        self.claims[message.number] = Claim(
+        let claim = Claim(
             message: message,
             isNew: isNew,
             awaited: asksPeer ? [peer] : [],
@@ -81,16 +75,15 @@ extension TakeoverCore {
             owners: [peer: now + self.settings.ownerTimeout],
             isOffered: isNew
         )
-        self.transfersByClient[clientID] = message.number
+        self.claims.insert(claim)
         let sends: [Action] = asksPeer ? [.send(.claim(message), to: peer)] : []
         return (message.number, sends + self.finishIfDone(message.number, now: now))
     }
 
     /// Whether a claim from the peer is waiting for the broker to release the client's session.
     private func isFencing(_ clientID: String, for peer: String) -> Bool {
-        guard let key = self.departuresByClient[clientID], let departure = self.departures[key], departure.isFencing
-        else { return false }
-        return key.newOwner == peer || departure.held.contains { $0.from == peer && !$0.claim.isTransfer }
+        guard let departure = self.departures.departure(of: clientID), departure.isFencing else { return false }
+        return departure.key.newOwner == peer || departure.held.contains { $0.from == peer && !$0.claim.isTransfer }
     }
 
     mutating func onAnswer(
@@ -102,7 +95,7 @@ extension TakeoverCore {
     ) -> [Action] {
         self.onHeard(peer)
         self.noteAnswer(number, of: peer)
-        self.onLateAnswer(number, from: peer)
+        self.late.onResponse(to: number, from: peer)
         if self.awaitsPagedSession(number, from: peer) {
             if verdict == .refused { self.refuse(number, .superseded) }
             return self.decline(number, peer, .takenBack, now: now) + self.finishIfDone(number, now: now)
@@ -131,15 +124,6 @@ extension TakeoverCore {
         self.claims[number]?.awaited.remove(oldOwner)
         if claim.isForAnyNode, self.claims[number]?.arrivals.isEmpty == true { self.refuse(number, .interrupted) }
         return dropped + self.finishIfDone(number, now: now)
-    }
-
-    /// - Returns: the client, if the claim had stopped waiting for this node.
-    @discardableResult
-    mutating func onLateAnswer(_ number: UInt64, from peer: String) -> String? {
-        guard self.late[number]?.awaited.remove(peer) != nil, let late = self.late[number] else { return nil }
-        if late.awaited.isEmpty { self.late[number] = nil }
-        if self.bypassingClaims[late.clientID]?.number == number { self.bypassingClaims[late.clientID] = nil }
-        return late.clientID
     }
 
     mutating func refuse(_ number: UInt64, _ refusal: Refusal) {
@@ -192,7 +176,7 @@ extension TakeoverCore {
         guard var arrival, let subscriptions else {
             // The claim had stopped waiting for this node.
             guard part.isLast else { return dropped }
-            let compare = self.onLateAnswer(number, from: peer).map { clientID in
+            let compare = self.late.onResponse(to: number, from: peer).map { clientID in
                 Action.compare(HeldSession(clientID: clientID, epoch: epoch), peer: peer)
             }
             return dropped + [self.end(.cancelled(claim: number), to: peer, now: now)] + (compare.map { [$0] } ?? [])
@@ -218,7 +202,7 @@ extension TakeoverCore {
         guard var arrival = self.claims[number]?.arrivals[oldOwner], arrival.isInstalling else { return [] }
         guard let tableSequence else { return self.fail(number, oldOwner, now: now) }
         let key = ClaimKey(newOwner: self.name, number: number)
-        let peers = self.reachable(now).filter { !self.isAmong(arrival.unsettled, $0) }.union([oldOwner])
+        let peers = self.peers.reachable(now).filter { !self.isAmong(arrival.unsettled, $0) }.union([oldOwner])
         arrival.onInstalled(
             tableSequence: tableSequence,
             awaitedMarkers: peers.union([self.name]),
@@ -241,7 +225,7 @@ extension TakeoverCore {
         // The old owner may have stopped waiting for some markers, which then may not come here either.
         arrival.deadline = now + self.settings.markerTimeout
         // The old owner keeps no messages of nodes that it has not met yet, so this node must accept them at once.
-        let unmet: Set<NodeID> = arrival.onLastPart(known: self.knownNodes.filter { $0.name != oldOwner })
+        let unmet: Set<NodeID> = arrival.onLastPart(known: self.peers.known.filter { $0.name != oldOwner })
         self.claims[number]?.arrivals[oldOwner] = arrival
         self.awaitEarlyRests(number, oldOwner, now: now)
         return unmet.sorted().map { .markerForArriving(number, oldOwner: oldOwner, origin: $0.name) }
@@ -250,8 +234,7 @@ extension TakeoverCore {
 
     /// The sessions that a finished claim has brought are stored.
     package mutating func onStored(_ number: UInt64, now: NIODeadline) -> [Action] {
-        let oldOwners = self.storing.removeValue(forKey: number) ?? []
-        return oldOwners.map { oldOwner in
+        self.endings.onStored(number).map { oldOwner in
             let stragglers = self.stragglings[MoveKey(number: number, oldOwner: oldOwner)]?.nodes.keys.sorted() ?? []
             return self.end(.taken(claim: number, stragglers: stragglers), to: oldOwner, now: now)
         }
@@ -313,31 +296,21 @@ extension TakeoverCore {
         {
             claim.refusal = nil
         }
-        self.claims[number] = nil
-        if self.transfersByClient[claim.message.clientID] == number {
-            self.transfersByClient[claim.message.clientID] = nil
+        if self.claims.remove(claim), claim.refusal == nil {
+            self.departures.onConnected(claim.message.clientID, epoch: claim.message.epoch)
         }
         let replaced = claim.removeReplacedArrivals()
-        if !claim.awaited.isEmpty {
-            self.late[number] = LateClaim(clientID: claim.message.clientID, awaited: claim.awaited)
-            if !claim.isAnswered, claim.refusal == nil {
-                self.bypassingClaims[claim.message.clientID] = (number, claim.message.epoch)
-            }
-        }
-        if self.claimsByClient[claim.message.clientID] == number {
-            self.claimsByClient[claim.message.clientID] = nil
-            if claim.refusal == nil { self.noteSettled(claim.message) }
-        }
+        self.late.onFinished(claim)
         let oldOwners = claim.arrivals.sorted { $0.value.isNewer($0.key, than: $1.value, $1.key) }.map(\.key)
         self.noteMoves(of: claim, now: now)
-        if !oldOwners.isEmpty { self.storing[number] = oldOwners }
+        self.endings.awaitStorage(of: number, sources: oldOwners)
         if claim.refusal == nil { self.directory.forget(claim.message.clientID, upTo: claim.message.epoch) }
         var actions = replaced.map { Action.abandon(number, oldOwner: $0) }
         actions += oldOwners.flatMap { self.noteStragglers(number, $0, claim, now: now) }
         if claim.isOffered, !oldOwners.isEmpty {
             // Only the old owner was asked. Tell the others where the session is.
             let session = HeldSession(clientID: claim.message.clientID, epoch: claim.message.epoch)
-            actions += self.linked.subtracting(oldOwners).sorted().map { .send(.owned([session]), to: $0) }
+            actions += self.peers.linked.subtracting(oldOwners).sorted().map { .send(.owned([session]), to: $0) }
         }
         actions.append(.finish(number, oldOwners: oldOwners, claim.refusal))
         for held in claim.held { actions += self.onClaim(held.claim, from: held.from, now: now) }

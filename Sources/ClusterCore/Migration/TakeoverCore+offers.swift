@@ -116,7 +116,7 @@ extension TakeoverCore {
         guard var offers = self.offers.take() else { return [] }
         var offered: [String: [OfferedSession]] = [:]
         while let session = offers.nextSession(now: now) {
-            guard let peer = offers.nextPeer(among: self.linked) else {
+            guard let peer = offers.nextPeer(among: self.peers.linked) else {
                 offers.giveUp()
                 break
             }
@@ -144,7 +144,7 @@ extension TakeoverCore {
         guard let offers = self.offers else { return [] }
         for (client, offer) in offers.open where offers.deadline(of: offer) <= now {
             // A session on its way has deadlines of its own.
-            if self.departuresByClient[client] != nil {
+            if self.departures.contains(client: client) {
                 self.offers?.open[client]?.deadline = now + self.settings.offerTimeout
             } else {
                 self.offers?.open[client] = nil

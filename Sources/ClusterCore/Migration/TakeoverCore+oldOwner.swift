@@ -5,14 +5,14 @@ package import NIOCore
 extension TakeoverCore {
     mutating func onClaim(_ claim: TakeoverMessage.Claim, from peer: String, now: NIODeadline) -> [Action] {
         // Also for a claim that was held, as the session may have arrived from that peer in the meantime.
-        self.moves.forget(claim.clientID, from: NodeID(name: peer, epoch: self.known[peer] ?? 0))
-        if let number = self.claimsByClient[claim.clientID], let own = self.claims[number] {
+        self.moves.forget(claim.clientID, from: self.peers.presumedID(of: peer))
+        if let own = self.claims.connection(of: claim.clientID) {
             if (own.message.epoch, self.name) > (claim.epoch, peer) {
                 return [.send(.answer(claim: claim.number, .refused, epoch: own.message.epoch), to: peer)]
             }
             // Hold it until the claim here is over. That takes a bounded time, as no claim waits for one that comes
             // after it.
-            self.claims[number]?.held.append((peer, claim))
+            self.claims[own.number]?.held.append((peer, claim))
             return []
         }
         if let epoch = self.bypassingEpoch(superseding: claim, from: peer) {
@@ -20,12 +20,13 @@ extension TakeoverCore {
         }
         // Two nodes that each fetch the other's session would wait for each other. This includes a client's claim,
         // because the peer holds the transfer until that claim ends.
-        if let own = self.transfersByClient[claim.clientID].flatMap({ self.claims[$0] }),
+        if let own = self.claims.transfer(of: claim.clientID),
             own.awaited.contains(peer), (own.message.epoch, self.name) > (claim.epoch, peer)
         {
             return [.send(.answer(claim: claim.number, .refused, epoch: own.message.epoch), to: peer)]
         }
-        if let key = self.departuresByClient[claim.clientID], let departure = self.departures[key] {
+        if let departure = self.departures.departure(of: claim.clientID) {
+            let key: ClaimKey = departure.key
             // The same order holds while the session is on its way to a third node, which may wait for the node that
             // claims now.
             if (departure.claim.epoch, key.newOwner) > (claim.epoch, peer) {
@@ -39,10 +40,9 @@ extension TakeoverCore {
             return key == ClaimKey(newOwner: peer, number: claim.number) ? self.cancel(key, now: now) : []
         }
         if self.holdsBack(claim, from: peer) { return [] }
-        let key = ClaimKey(newOwner: peer, number: claim.number)
-        self.departures[key] = Departure(claim: claim, deadline: now + self.settings.giveTimeout)
-        self.departuresByClient[claim.clientID] = key
-        return [.fence(key, claim)]
+        let departure = Departure(claim: claim, from: peer, deadline: now + self.settings.giveTimeout)
+        self.departures.insert(departure)
+        return [.fence(departure.key, claim)]
     }
 
     /// Another try, after the client was found to be connecting here as well.
@@ -51,8 +51,8 @@ extension TakeoverCore {
         from peer: String,
         now: NIODeadline
     ) -> [Action] {
-        let epoch = self.retries.removeValue(forKey: ClaimKey(newOwner: peer, number: claim.number))?.settled ?? 0
-        guard self.isMember(peer) else {
+        let epoch: UInt64 = self.departures.removeRetry(ClaimKey(newOwner: peer, number: claim.number))
+        guard self.peers.isMember(peer) else {
             self.noteUnanswered(claim.number, of: peer, now: now)
             return []
         }
@@ -60,14 +60,6 @@ extension TakeoverCore {
             return [.send(.answer(claim: claim.number, .refused, epoch: epoch), to: peer)]
         }
         return self.onClaim(claim, from: peer, now: now)
-    }
-
-    /// A client has its session. Claims that came meanwhile, and are about to be tried again, must be newer to end its
-    /// connection.
-    mutating func noteSettled(_ claim: TakeoverMessage.Claim) {
-        for (key, retry) in self.retries where retry.clientID == claim.clientID {
-            self.retries[key]?.settled = claim.epoch
-        }
     }
 
     /// The broker has looked for the session.
@@ -81,7 +73,7 @@ extension TakeoverCore {
         case .claiming:
             // Try again instead of waiting: the other claim may be waiting for the one made here.
             guard !departure.isCancelled else { return self.end(key, now: now) }
-            self.retries[key] = Retry(clientID: departure.claim.clientID)
+            self.departures.addRetry(of: departure)
             return [.retry(departure.claim, from: key.newOwner)] + self.end(key, now: now)
         case .notAuthorized:
             return [.send(.answer(claim: key.number, .notAuthorized, epoch: 0), to: key.newOwner)]
@@ -89,12 +81,11 @@ extension TakeoverCore {
         case .held(let epoch, let subscriptions, let earlier):
             self.offers?.withdraw(departure.claim.clientID, now: now)
             let unsettled = self.stragglings.unsettled(ofMove: earlier)
-            let reachable = self.reachable(now)
-            let deferred = self.knownNodes.filter { !reachable.contains($0.name) }.union(unsettled)
+            let reachable = self.peers.reachable(now)
+            let deferred = self.peers.known.filter { !reachable.contains($0.name) }.union(unsettled)
             let publishers = reachable.filter { !self.isAmong(deferred, $0) }.union([self.name, key.newOwner])
             let session: Departure.Session = Departure.Session(epoch: epoch, earlier: earlier, unsettled: unsettled)
-            self.departures[key]?.onFound(session, awaitedMarkers: publishers, deferred: deferred)
-            if let earlier { self.departuresByMove[earlier] = key }
+            self.departures.onFound(key, session, awaited: publishers, deferred: deferred)
             guard !departure.isCancelled else { return self.takeBack(key, now: now) }
             self.departures[key]?.deadline = now + self.settings.giveTimeout
             let parts = TakeoverMessage.parts(of: subscriptions)
@@ -156,17 +147,15 @@ extension TakeoverCore {
         guard let departure = self.departures[key], let epoch = departure.sessionEpoch else { return [] }
         let session = HeldSession(clientID: departure.claim.clientID, epoch: epoch)
         // A node that is gone hears of all sessions when it is back.
-        let isThere = self.linked.contains(key.newOwner) || self.downSince[key.newOwner] != nil
-        let told = self.linked.union(isThere ? [key.newOwner] : [])
+        let isThere = self.peers.link(to: key.newOwner) != .absent
+        let told = self.peers.linked.union(isThere ? [key.newOwner] : [])
         let tell = told.sorted().map { Action.send(.owned([session]), to: $0) }
         return [.takeBack(key)] + tell + self.end(key, now: now)
     }
 
     /// The session is at its new owner, or stays here. The next claim has its turn.
     mutating func end(_ key: ClaimKey, now: NIODeadline) -> [Action] {
-        guard let departure = self.departures.removeValue(forKey: key) else { return [] }
-        self.departuresByClient[departure.claim.clientID] = nil
-        if let earlier = departure.session?.earlier { self.departuresByMove[earlier] = nil }
+        guard let departure = self.departures.remove(key) else { return [] }
         self.offers?.open[departure.claim.clientID] = nil
         return departure.held.flatMap { self.onClaim($0.claim, from: $0.from, now: now) } + self.offerMore(now: now)
     }

@@ -7,17 +7,13 @@ import NIOCore
 /// there. The wait counts from when the node fell silent, not from when the client came. So a node that is never
 /// declared dead does not keep clients away for ever.
 extension TakeoverCore {
-    /// Whether gossip takes the peer for alive, with or without a link to it.
-    func isMember(_ peer: String) -> Bool { self.alive.contains(peer) || self.linked.contains(peer) }
-
     /// The nodes that may have a client's session, and until when to wait for each.
     func likelyOwners(of clientID: String, _ now: NIODeadline) -> [String: NIODeadline] {
         guard let owners = self.directory.owners(of: clientID) else { return [:] }
         var deadlines: [String: NIODeadline] = [:]
         for node in [owners.last, owners.previous].compactMap(\.self) {
-            guard self.isMember(node) else { continue }
-            let since = min(self.silentSince[node] ?? now, self.downSince[node] ?? now)
-            let deadline = since + self.settings.ownerTimeout
+            guard self.peers.isMember(node) else { continue }
+            let deadline: NIODeadline = self.peers.unresponsiveSince(node, now: now) + self.settings.ownerTimeout
             if deadline > now { deadlines[node] = deadline }
         }
         return deadlines
@@ -25,9 +21,8 @@ extension TakeoverCore {
 
     /// The peer has answered something.
     mutating func onHeard(_ peer: String) {
-        self.silentSince[peer] = nil
+        self.peers.onResponse(from: peer)
         self.bypass.onHeard(peer)
-        self.notedSilent.remove(peer)
     }
 
     /// A peer has the session. Nobody else can have it, unless the client has been elsewhere since, so silent nodes
@@ -49,8 +44,9 @@ extension TakeoverCore {
             let isOver = claim.owners[node].map { $0 <= now } == true
             if isOver { self.claims[number]?.owners[node] = nil }
             if claim.paging.wasHeld, !isOver { continue }
-            let isNews = isOver ? self.notedSilent.remove(node) != nil : self.notedSilent.insert(node).inserted
-            if isNews { actions.append(.noteSilence(of: node, isOver: isOver)) }
+            if self.peers.setLoggedUnresponsive(!isOver, node) {
+                actions.append(.noteSilence(of: node, isOver: isOver))
+            }
         }
         return actions
     }
@@ -65,8 +61,8 @@ extension TakeoverCore {
         self.noteOvertaken(sessions, by: peer)
         // Also if the peer's link was quicker than this node's: it says this only once.
         let taken = self.onOwnedAgain(sessions, by: peer, now: now)
-        guard self.reachable(now).contains(peer) else {
-            for session in sessions { self.untried[peer, default: [:]][session.clientID] = session.epoch }
+        guard self.peers.isReachable(peer, now: now) else {
+            for session in sessions { self.peers.compareLater(session.clientID, epoch: session.epoch, at: peer) }
             return taken
         }
         return taken
@@ -76,7 +72,7 @@ extension TakeoverCore {
     /// Whether the peer has been asked for the session already and will say what it has. A peer that was declared dead
     /// meanwhile will not: it keeps the session.
     private func isClaimed(_ clientID: String, from peer: String) -> Bool {
-        guard let claim = self.claimsByClient[clientID].flatMap({ self.claims[$0] }) else { return false }
+        guard let claim = self.claims.connection(of: clientID) else { return false }
         // The peer has taken its paged session back, and a claim for a merge does not start again.
         if !claim.isNew, claim.paging.involves(peer) { return false }
         // A peer that has sent the whole session says nothing more about the claim, even if it takes the session back.

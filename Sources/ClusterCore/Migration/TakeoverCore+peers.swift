@@ -4,26 +4,24 @@ package import NIOCore
 /// What becomes of sessions on their way when peers come and go.
 extension TakeoverCore {
     package mutating func onLinkUp(_ peer: String, now: NIODeadline) -> [Action] {
-        let downSince = self.downSince.removeValue(forKey: peer)
-        guard self.linked.insert(peer).inserted else { return [] }
+        let previous: MigrationPeers.Link = self.peers.link(to: peer)
+        guard previous != .up else { return [] }
         var actions: [Action] = []
-        let isNew = self.told.insert(peer).inserted
-        if isNew { actions += self.endings.of(peer, now: now).map { .send($0, to: peer) } }
+        if previous == .absent { actions += self.endings.of(peer, now: now).map { .send($0, to: peer) } }
         // While the link was missing, claims were not sent to the peer. It may have a session that was begun anew
         // elsewhere.
-        let wasMissed = downSince.map { now - $0 >= self.settings.answerTimeout } == true
-        if isNew || wasMissed { actions.append(.tell(peer)) }
-        for (clientID, epoch) in (self.untried.removeValue(forKey: peer) ?? [:]).sorted(by: { $0.key < $1.key }) {
+        if !self.peers.isReachable(peer, now: now) { actions.append(.tell(peer)) }
+        for (clientID, epoch) in self.peers.onLinkUp(peer).sorted(by: { $0.key < $1.key }) {
             actions.append(.compare(HeldSession(clientID: clientID, epoch: epoch), peer: peer))
         }
         // The peer publishes too, so its marker is needed.
-        for (key, departure) in self.departures {
+        for departure in self.departures.values {
             guard let wait = departure.markerWait, !self.isAmong(wait.deferred, peer) else { continue }
             // The marker may already have arrived on the incoming link, and is not sent again.
             if let node = self.id(of: peer), departure.isPastMarker(of: node) { continue }
-            self.departures[key]?.awaitMarker(of: peer)
+            self.departures[departure.key]?.awaitMarker(of: peer)
         }
-        for number in self.claims.keys.sorted() {
+        for number in self.claims.sortedNumbers {
             for (oldOwner, arrival) in self.claims[number]?.arrivals.sorted(by: { $0.key < $1.key }) ?? [] {
                 guard let transfer = arrival.transfer, !arrival.isReceived, oldOwner != peer,
                     !self.isAmong(arrival.unsettled, peer)
@@ -43,17 +41,9 @@ extension TakeoverCore {
 
     /// Nothing is given up: the link sends unacknowledged messages again, unless the peer is declared dead.
     package mutating func onLinkDown(_ peer: String, now: NIODeadline) {
-        if self.linked.remove(peer) != nil { self.downSince[peer] = now }
+        self.peers.onLinkDown(peer, now: now)
         self.bypass.onLinkDown(peer)
         self.onStragglerLinkDown(peer)
-    }
-
-    /// Peers that will most likely answer. A link that broke a moment ago is among them, as it is usually made again at
-    /// once.
-    func reachable(_ now: NIODeadline) -> Set<String> {
-        self.downSince.reduce(into: self.linked) { reachable, down in
-            if now - down.value < self.settings.answerTimeout { reachable.insert(down.key) }
-        }
     }
 
     /// The peer is declared dead or has left, and with it everything that was on its way to it.
@@ -66,29 +56,21 @@ extension TakeoverCore {
         isStopping: Bool = false,
         now: NIODeadline
     ) -> [Action] {
-        self.linked.remove(peer)
-        self.alive.remove(peer)
-        self.onHeard(peer)
-        self.downSince[peer] = nil
+        self.peers.onGone(peer, replicaNodeDeadline: hasCopies ? now + self.settings.standInTimeout : nil, now: now)
         self.onStragglerLinkDown(peer)
-        self.told.remove(peer)
+        self.bypass.onHeard(peer)
         self.bypass.onPeerGone(peer)
         self.offers?.onPeerGone(peer)
-        self.untried[peer] = nil
-        self.barriers[peer] = nil
-        if hasCopies, self.known[peer] != nil, self.goneSince[peer] == nil { self.goneSince[peer] = now }
-        self.backupAwaitedUntil = self.backupAwaitedUntil.filter { $0.value > now }
-        if hasCopies { self.backupAwaitedUntil[peer] = now + self.settings.standInTimeout }
         let keepsSessions: Bool = hasCopies || isStopping || self.standIns.values.contains(peer)
         self.expectStandIn(of: peer, now: now)
         var actions: [Action] = []
         // Drop the peer's held claims first: the end of a departure starts the next one.
         var dropped: [UInt64] = []
-        for key in self.departures.keys { dropped += self.departures[key]?.held.removeClaims(of: peer) ?? [] }
+        for key in self.departures.sortedKeys { dropped += self.departures[key]?.held.removeClaims(of: peer) ?? [] }
         dropped += self.stragglings.removeClaims(of: peer)
-        for number in self.claims.keys { dropped += self.claims[number]?.held.removeClaims(of: peer) ?? [] }
+        for number in self.claims.sortedNumbers { dropped += self.claims[number]?.held.removeClaims(of: peer) ?? [] }
         for number in dropped.sorted() { self.noteUnanswered(number, of: peer, now: now) }
-        for key in self.departures.keys.sorted(by: ClaimKey.order) {
+        for key in self.departures.sortedKeys {
             if key.newOwner == peer, hasCopies, self.departures[key]?.isSent == true,
                 self.departures[key]?.claim.isMerge == false, self.departures[key]?.claim.hasRemnant == false
             {
@@ -103,8 +85,8 @@ extension TakeoverCore {
                 actions += self.captureIfMarked(key)
             }
         }
-        for number in self.late.keys { self.onLateAnswer(number, from: peer) }
-        for number in self.claims.keys.sorted() {
+        self.late.onPeerGone(peer)
+        for number in self.claims.sortedNumbers {
             actions += self.onPageSourceGone(number, peer, hasCopies: hasCopies, now: now)
             if self.claims[number]?.awaited.remove(peer) != nil, hasCopies {
                 self.awaitCopy(of: peer, for: number, now: now)

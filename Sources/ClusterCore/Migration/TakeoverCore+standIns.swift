@@ -10,8 +10,8 @@ extension TakeoverCore {
     package mutating func onStandIn(_ name: String, of owner: NodeID, now: NIODeadline) -> [Action] {
         self.standIns[owner] = name
         // It may have handed over all sessions and be gone again by the time that a client comes.
-        if self.isKnown(owner) { self.goneSince[owner.name] = nil }
-        return self.linked.contains(name) ? self.askStandIn(name, now: now) : []
+        if self.isKnown(owner) { self.peers.onReplicaPromoted(of: owner.name) }
+        return self.peers.linked.contains(name) ? self.askStandIn(name, now: now) : []
     }
 
     /// The owner is alive, and has its sessions. What had begun to come from the stand-in is dropped, and who waits for a
@@ -19,7 +19,7 @@ extension TakeoverCore {
     package mutating func onStandInDismissed(_ name: String, now: NIODeadline) -> [Action] {
         let owner = self.standIns.first { $0.value == name }?.key
         var actions: [Action] = []
-        for number in self.claims.keys.sorted() {
+        for number in self.claims.sortedNumbers {
             let arrival = self.claims[number]?.arrivals[name]
             guard arrival?.isReceived != true else { continue }
             let isAwaited = self.claims[number]?.awaited.contains(name) == true || arrival != nil
@@ -37,16 +37,16 @@ extension TakeoverCore {
         guard let owner = self.standIns.first(where: { $0.value == peer })?.key, hasSeveralCopies(owner.name) else {
             return
         }
-        for (number, claim) in self.claims where claim.isForAnyNode && claim.copies[owner] == nil {
+        for claim in self.claims.values where claim.isForAnyNode && claim.copies[owner] == nil {
             guard claim.awaited.contains(peer) || claim.arrivals[peer]?.isReceived == false else { continue }
-            self.claims[number]?.copies[owner] = now + self.settings.standInTimeout
+            self.claims[claim.number]?.copies[owner] = now + self.settings.standInTimeout
         }
     }
 
     /// A stand-in has given all sessions away. Who still waits for it has to ask again where they are now.
     package mutating func onSessionsMoved(from owner: NodeID, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
-        for number in self.claims.keys.sorted() where self.claims[number]?.copies.removeValue(forKey: owner) != nil {
+        for number in self.claims.sortedNumbers where self.claims[number]?.copies.removeValue(forKey: owner) != nil {
             self.claims[number]?.isOvertaken = true
             actions += self.finishIfDone(number, now: now)
         }
@@ -57,10 +57,8 @@ extension TakeoverCore {
     mutating func noteOvertaken(_ sessions: [HeldSession], by peer: String) {
         guard !self.standIns.isEmpty, let node = self.id(of: peer) else { return }
         for session in sessions {
-            guard let number = self.claimsByClient[session.clientID],
-                self.claims[number]?.answered.contains(node) == true
-            else { continue }
-            self.claims[number]?.isOvertaken = true
+            guard let claim = self.claims.connection(of: session.clientID) else { continue }
+            if claim.answered.contains(node) { self.claims[claim.number]?.isOvertaken = true }
         }
     }
 
@@ -71,24 +69,25 @@ extension TakeoverCore {
             !claim.answered.contains(owner)
         else { return [] }
         if let name = self.standIns[owner], claim.asked.contains(name) { return [] }
-        let mayAnswer = self.isMember(owner.name) && self.isKnown(owner)
-        if mayAnswer, self.linked.contains(owner.name), !claim.asked.contains(owner.name) {
+        let mayAnswer = self.peers.isMember(owner.name) && self.isKnown(owner)
+        if mayAnswer, self.peers.linked.contains(owner.name), !claim.asked.contains(owner.name) {
             return self.ask(owner.name, for: number, until: now + self.settings.ownerTimeout)
         }
         let patience = mayAnswer ? self.settings.ownerTimeout : self.settings.standInTimeout
         self.claims[number]?.copies[owner] = now + patience
-        return self.standIns[owner].map { self.linked.contains($0) ? self.askStandIn($0, now: now) : [] } ?? []
+        return self.standIns[owner].map { self.peers.linked.contains($0) ? self.askStandIn($0, now: now) : [] } ?? []
     }
 
     /// Asks a stand-in that is linked now for all sessions that clients wait for.
     private mutating func askStandIn(_ name: String, now: NIODeadline) -> [Action] {
         guard let owner = self.standIns.first(where: { $0.value == name })?.key else { return [] }
-        for key in self.departures.keys where key.newOwner == owner.name { self.departures[key]?.hasMetStandIn = true }
+        let departing: [Departure] = self.departures.values.filter { $0.key.newOwner == owner.name }
+        for departure in departing { self.departures[departure.key]?.hasMetStandIn = true }
         // A session that is on its way back there may have arrived before its new owner died.
-        let leaving = Set(self.departures.filter { $0.key.newOwner == owner.name }.map(\.value.claim.clientID))
+        let leaving = Set(departing.map(\.claim.clientID))
         let moved = self.moves.sessions(from: owner).filter { !leaving.contains($0.clientID) }
         var actions: [Action] = TakeoverMessage.moved(all: moved).map { .send($0, to: name) }
-        for number in self.claims.keys.sorted() {
+        for number in self.claims.sortedNumbers {
             self.claims[number]?.copies[owner] = nil
             actions += self.ask(name, for: number, until: now + self.settings.standInTimeout)
         }
@@ -98,10 +97,11 @@ extension TakeoverCore {
     /// A peer is linked that may be a stand-in, or a node that was taken for dead while clients waited for its copy.
     mutating func askOwner(_ peer: String, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
-        for number in self.claims.keys.sorted() {
+        for number in self.claims.sortedNumbers {
             guard self.claims[number]?.copies.keys.contains(where: { $0.name == peer }) == true else { continue }
             // The same process will say whether it has the session. A later one may have begun with nothing.
-            self.claims[number]?.copies[NodeID(name: peer, epoch: self.known[peer] ?? 0)] = nil
+            let node: NodeID = self.peers.presumedID(of: peer)
+            self.claims[number]?.copies[node] = nil
             actions += self.ask(peer, for: number, until: now + self.settings.ownerTimeout)
         }
         return actions + self.askStandIn(peer, now: now)
@@ -127,8 +127,8 @@ extension TakeoverCore {
 
     /// The old owner of a session died while it was sending it. The stand-in may have what is missing.
     mutating func awaitStandIn(of peer: String, for number: UInt64, now: NIODeadline) {
-        guard let epoch = self.known[peer], self.claims[number]?.isForAnyNode == true else { return }
-        self.claims[number]?.copies[NodeID(name: peer, epoch: epoch)] = now + self.settings.standInTimeout
+        guard let node = self.id(of: peer), self.claims[number]?.isForAnyNode == true else { return }
+        self.claims[number]?.copies[node] = now + self.settings.standInTimeout
     }
 
     /// A node died before it had answered. If it is likely to have the session, its stand-in may have it. The node that has
@@ -142,17 +142,16 @@ extension TakeoverCore {
 
     /// A client whose node was declared dead a moment ago waits as long as one that came just before. After a short break of
     /// the network the node is back by then, and its backup may have been out of reach too.
-    mutating func awaitGoneOwner(of clientID: String, for number: UInt64, now: NIODeadline) {
-        guard let peer = self.directory.owners(of: clientID)?.last, let since = self.goneSince[peer],
-            let owner = self.id(of: peer), self.standIns[owner] == nil, now < since + self.settings.standInTimeout
-        else { return }
-        self.claims[number]?.copies[owner] = since + self.settings.standInTimeout
-    }
-
-    /// Any node that is slow to answer may be the one with the copy, if the client's node has just died.
-    mutating func awaitBackup(of clientID: String, for number: UInt64, now: NIODeadline) {
-        guard !self.backupAwaitedUntil.isEmpty, let peer = self.directory.owners(of: clientID)?.last,
-            let deadline = self.backupAwaitedUntil[peer], now < deadline, let asked = self.claims[number]?.asked
+    mutating func awaitFailedOwner(of clientID: String, for number: UInt64, now: NIODeadline) {
+        guard let peer = self.directory.owners(of: clientID)?.last else { return }
+        if let since = self.peers.failureTime(of: peer), let owner = self.id(of: peer), self.standIns[owner] == nil,
+            now < since + self.settings.standInTimeout
+        {
+            self.claims[number]?.copies[owner] = since + self.settings.standInTimeout
+        }
+        // Any node that is slow to respond may be the one with the replica.
+        guard let deadline = self.peers.replicaNodeDeadline(of: peer), now < deadline,
+            let asked = self.claims[number]?.asked
         else { return }
         self.claims[number]?.owners.merge(asked.map { ($0, deadline) }, uniquingKeysWith: max)
     }
@@ -166,8 +165,7 @@ extension TakeoverCore {
             epoch: claim.message.epoch
         )
         for (oldOwner, arrival) in claim.arrivals where !arrival.isPartial {
-            guard let epoch = self.known[oldOwner] else { continue }
-            self.moves.note(session, from: NodeID(name: oldOwner, epoch: epoch), now: now)
+            if let source = self.id(of: oldOwner) { self.moves.note(session, from: source, now: now) }
         }
     }
 
@@ -178,7 +176,7 @@ extension TakeoverCore {
     /// so some may be here alone. The session is taken back, and the two are united.
     mutating func awaitWord(of peer: String, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
-        for key in self.departures.keys.sorted(by: ClaimKey.order) where key.newOwner == peer {
+        for key in self.departures.sortedKeys where key.newOwner == peer {
             guard let departure = self.departures[key], departure.awaitsStandIn, !departure.isNewOwnerLost else {
                 continue
             }
@@ -194,7 +192,9 @@ extension TakeoverCore {
     mutating func onOwnedAgain(_ sessions: [HeldSession], by peer: String, now: NIODeadline) -> [Action] {
         let primary: NodeID? = self.standIns.first { $0.value == peer }?.key
         var leaving: [String: ClaimKey] = [:]
-        for (key, departure) in self.departures where departure.awaitsStandIn && key.newOwner == primary?.name ?? peer {
+        for departure in self.departures.values where departure.awaitsStandIn {
+            let key: ClaimKey = departure.key
+            guard key.newOwner == primary?.name ?? peer else { continue }
             // If its client has connected there since, the session may be a new one. It is then taken back and merged.
             guard !departure.held.contains(where: { $0.from == peer }), primary?.epoch ?? 0 <= key.bootEpochMax else {
                 continue
@@ -213,7 +213,7 @@ extension TakeoverCore {
     /// A node has answered a claim, so its copy does not matter.
     mutating func noteAnswer(_ number: UInt64, of peer: String) {
         // A later process of a node knows nothing of an earlier one's sessions.
-        let node = NodeID(name: peer, epoch: self.known[peer] ?? 0)
+        let node: NodeID = self.peers.presumedID(of: peer)
         self.claims[number]?.answered.insert(node)
         self.claims[number]?.copies[node] = nil
     }
@@ -221,9 +221,9 @@ extension TakeoverCore {
     /// A node is dead. From now on the stand-in is waited for.
     mutating func expectStandIn(of peer: String, now: NIODeadline) {
         self.standIns = self.standIns.filter { $0.value != peer }
-        for (number, claim) in self.claims {
+        for claim in self.claims.values {
             for owner in claim.copies.keys where owner.name == peer {
-                self.claims[number]?.copies[owner] = now + self.settings.standInTimeout
+                self.claims[claim.number]?.copies[owner] = now + self.settings.standInTimeout
             }
         }
     }
@@ -235,9 +235,10 @@ extension TakeoverCore {
     package mutating func prolongBridgeClaims(promoting owners: Set<NodeID>, now: NIODeadline) {
         guard !owners.isEmpty else { return }
         let deadline: NIODeadline = now + self.settings.standInTimeout
-        for (clientID, number) in self.claimsByClient where SessionClaim.isBridge(clientID) {
-            guard let claim = self.claims[number], claim.isForAnyNode, claim.refusal == nil,
-                claim.arrivals.values.allSatisfy(\.isPartial), !claim.paging.isActive
+        for number in self.claims.sortedNumbers(where: { SessionClaim.isBridge($0.message.clientID) }) {
+            guard let claim = self.claims[number], self.claims.connection(of: claim.message.clientID)?.number == number,
+                claim.isForAnyNode, claim.refusal == nil, claim.arrivals.values.allSatisfy(\.isPartial),
+                !claim.paging.isActive
             else { continue }
             for owner in owners {
                 if let due = claim.copies[owner] { self.claims[number]?.copies[owner] = max(due, deadline) }

@@ -36,36 +36,31 @@ extension TakeoverCore {
 
     // MARK: Who is there
 
-    package func id(of name: String) -> NodeID? { self.known[name].map { NodeID(name: name, epoch: $0) } }
+    package func id(of name: String) -> NodeID? { self.peers.id(of: name) }
 
     func isAmong(_ nodes: Set<NodeID>, _ name: String) -> Bool { self.id(of: name).map(nodes.contains) ?? false }
 
-    package func isKnown(_ node: NodeID) -> Bool { self.known[node.name] == node.epoch }
-
-    var knownNodes: Set<NodeID> { Set(self.known.map { NodeID(name: $0.key, epoch: $0.value) }) }
+    package func isKnown(_ node: NodeID) -> Bool { self.id(of: node.name) == node }
 
     /// A node has become a member, for the first time or again.
     package mutating func onKnown(_ peer: String, epoch: UInt64, now: NIODeadline) -> [Action] {
         let node = NodeID(name: peer, epoch: epoch)
         let isNew = !self.isKnown(node)
         var actions = isNew ? self.onLost(peer, now: now) : []
-        self.known[peer] = epoch
-        self.alive.insert(peer)
-        self.goneSince[peer] = nil
+        self.peers.onJoined(node)
         actions += isNew ? self.takeFromOthers(than: node, now: now) : self.awaitWord(of: peer, now: now)
         // The broker has given the node a new slot, so tell it again which sessions have the node's marker. Where a
         // session has left, a restarted node needs none: before it publishes anything it learns of both owners'
         // subscriptions, and the new owner takes its messages.
-        for key in self.departures.keys.sorted(by: ClaimKey.order) {
+        for key in self.departures.sortedKeys {
             if isNew { self.departures[key]?.onNodeStarted(node) }
             guard self.departures[key]?.isPastMarker(of: node) == true else { continue }
             actions.append(.markerForDeparting(key, origin: peer))
         }
-        for key in self.leftovers.keys.sorted(by: ClaimKey.order)
-        where self.leftovers[key]?.nodes.contains(node) == false {
+        for key in self.leftovers.sortedKeys where self.leftovers[key]?.nodes.contains(node) == false {
             actions.append(.markerForDeparting(key, origin: peer))
         }
-        for number in self.claims.keys.sorted() {
+        for number in self.claims.sortedNumbers {
             for oldOwner in self.claims[number]?.arrivals.keys.sorted() ?? [] {
                 if isNew { self.claims[number]?.arrivals[oldOwner]?.onNodeStarted(node) }
                 guard self.claims[number]?.arrivals[oldOwner]?.marked.contains(node) == true else { continue }
@@ -88,11 +83,10 @@ extension TakeoverCore {
     /// The node's process is dead, or away for too long: nothing more comes from it.
     package mutating func onLost(_ peer: String, now: NIODeadline) -> [Action] {
         guard let node = self.id(of: peer) else { return [] }
-        self.known[peer] = nil
-        self.goneSince[peer] = nil
-        for key in self.departures.keys where key.newOwner == peer { self.departures[key]?.isNewOwnerLost = true }
+        self.peers.onLost(peer)
+        for key in self.departures.sortedKeys where key.newOwner == peer { self.departures[key]?.isNewOwnerLost = true }
         var actions: [Action] = []
-        for key in self.leftovers.keys.sorted(by: ClaimKey.order) {
+        for key in self.leftovers.sortedKeys {
             if key.newOwner == peer { self.orphanRoutes(of: key, now: now) }
             // The node that had the session before may still have some of its messages.
             if self.leftovers[key]?.unsettled.contains(node) == false { actions += self.takeRest(key, node) }
@@ -120,15 +114,15 @@ extension TakeoverCore {
             let receipt = arrival.receipt
         else { return [] }
         // An old owner that was taken for gone may be back, or come back: it still gets what is for the session.
-        let isThere = !arrival.isOldOwnerGone || self.isMember(oldOwner)
-        guard isThere || self.known[oldOwner] != nil else { return [] }
-        let missing = self.knownNodes.subtracting(arrival.marked).union(transfer.stragglers)
+        let isThere = !arrival.isOldOwnerGone || self.peers.isMember(oldOwner)
+        guard isThere || self.id(of: oldOwner) != nil else { return [] }
+        let missing = self.peers.known.subtracting(arrival.marked).union(transfer.stragglers)
             .subtracting(receipt.receivedBacklogs.intersection(arrival.marked)).filter { $0.name != oldOwner }
         let isLeftOut = claim.isNew && claim.arrivals.count == 1 && isThere
         var nodes: [NodeID: StragglerTracker.Straggler] = [:]
         for node in missing {
             // A process that has ended sends no further marker. One that this node has not met yet may.
-            let hasEnded = !self.isKnown(node) && (self.known[node.name] != nil || arrival.marked.contains(node))
+            let hasEnded = !self.isKnown(node) && (self.id(of: node.name) != nil || arrival.marked.contains(node))
             let state = StragglerTracker.Straggler(
                 isLeftOut: isLeftOut && !hasEnded && node.name != self.name,
                 isGiven: receipt.receivedBacklogs.contains(node)
@@ -146,7 +140,7 @@ extension TakeoverCore {
         if self.keepsRemnants, let source = self.id(of: oldOwner) {
             self.moves.postpone(claim.message.clientID, from: source, move: number)
         }
-        for node in missing where self.linked.contains(node.name) {
+        for node in missing where self.peers.linked.contains(node.name) {
             self.stragglings.setDeadline(now + self.settings.stragglerTimeout, of: node, key)
         }
         guard isLeftOut else { return [] }
@@ -173,12 +167,12 @@ extension TakeoverCore {
 
     private func askForMarker(_ key: MoveKey, _ node: NodeID) -> [Action] {
         guard let straggling = self.stragglings[key], let state = straggling.nodes[node],
-            self.isKnown(node), self.linked.contains(node.name)
+            self.isKnown(node), self.peers.linked.contains(node.name)
         else { return [] }
         // An old owner that is ready has not got the marker, even if it has come here.
         // One that is taken for dead says nothing. Its stand-in does not have this session's routes, so from now on nobody else may
         // get the straggler's messages.
-        let isForsaken = state.isLeftOut && !state.isMarked && !self.isMember(key.oldOwner)
+        let isForsaken = state.isLeftOut && !state.isMarked && !self.peers.isMember(key.oldOwner)
         // If the backlog has arrived, only the marker is missing, and it may have been lost with an earlier link.
         guard state.isReady || state.isGiven || isForsaken else { return [] }
         return [
@@ -194,7 +188,7 @@ extension TakeoverCore {
             !found.isMarked
         else { return [] }
         // Do not wait for a rest that will not come.
-        guard self.reachable(now).contains(key.oldOwner) || found.isGiven else {
+        guard self.peers.isReachable(key.oldOwner, now: now) || found.isGiven else {
             return self.takeFrom(key, node, now: now)
         }
         self.stragglings.onMarker(of: node, key, until: now + self.settings.holdTimeout)
@@ -259,7 +253,7 @@ extension TakeoverCore {
 
     mutating func onStragglerLink(_ peer: String, now: NIODeadline) -> [Action] {
         var actions: [Action] = []
-        for key in self.leftovers.keys.sorted(by: ClaimKey.order) {
+        for key in self.leftovers.sortedKeys {
             let nodes =
                 key.newOwner == peer ? self.leftovers[key]?.nodes ?? [] : Set(self.id(of: peer).map { [$0] } ?? [])
             for node in nodes.sorted() { actions += self.tellIfReady(key, node) }

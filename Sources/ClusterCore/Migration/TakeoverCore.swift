@@ -165,64 +165,26 @@ package struct TakeoverCore: Sendable {
         var refusal: Refusal?
         /// Other nodes' claims with a higher epoch. They have their turn when this one is over.
         var held: [(from: String, claim: TakeoverMessage.Claim)] = []
+
+        var number: UInt64 { self.message.number }
     }
 
     let name: String
     package let settings: Settings
-    /// Peers that this node has a link to.
-    var linked: Set<String> = []
-    /// The recipients of the latest claim, cached because they rarely change.
-    var lastAsked: (peers: Set<String>, sorted: [String]) = ([], [])
-    /// Members that are not declared dead, linked or not.
-    var alive: Set<String> = []
-    /// Since when peers owe an answer. Any answer ends the silence.
-    var silentSince: [String: NIODeadline] = [:]
-    /// The silent peers that the log has named.
-    var notedSilent: Set<String> = []
+    var peers: MigrationPeers
     package internal(set) var directory = OwnerDirectory()
+    package var bypass: BypassCore
+    package internal(set) var claims = ClaimTable()
+    package internal(set) var late = LateClaims()
+    private(set) var lastNumber: UInt64
     /// The value of `lastNumber` at the latest census.
     var lastCensus: UInt64
-    package var bypass: BypassCore
-    /// The claims in `late` that were finished by a bypass, by client.
-    var bypassingClaims: [String: (number: UInt64, epoch: UInt64)] = [:]
-    package internal(set) var claims: [UInt64: Claim] = [:]
-    /// Claims that wait for answers, by client.
-    var claimsByClient: [String: UInt64] = [:]
-    /// The same for adoptions and merges.
-    package internal(set) var transfersByClient: [String: UInt64] = [:]
-    /// Finished claims whose sessions are not stored yet, and the old owners to tell when they are.
-    var storing: [UInt64: [String]] = [:]
-    package internal(set) var departures: [ClaimKey: Departure] = [:]
-    var departuresByClient: [String: ClaimKey] = [:]
-    /// Since when the link to a peer has been missing.
-    var downSince: [String: NIODeadline] = [:]
+    package internal(set) var departures = DepartureTable()
     var endings = ClaimEndings()
-    /// Peers that were told which sessions are here.
-    var told: Set<String> = []
-    /// Sessions that peers have told of before there was a link over which to claim them: by peer and client, the
-    /// session's epoch.
-    var untried: [String: [String: UInt64]] = [:]
-    private(set) var lastNumber: UInt64
-    /// Nodes that did not answer a claim in time. If one has a session after all, it is united with the one here.
-    package internal(set) var late: [UInt64: LateClaim] = [:]
-    /// The boot epochs of members whose messages may still come, by name. Members that are taken for dead are among
-    /// them.
-    var known: [String: UInt64] = [:]
-    var stragglings: StragglerTracker = StragglerTracker()
-    var leftovers: [ClaimKey: Leftover] = [:]
-    /// Sessions that have left or are about to, by the earlier moves that brought them here.
-    var leftoversByMove: [UInt64: ClaimKey] = [:]
-    var departuresByMove: [UInt64: ClaimKey] = [:]
-    var leftoversOfClient: [String: Int] = [:]
-    var orphans: OrphanedRoutes = OrphanedRoutes()
+    var stragglings = StragglerTracker()
+    var leftovers = LeftoverTable()
     /// Stand-ins of dead nodes, by whom they stand in for.
     var standIns: [NodeID: String] = [:]
-    /// When members that have copies were declared dead, as long as they may be alive and have had no stand-in.
-    var goneSince: [String: NIODeadline] = [:]
-    /// By members that have died of late: until when their clients wait for silent nodes, which may be their backups.
-    var backupAwaitedUntil: [String: NIODeadline] = [:]
-    /// By the stand-ins that have asked.
-    var barriers: [String: Barrier] = [:]
     var moves = RecentMoves()
     /// Old owners store the backlogs of stragglers, and their replicas can be merged without duplicates.
     package var keepsRemnants: Bool = false
@@ -234,25 +196,12 @@ package struct TakeoverCore: Sendable {
     /// When paged transfers are next checked and reported; nil if there are none.
     var pagingTimer: NIODeadline?
 
-    /// Claims that came while their clients were connecting here, and are about to be tried again.
-    var retries: [ClaimKey: Retry] = [:]
-
-    struct Retry: Sendable {
-        let clientID: String
-        /// The epoch of the client's connection here, if that has its session since; else 0.
-        var settled: UInt64 = 0
-    }
-
-    package struct LateClaim: Sendable {
-        let clientID: String
-        package var awaited: Set<String>
-    }
-
     /// - Parameter epoch: this node's boot epoch. Claim numbers begin with it, so that they differ from those before a
     ///   restart.
     package init(name: String, epoch: UInt64, settings: Settings = Settings()) {
         self.name = name
         self.settings = settings
+        self.peers = MigrationPeers(gracePeriod: settings.answerTimeout)
         self.puller = PagePuller(settings.paging)
         self.lastNumber = epoch << 16
         self.lastCensus = epoch << 16
@@ -327,7 +276,7 @@ package struct TakeoverCore: Sendable {
             return self.onCopy(number, of: owner, now: now)
         case .moved(let sessions):
             // One that is on its way to another node will be united with the sender's.
-            return sessions.filter { self.departuresByClient[$0.clientID] == nil }.map { .discard($0) }
+            return sessions.filter { !self.departures.contains(client: $0.clientID) }.map { .discard($0) }
         case .bypass(let content):
             return self.onBypassMessage(content, from: peer, now: now)
         case .census(let census):
@@ -374,7 +323,7 @@ package struct TakeoverCore: Sendable {
             actions += self.onLeftoverMarker(key, origin)
         }
         guard key.newOwner == self.name else { return actions }
-        if let orphan = self.orphans.migrations[key.number] { return self.onLeftoverMarker(orphan, origin) }
+        if let orphan = self.leftovers.orphans[key.number] { return self.onLeftoverMarker(orphan, origin) }
         if self.claims[key.number]?.arrivals[oldOwner] != nil {
             actions.append(.markerForArriving(key.number, oldOwner: oldOwner, origin: origin))
             self.claims[key.number]?.arrivals[oldOwner]?.onMarker(from: origin, node: node)
@@ -403,7 +352,7 @@ package struct TakeoverCore: Sendable {
             if let deadline = departure.markerWait?.deadline { note(deadline) }
         }
         self.stragglings.nextDeadline.map(note)
-        self.orphans.nextCheck.map(note)
+        self.leftovers.nextDeadline.map(note)
         self.offers?.nextDeadline.map(note)
         self.pagingTimer.map(note)
         return first
@@ -411,7 +360,7 @@ package struct TakeoverCore: Sendable {
 
     package mutating func onTime(_ now: NIODeadline) -> [Action] {
         var actions: [Action] = []
-        for key in self.departures.keys.sorted(by: ClaimKey.order) {
+        for key in self.departures.sortedKeys {
             guard let departure = self.departures[key] else { continue }
             if let deadline = departure.markerWait?.deadline, deadline <= now {
                 self.departures[key]?.stopAwaitingMarkers()
@@ -420,12 +369,12 @@ package struct TakeoverCore: Sendable {
                 self.departures[key]?.deadline = now + self.settings.giveTimeout
                 // A node that was restarted meanwhile is linked, but will never answer for its last process.
                 let mayTakeBack = self.settings.takesBack || !departure.isSent || departure.awaitsStandIn
-                if mayTakeBack || !self.linked.contains(key.newOwner) { actions += self.cancel(key, now: now) }
+                if mayTakeBack || !self.peers.linked.contains(key.newOwner) { actions += self.cancel(key, now: now) }
             }
         }
         // Only claims that are due: many clients may wait for one node.
-        let due = self.claims.filter { $0.value.nextDeadline.map { $0 <= now } == true }
-        for number in due.keys.sorted() { actions += self.onTime(number, now) }
+        let due: [UInt64] = self.claims.sortedNumbers { $0.nextDeadline.map { $0 <= now } == true }
+        for number in due { actions += self.onTime(number, now) }
         actions += self.onPagingTime(now)
         return actions + self.onStragglerTime(now) + self.onOrphanTime(now) + self.onOfferTime(now)
     }

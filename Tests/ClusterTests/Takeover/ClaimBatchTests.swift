@@ -108,10 +108,16 @@ struct ClaimBatchTests {
             let actions = core.onMessage(.noSessions(claims: numbers), from: peer, now: now)
             let expected = numbers.flatMap { single.onAnswer($0, .none, epoch: 0, from: peer, now: now) }
             #expect(actions == expected)
-            #expect(core.claims.mapValues(\.awaited) == single.claims.mapValues(\.awaited))
-            #expect(core.claims.mapValues(\.answered) == single.claims.mapValues(\.answered))
+            #expect(
+                core.claims.sortedNumbers.map { core.claims[$0]?.awaited }
+                    == single.claims.sortedNumbers.map { single.claims[$0]?.awaited }
+            )
+            #expect(
+                core.claims.sortedNumbers.map { core.claims[$0]?.answered }
+                    == single.claims.sortedNumbers.map { single.claims[$0]?.answered }
+            )
         }
-        #expect(core.claims.isEmpty)
+        #expect(core.claims.count == 0)
     }
 
     @Test("a batch that was sent is not outstanding, but is resent after a reconnect")

@@ -33,7 +33,7 @@ struct LateOldOwnerTests {
                 .compare(HeldSession(clientID: "s", epoch: 3), peer: "a"),
             ]
         )
-        #expect(core.late.isEmpty)
+        #expect(core.late.count == 0)
     }
 
     @Test("of late nodes that have nothing, or are gone, nothing is kept")
@@ -43,7 +43,7 @@ struct LateOldOwnerTests {
         #expect(core.late.count == 1)
         _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "a", now: self.now)
         _ = core.onPeerGone("c", now: self.now)
-        #expect(core.late.isEmpty)
+        #expect(core.late.count == 0)
     }
 
     @Test("what has come for a session since its subscriptions are here goes on when its old owner dies")

@@ -51,7 +51,7 @@ struct OfferTests {
         actions += core.onFenced(key, .held(epoch: 1, subscriptions: ByteBuffer()), now: self.now)
         actions += core.onMessage(.cut(claim: number, oldOwner: "a", tableSequence: 0), from: peer, now: self.now)
         actions += core.onQuiesced(key, oldOwner: "a", now: self.now)
-        for origin in core.linked.sorted() {
+        for origin in core.peers.linked.sorted() {
             actions += core.onMessage(.marker(key, oldOwner: "a"), from: origin, now: self.now)
         }
         return actions + core.onCaptured(key, ByteBuffer(integer: 1 as UInt8), now: self.now)

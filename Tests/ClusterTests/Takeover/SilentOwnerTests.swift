@@ -88,7 +88,7 @@ struct SilentOwnerTests {
         let number = self.connect(to: &core, at: self.start)
         _ = core.onTime(self.after(1_000))
         #expect(core.onPeerGone("a", now: self.after(2_600)) == [.finish(number, oldOwners: [], nil)])
-        #expect(core.late.isEmpty)
+        #expect(core.late.count == 0)
     }
 
     @Test("a node that never answers and is not declared dead is waited for once, not by each client anew")

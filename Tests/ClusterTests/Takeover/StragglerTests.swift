@@ -142,7 +142,7 @@ struct StragglerTests {
         let cut = TakeoverMessage.cut(claim: key.number, oldOwner: core.name, tableSequence: 0)
         _ = core.onMessage(cut, from: key.newOwner, now: self.now)
         _ = core.onQuiesced(key, oldOwner: core.name, now: self.now)
-        for peer in core.linked.sorted() {
+        for peer in core.peers.linked.sorted() {
             _ = core.onMessage(.marker(key, oldOwner: core.name), from: peer, now: self.now)
         }
         return actions + core.onCaptured(key, ByteBuffer(), now: self.now)
@@ -314,7 +314,7 @@ struct StragglerTests {
         _ = core.onLinkUp("b", now: self.now)
         let owned = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 9)]), from: "b", now: self.now)
         #expect(owned.contains(.leave(key, keepsRoutes: true)) == !isSameProcess)
-        #expect(core.orphans.migrations.isEmpty == isSameProcess)
+        #expect(core.leftovers.orphans.isEmpty == isSameProcess)
         let taken = core.onMessage(.taken(claim: 5, stragglers: [self.x]), from: "b", now: self.now)
         #expect(taken.contains(.leave(key, keepsRoutes: true)) == isSameProcess)
     }
@@ -383,8 +383,8 @@ struct StragglerTests {
         var (core, key, _) = self.oldOwner()
         #expect(core.onLost("b", now: self.now) == [])
         #expect(!core.onLinkUp("x", now: self.now).contains(.send(.ready(claim: 5, straggler: self.x), to: "b")))
-        let number = try #require(core.orphans.migrations.keys.first)
-        let interval = OrphanedRoutes.interval
+        let number = try #require(core.leftovers.orphans.keys.first)
+        let interval = LeftoverTable.orphanInterval
         #expect(core.onTime(self.now + interval) == [])
         #expect(
             core.onTime(self.now + interval * 2) == [

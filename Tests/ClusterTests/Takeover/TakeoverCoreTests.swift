@@ -57,7 +57,7 @@ struct TakeoverCoreTests {
         _ = core.onTime(self.now + .seconds(5))
         #expect(core.movingCount == 1)
         let actions = core.onTime(self.now + core.settings.ownerTimeout)
-        #expect(actions.last == .finish(number, oldOwners: [], nil) && core.transfersByClient.isEmpty)
+        #expect(actions.last == .finish(number, oldOwners: [], nil) && !core.claims.contains(client: "s"))
     }
 
     @Test("of two nodes that fetch each other's session, the lower claim is refused", arguments: [7, 9] as [UInt64])

@@ -25,7 +25,7 @@ extension TakeoverCore {
     mutating func onBypassMessage(_ message: BypassMessage, from peer: String, now: NIODeadline) -> [Action] {
         let actions: [Action] = self.bypass.onMessage(message, from: peer)
         guard message.step == .grant else { return actions }
-        let ready: [UInt64] = self.claims.filter { self.canBypass($0.value) }.keys.sorted()
+        let ready: [UInt64] = self.claims.sortedNumbers(where: self.canBypass)
         return actions + ready.flatMap { self.finishIfDone($0, now: now) }
     }
 
@@ -34,7 +34,7 @@ extension TakeoverCore {
             self.bypass.isBypassed(peer), !claim.requiresAllAnswers
         else { return false }
         // Any other member could be the witness of a bypass in the opposite direction.
-        guard claim.asked.count > 1, self.alive.isSubset(of: claim.asked) else { return false }
+        guard claim.asked.count > 1, !self.peers.hasLiveMember(outside: claim.asked) else { return false }
         guard self.standIns.isEmpty, claim.copies.isEmpty, claim.arrivals.isEmpty, claim.owners[peer] == nil,
             !claim.isOvertaken, !claim.paging.isActive
         else { return false }
@@ -57,10 +57,8 @@ extension TakeoverCore {
     ///
     /// The peer holds that claim until its own has finished. If this node yielded too, both connections would be closed.
     func bypassingEpoch(superseding claim: TakeoverMessage.Claim, from peer: String) -> UInt64? {
-        guard !claim.isTransfer, let own = self.bypassingClaims[claim.clientID],
-            self.late[own.number]?.awaited.contains(peer) == true, (own.epoch, self.name) > (claim.epoch, peer)
-        else { return nil }
-        return own.epoch
+        guard !claim.isTransfer, let epoch = self.late.epoch(of: claim.clientID, bypassing: peer) else { return nil }
+        return (epoch, self.name) > (claim.epoch, peer) ? epoch : nil
     }
 }
 

@@ -25,7 +25,7 @@ extension TakeoverCore {
             head.readableBytes <= PageMessage.joinedBytesMax
         else {
             // The peer announces its session when it takes it back.
-            self.onLateAnswer(number, from: peer)
+            self.late.onResponse(to: number, from: peer)
             return self.decline(number, peer, .outOfSequence, now: now) + self.finishIfDone(number, now: now)
         }
         var actions: [Action] = earlier == nil ? [] : self.drop(number, peer)
@@ -74,7 +74,7 @@ extension TakeoverCore {
                 declined.removeAll { $0 == newest.key }
                 self.claims[number]?.paging.heads[newest.key] = nil
                 self.claims[number]?.paging.source = newest.key
-                let hasClient: Bool = self.claimsByClient[claim.message.clientID] == number
+                let hasClient: Bool = self.claims.connection(of: claim.message.clientID)?.number == number
                 self.puller.add(number, source: newest.key, hasClient: hasClient, head: newest.value.bytes)
             }
         }

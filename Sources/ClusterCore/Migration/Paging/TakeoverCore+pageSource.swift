@@ -6,7 +6,7 @@ extension TakeoverCore {
     package mutating func admitsInline(_ key: ClaimKey, queuedBytes: Int) -> Bool {
         guard queuedBytes >= self.settings.paging.queueBytesMin else { return true }
         var total: Int = queuedBytes
-        for (other, departure) in self.departures where other.newOwner == key.newOwner {
+        for departure in self.departures.values where departure.key.newOwner == key.newOwner {
             total += departure.inlineBytes
         }
         guard total < self.settings.paging.inlineBytesMax else { return false }

@@ -56,7 +56,7 @@ extension TakeoverCore {
     /// A claim that has just arrived would stop waiting before the next periodic report.
     mutating func reportProgressIfPaging(_ clientID: String, now: NIODeadline) -> [Action] {
         let own: PagedClaim? = self.ownClaim(of: clientID)?.paging
-        let isLeaving: Bool = self.departuresByClient[clientID].flatMap { self.departures[$0]?.paging } != nil
+        let isLeaving: Bool = self.departures.departure(of: clientID)?.paging != nil
         guard isLeaving || own?.isActive == true || own?.wasHeld == true else { return [] }
         return self.reportProgress(of: clientID, now: now)
     }
@@ -66,18 +66,18 @@ extension TakeoverCore {
     /// - Parameter epoch: if not nil, only later claims are renewed, so that a forwarded report cannot circulate.
     mutating func reportProgress(of clientID: String, after epoch: UInt64? = nil, now: NIODeadline) -> [Action] {
         var held: [(from: String, claim: TakeoverMessage.Claim)] = self.ownClaim(of: clientID)?.held ?? []
-        if let key = self.departuresByClient[clientID], let departure = self.departures[key] {
+        if let departure = self.departures.departure(of: clientID) {
             held += departure.held
             if departure.isFencing, !departure.isCancelled {
-                self.departures[key]?.deadline = now + self.settings.giveTimeout
-                held.append((from: key.newOwner, claim: departure.claim))
+                self.departures[departure.key]?.deadline = now + self.settings.giveTimeout
+                held.append((from: departure.key.newOwner, claim: departure.claim))
             }
         }
         var keys: [ClaimKey] = []
         if let epoch {
             held = held.filter { ($0.claim.epoch, $0.from) > (epoch, self.name) }
         } else {
-            keys = self.retries.filter { $0.value.clientID == clientID }.keys.sorted(by: ClaimKey.order)
+            keys = self.departures.retryKeys(of: clientID)
         }
         keys += held.map { ClaimKey(newOwner: $0.from, number: $0.claim.number) }
         return keys.map { Action.send(.paging(claim: $0.number, .progress), to: $0.newOwner) }
@@ -94,8 +94,7 @@ extension TakeoverCore {
     }
 
     private func ownClaim(of clientID: String) -> Claim? {
-        guard let number = self.claimsByClient[clientID] ?? self.transfersByClient[clientID] else { return nil }
-        return self.claims[number]
+        self.claims.connection(of: clientID) ?? self.claims.transfer(of: clientID)
     }
 
     // MARK: Time
@@ -113,8 +112,7 @@ extension TakeoverCore {
         )
         var clients: Set<String> = []
         var actions: [Action] = []
-        let numbers: [UInt64] = self.claims.filter { $0.value.paging.isActive }.keys.sorted()
-        for number in numbers {
+        for number in self.claims.sortedNumbers(where: \.paging.isActive) {
             guard let claim = self.claims[number] else { continue }
             if let source = claim.paging.source, claim.arrivals[source] == nil, let failure = stalled[source] {
                 actions += self.failPaging(number, source, failure, now: now)

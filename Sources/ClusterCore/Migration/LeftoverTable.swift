@@ -1,0 +1,119 @@
+import NIOCore
+
+/// The routes that this node keeps for sessions that have left, because stragglers still send their messages here.
+///
+/// Routes are *orphaned* when the destination stops or fails. The session may live on at any node, so nobody will fetch
+/// the stragglers' backlogs. This node then requests their markers itself, and redirects the messages that precede them.
+struct LeftoverTable: Sendable {
+    struct Leftover: Sendable {
+        let clientID: String
+        /// Stragglers whose messages from before their markers have not been forwarded yet.
+        var nodes: Set<NodeID>
+        /// Nodes whose markers have arrived.
+        var marked: Set<NodeID>
+        /// Nodes whose backlogs have been requested from the broker.
+        var requested: Set<NodeID> = []
+        /// The unfinished migration that brought the session here, and its stragglers whose backlogs have not arrived.
+        let earlier: UInt64?
+        var unsettled: Set<NodeID>
+        var isOrphaned: Bool = false
+    }
+
+    /// A peer gets this long to learn an orphaned session's current routes before its marker is requested.
+    static let orphanInterval: TimeAmount = .milliseconds(1_500)
+    /// Beyond this total, stragglers' messages are lost.
+    private static let countMax: Int = 100_000
+    /// Orphans do not count. Beyond this, a backlog is redirected to the session.
+    private static let countPerClientMax: Int = 16
+
+    private var leftovers: [ClaimKey: Leftover] = [:]
+    /// By the number of the earlier migration.
+    private var keysByMigration: [UInt64: ClaimKey] = [:]
+    private var countsByClient: [String: Int] = [:]
+    /// By the number under which their markers are requested. An entry outlives its routes until the next check.
+    private(set) var orphans: [UInt64: ClaimKey] = [:]
+    private var linkedAtLastCheck: Set<String> = []
+    /// When to call `takeMarkerRequests`.
+    private(set) var nextDeadline: NIODeadline?
+
+    var count: Int { self.leftovers.count }
+    var isFull: Bool { self.leftovers.count >= Self.countMax }
+    var sortedKeys: [ClaimKey] { self.leftovers.keys.sorted(by: ClaimKey.order) }
+
+    subscript(key: ClaimKey) -> Leftover? { self.leftovers[key] }
+
+    func hasRoom(for clientID: String) -> Bool {
+        !self.isFull && self.countsByClient[clientID, default: 0] < Self.countPerClientMax
+    }
+
+    mutating func insert(_ key: ClaimKey, clientID: String, session: Departure.Session, stragglers: Set<NodeID>) {
+        self.leftovers[key] = Leftover(
+            clientID: clientID,
+            nodes: stragglers,
+            marked: session.marked,
+            earlier: session.earlier,
+            unsettled: session.unsettled
+        )
+        self.countsByClient[clientID, default: 0] += 1
+        if let earlier = session.earlier { self.keysByMigration[earlier] = key }
+    }
+
+    /// Removes a straggler whose backlog has been forwarded, and the routes with their last straggler.
+    ///
+    /// - Returns: whether the routes were removed.
+    mutating func remove(_ node: NodeID, from key: ClaimKey) -> Bool {
+        self.leftovers[key]?.nodes.remove(node)
+        guard let leftover = self.leftovers[key], leftover.nodes.isEmpty else { return false }
+        self.leftovers[key] = nil
+        if let earlier = leftover.earlier { self.keysByMigration[earlier] = nil }
+        if !leftover.isOrphaned { self.decrementCount(of: leftover.clientID) }
+        return true
+    }
+
+    private mutating func decrementCount(of clientID: String) {
+        let count: Int = self.countsByClient[clientID, default: 0] - 1
+        self.countsByClient[clientID] = count > 0 ? count : nil
+    }
+
+    mutating func onMarker(of node: NodeID, _ key: ClaimKey) { self.leftovers[key]?.marked.insert(node) }
+
+    /// - Returns: false if the node has no backlog here, or that has already been requested.
+    mutating func requestBacklog(of node: NodeID, _ key: ClaimKey) -> Bool {
+        self.leftovers[key]?.nodes.contains(node) == true
+            && self.leftovers[key]?.requested.insert(node).inserted == true
+    }
+
+    /// The node's backlog from an earlier migration has arrived.
+    ///
+    /// - Returns: the routes that were waiting for it.
+    mutating func onSettled(_ node: NodeID, migration: UInt64) -> ClaimKey? {
+        guard let key = self.keysByMigration[migration] else { return nil }
+        return self.leftovers[key]?.unsettled.remove(node) == nil ? nil : key
+    }
+
+    // MARK: Orphans
+
+    /// - Parameter number: an unused claim number.
+    mutating func orphan(_ key: ClaimKey, number: UInt64, now: NIODeadline) {
+        guard let leftover = self.leftovers[key] else { return }
+        self.decrementCount(of: leftover.clientID)
+        self.leftovers[key]?.isOrphaned = true
+        self.orphans[number] = key
+        self.nextDeadline = self.nextDeadline ?? now + Self.orphanInterval
+    }
+
+    /// Requests are repeated, because a peer ignores them until it has this node's subscription table.
+    mutating func takeMarkerRequests(linked: Set<String>, now: NIODeadline) -> [(number: UInt64, node: NodeID)] {
+        guard let due = self.nextDeadline, due <= now else { return [] }
+        let ready: Set<String> = self.linkedAtLastCheck.intersection(linked)
+        self.orphans = self.orphans.filter { self.leftovers[$0.value] != nil }
+        self.linkedAtLastCheck = self.orphans.isEmpty ? [] : linked
+        self.nextDeadline = self.orphans.isEmpty ? nil : now + Self.orphanInterval
+        var requests: [(number: UInt64, node: NodeID)] = []
+        for (number, key) in self.orphans.sorted(by: { $0.key < $1.key }) {
+            let nodes: [NodeID] = self.leftovers[key].map { $0.nodes.subtracting($0.marked).sorted() } ?? []
+            for node in nodes where ready.contains(node.name) { requests.append((number, node)) }
+        }
+        return requests
+    }
+}
