@@ -242,6 +242,7 @@ final class VirtualNode: @unchecked Sendable {
             linkAddress: transport.address,
             replicaTags: replicas.tags
         )
+        self.simulation.checkInvariants(of: links.value, on: loop)
         _ = links.value.hub.listen(host: "", port: 0)
         let shard = broker.shards[0]
         let listener = try ListenerContext(.init(host: "127.0.0.1", port: 1883), of: broker.shared.configuration)
@@ -477,6 +478,7 @@ private struct VirtualStandInMaker: StandInMaker, @unchecked Sendable {
             transport: self.node.standInTransport(loop),
             generator: SplitMix64(seed: copy.head.epoch)
         )
+        self.node.simulation.checkInvariants(of: cluster.state.value, on: loop)
         return StandIn(copy, broker: broker, cluster: cluster, isOwnerDead: willsHeldSeconds == 0)
     }
 }

@@ -102,6 +102,7 @@ final class VirtualTime {
             self.now = next.time
             self.currentLoop = next.loop
             body()
+            next.loop?.afterEvent?()
             self.currentLoop = nil
         }
         self.now = max(self.now, end)
@@ -159,6 +160,7 @@ final class VirtualLoop: EventLoop, @unchecked Sendable {
     private var ownPause: UInt64 = 0
     /// Nil unless this is one of several shards.
     var lag: LoopLag?
+    var afterEvent: (() -> Void)?
     /// Tasks from other shards that never ran. They may hold promises, and NIO traps if one is freed unfulfilled.
     private var droppedTasks: [@Sendable () -> Void] = []
 

@@ -23,6 +23,10 @@ final class ClaimBatcher {
 
     var isEmpty: Bool { self.pacer.isEmpty }
 
+    var violatedInvariant: String? {
+        self.isEmpty ? nil : self.pacer.violatedInvariant(load: self.load, now: self.shell.loop.now)
+    }
+
     private var load: Pacer.Load {
         let awaited: Int = self.shell.core.claims[self.lastNumber]?.awaited.count ?? 0
         return Pacer.Load(peers: self.shell.hub.peers.count, awaited: awaited)

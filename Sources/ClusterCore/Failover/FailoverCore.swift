@@ -207,4 +207,17 @@ package struct FailoverCore: Sendable {
     }
 
     package func isHealthy(at now: NIODeadline) -> Bool { now >= self.disturbedUntil }
+
+    package var violatedInvariant: String? {
+        for (owner, known) in self.standIns {
+            if known.notice.owner != owner { return "a promoted replica is listed under another primary" }
+            if let rival = known.rival, rival.notice.owner != owner || rival.notice.node == known.notice.node {
+                return "the standby for \(owner.name) is not another replica of it"
+            }
+        }
+        for (owner, successor) in self.opening where successor.epoch != owner.epoch {
+            return "the replica being promoted for \(owner.name) belongs to another process"
+        }
+        return self.successors.count <= Self.successorsMax ? nil : "too many failovers are remembered"
+    }
 }

@@ -158,4 +158,15 @@ package struct SuccessionCore: Sendable {
     private func isDead(_ absence: Absence, _ now: NIODeadline, isDoubtful: Bool) -> Bool {
         absence.isDead && !isDoubtful || now - absence.since >= self.settings.goneMax
     }
+
+    /// Holds after `decide`.
+    package var violatedInvariant: String? {
+        for (owner, use) in self.opened where use != .closing && self.absences[owner] == nil {
+            return "the replica of \(owner.name) is promoted although its primary is present"
+        }
+        for owner in self.absences.keys where self.members[owner.name] == owner.epoch {
+            return "\(owner.name) is both a member and absent"
+        }
+        return nil
+    }
 }

@@ -435,6 +435,31 @@ package struct LinkSender: Sendable {
         self.counters.lost += UInt64(lost)
         return lost
     }
+
+    package var violatedInvariant: String? {
+        var (bytes, messages, droppable, sequenced): (Int, Int, Int, Int) = (0, 0, 0, 0)
+        var next: UInt64?
+        // Most senders are idle, and even an empty loop is slow in the simulator's unoptimized build.
+        if !self.unacknowledged.isEmpty || !self.unsent.isEmpty {
+            for batch in self.unacknowledged + self.unsent {
+                bytes += batch.content.isControl ? 0 : batch.bytes
+                messages += batch.content.count
+                guard batch.content.sequenced > 0 else {
+                    droppable += batch.content.count
+                    continue
+                }
+                if batch.first != next ?? batch.first { return "a link's sequence numbers have a gap" }
+                next = batch.last + 1
+                sequenced += 1
+            }
+        }
+        if let next, next != self.nextSequence { return "a link's last batch is missing" }
+        if self.finished > self.taken { return "a link has finished more messages than it has taken" }
+        let isExact: Bool =
+            bytes == self.bytes && messages == self.messages && droppable == self.droppableMessages
+            && sequenced == self.sequencedBatches
+        return isExact ? nil : "a link's totals differ from its queue"
+    }
 }
 
 extension RecordBatch {

@@ -78,4 +78,12 @@ package struct ClaimPacer<Claim> {
         self.burstEnd = due.count > 1 ? now + load.burstDuration : .distantPast
         return due
     }
+
+    package func violatedInvariant(load: Load, now: NIODeadline) -> String? {
+        if self.waiting.count != self.clients.count { return "a client has two claims waiting for a batch" }
+        guard self.isDue(load: load, now: now) else { return nil }
+        var copy: Self = self
+        _ = copy.takeDue(load: load, now: now)
+        return copy.isDue(load: load, now: now) ? "a batch of claims is still due after takeDue" : nil
+    }
 }

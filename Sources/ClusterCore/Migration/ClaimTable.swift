@@ -52,4 +52,13 @@ package struct ClaimTable: Sendable {
         self.connections[clientID] = nil
         return true
     }
+
+    var violatedInvariant: String? {
+        var indexed: Int = 0
+        for (number, claim) in self.claims {
+            let index: [String: UInt64] = claim.message.isTransfer ? self.transfers : self.connections
+            if index[claim.message.clientID] == number { indexed += 1 }
+        }
+        return indexed == self.connections.count + self.transfers.count ? nil : "a client refers to a finished claim"
+    }
 }

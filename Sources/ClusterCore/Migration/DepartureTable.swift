@@ -59,4 +59,16 @@ package struct DepartureTable: Sendable {
     mutating func onConnected(_ clientID: String, epoch: UInt64) {
         for (key, retry) in self.retries where retry.clientID == clientID { self.retries[key]?.localEpoch = epoch }
     }
+
+    var violatedInvariant: String? {
+        var chained: Int = 0
+        for (key, departure) in self.departures {
+            if self.keysByClient[departure.claim.clientID] != key { return "a departure is not indexed by its client" }
+            guard let earlier = departure.session?.earlier else { continue }
+            if self.keysByMigration[earlier] != key { return "a departure is not indexed by its earlier migration" }
+            chained += 1
+        }
+        let isExact: Bool = self.keysByClient.count == self.count && self.keysByMigration.count == chained
+        return isExact ? nil : "an index refers to a finished departure"
+    }
 }

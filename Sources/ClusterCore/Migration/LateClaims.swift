@@ -35,4 +35,9 @@ package struct LateClaims: Sendable {
     mutating func onPeerGone(_ peer: String) {
         for number in self.claims.keys { self.onResponse(to: number, from: peer) }
     }
+
+    var violatedInvariant: String? {
+        if self.claims.values.contains(where: { $0.awaited.isEmpty }) { return "a late claim awaits no peer" }
+        return self.bypassing.allSatisfy { self.claims[$1.number]?.clientID == $0 } ? nil : "a bypass has no late claim"
+    }
 }

@@ -116,4 +116,17 @@ struct LeftoverTable: Sendable {
         }
         return requests
     }
+
+    var violatedInvariant: String? {
+        var counts: [String: Int] = [:]
+        for (key, leftover) in self.leftovers {
+            if leftover.nodes.isEmpty { return "routes are kept for no straggler" }
+            if leftover.isOrphaned != self.orphans.values.contains(key) { return "orphaned routes are not indexed" }
+            if !leftover.isOrphaned { counts[leftover.clientID, default: 0] += 1 }
+        }
+        if counts != self.countsByClient { return "a client's leftover routes are miscounted" }
+        if self.orphans.isEmpty != (self.nextDeadline == nil) { return "orphaned routes and their timer disagree" }
+        return self.keysByMigration.allSatisfy { self.leftovers[$1]?.earlier == $0 }
+            ? nil : "an index has lost its routes"
+    }
 }

@@ -179,4 +179,16 @@ struct MigrationPeers: Sendable {
         let previous: Barrier? = self.update(name) { exchange(&$0.barrier, with: barrier) }
         self.barrierCount += (barrier == nil ? 0 : 1) - (previous == nil ? 0 : 1)
     }
+
+    var violatedInvariant: String? {
+        var (links, barriers): (Int, Int) = (0, 0)
+        for (name, record) in self.records {
+            if record == Record() { return "the empty record of \(name) remains" }
+            if record.failedAt != nil, record.isAlive || record.epoch == nil { return "\(name) has not failed" }
+            if record.link == .up, !self.linked.contains(name) { return "the link to \(name) is not indexed" }
+            if record.link == .up { links += 1 }
+            if record.barrier != nil { barriers += 1 }
+        }
+        return links == self.linked.count && barriers == self.barrierCount ? nil : "links or barriers are miscounted"
+    }
 }

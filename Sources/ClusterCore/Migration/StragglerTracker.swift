@@ -162,4 +162,20 @@ struct StragglerTracker: Sendable {
         due.sort { ($0.key.number, $0.key.oldOwner, $0.node) < ($1.key.number, $1.key.oldOwner, $1.node) }
         return due
     }
+
+    var violatedInvariant: String? {
+        var counts: [NodeID: Int] = [:]
+        var pauses: [String: Int] = [:]
+        for (key, migration) in self.migrations {
+            if migration.nodes.isEmpty { return "a migration is tracked without stragglers" }
+            if self.keysByClient[migration.clientID]?.contains(key) != true { return "a migration is not indexed" }
+            for (node, straggler) in migration.nodes {
+                counts[node, default: 0] += 1
+                if straggler.isMarked, straggler.isLeftOut { pauses[node.name, default: 0] += 1 }
+                if straggler.deadline != nil, !self.timed.contains(key) { return "a straggler's deadline has no timer" }
+            }
+        }
+        return counts == self.migrationCounts && pauses == self.pauseCounts
+            ? nil : "stragglers or pauses are miscounted"
+    }
 }

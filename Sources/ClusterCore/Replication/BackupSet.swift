@@ -183,4 +183,14 @@ package struct BackupSet: Sendable {
         }
         return instructions
     }
+
+    package var violatedInvariant: String? {
+        var generation: UInt64 = 0
+        for backup in self.backups {
+            if backup.sender.generation <= generation { return "replica generations do not increase" }
+            generation = backup.sender.generation
+            if let violation = backup.sender.violatedInvariant { return "\(backup.name): \(violation)" }
+        }
+        return self.released <= self.stored ? nil : "a batch was released before it was stored"
+    }
 }

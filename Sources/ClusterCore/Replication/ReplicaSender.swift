@@ -298,4 +298,19 @@ package struct ReplicaSender: Sendable {
         self.unconfirmedBytes = 0
         return [.givenUp(ending)]
     }
+
+    var violatedInvariant: String? {
+        var bytes: Int = 0
+        var position: CopyPosition = self.copied
+        if !self.unconfirmed.isEmpty {
+            for entry in self.unconfirmed {
+                if entry.position <= position { return "unconfirmed replication batches are out of order" }
+                position = entry.position
+                bytes += entry.bytes
+            }
+            if self.waitingSince == nil { return "an unconfirmed replication batch has no timeout" }
+        }
+        if self.phase != .none, position != self.last { return "a replication batch is neither kept nor confirmed" }
+        return bytes == self.unconfirmedBytes ? nil : "unconfirmed replication bytes are miscounted"
+    }
 }

@@ -35,4 +35,13 @@ package struct TableBarrier<Waiter> {
         self.entries.removeFirst(count)
         return released
     }
+
+    /// `release` and `nextDeadline` rely on the order. If it holds, no deadline is due after `release`.
+    package var violatedInvariant: String? {
+        guard self.entries.count > 1 else { return nil }
+        let isSorted: Bool = zip(self.entries, self.entries.dropFirst()).allSatisfy {
+            $0.sequence <= $1.sequence && $0.deadline <= $1.deadline
+        }
+        return isSorted ? nil : "the waiting SUBACKs are out of order"
+    }
 }

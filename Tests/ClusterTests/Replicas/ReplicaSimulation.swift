@@ -130,6 +130,7 @@ struct ReplicaSimulation {
             self.connect(name)
             try self.carryOut(self.owner.onTime(self.now))
         }
+        #expect(self.owner.violatedInvariant == nil)
     }
 
     private mutating func write() {

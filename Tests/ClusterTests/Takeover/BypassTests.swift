@@ -91,7 +91,7 @@ struct BypassTests {
             #expect(nodes.isAccepted(nodes.connect("t", discards: discards)))
             #expect(nodes.isAccepted(nodes.connect("s", discards: discards)))
             nodes.resume()
-            #expect(nodes.cores.values.allSatisfy { $0.late.isEmpty && $0.bypassingClaims.isEmpty })
+            #expect(nodes.cores.values.allSatisfy { $0.late.count == 0 && $0.late.violatedInvariant == nil })
         }
     }
 

@@ -123,4 +123,20 @@ struct TakeoverCoreTests {
         #expect(core.onPeerGone("b", now: self.now) == [.takeBack(self.key)])
         #expect(core.movingCount == 0)
     }
+
+    @Test("nothing is remembered of a peer that is lost")
+    func forgetsPeers() {
+        var core = TakeoverCore(name: "a", epoch: 0)
+        _ = core.onKnown("b", epoch: 1, now: self.now)
+        _ = core.onLinkUp("b", now: self.now)
+        _ = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 8, now: self.now)
+        _ = core.onMessage(.barrier(1), from: "b", now: self.now)
+        core.onLinkDown("b", now: self.now)
+        let later = self.now + core.settings.ownerTimeout
+        _ = core.onMessage(.owned([HeldSession(clientID: "t", epoch: 1)]), from: "b", now: later)
+        _ = core.onPeerGone("b", hasCopies: true, now: later)
+        _ = core.onLost("b", now: later)
+        _ = core.onPeerGone("c", now: later + core.settings.standInTimeout)
+        #expect(core.peers.isEmpty && core.violatedInvariant(now: later) == nil)
+    }
 }

@@ -22,6 +22,8 @@ final class SubscriptionBarrier {
         self.hub = hub
     }
 
+    var violatedInvariant: String? { self.short.violatedInvariant ?? self.persistent.violatedInvariant }
+
     func wait(isPersistent: Bool, _ done: @escaping (_ isConfirmed: Bool) -> Void) {
         let sequence: UInt64 = self.hub.ownTable.sequence
         if isPersistent {

@@ -86,6 +86,8 @@ final class BackupShell {
         }
     }
 
+    var violatedInvariant: String? { self.backups.violatedInvariant }
+
     /// Looks for backups from now on.
     func begin() {
         guard let stored = self.beginCopies.take()?() else { return }
