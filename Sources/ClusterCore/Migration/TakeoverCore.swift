@@ -364,6 +364,8 @@ package struct TakeoverCore: Sendable {
             guard let departure = self.departures[key] else { continue }
             if let deadline = departure.markerWait?.deadline, deadline <= now {
                 self.departures[key]?.stopAwaitingMarkers()
+                // After a long stall both deadlines have passed, and the capture needs time to finish.
+                if departure.deadline <= now { self.departures[key]?.deadline = now + self.settings.giveTimeout }
                 actions += self.captureIfMarked(key)
             } else if departure.deadline <= now {
                 self.departures[key]?.deadline = now + self.settings.giveTimeout

@@ -139,4 +139,14 @@ struct TakeoverCoreTests {
         _ = core.onPeerGone("c", now: later + core.settings.standInTimeout)
         #expect(core.peers.isEmpty && core.violatedInvariant(now: later) == nil)
     }
+
+    @Test("no deadline stays due after a stall that outlasts both deadlines of a departure")
+    func longStall() {
+        var core = self.oldOwner()
+        _ = core.onMessage(.cut(claim: 1, oldOwner: "a", tableSequence: 0), from: "b", now: self.now)
+        let later = self.now + core.settings.giveTimeout
+        #expect(core.violatedInvariant(now: later) == nil)
+        #expect(core.onTime(later) == [.capture(self.key)])
+        #expect(core.nextDeadline == later + core.settings.giveTimeout)
+    }
 }
