@@ -11,13 +11,6 @@ import Support
 final class TakeoverShell: LinkObserver, FailoverObserver {
     private typealias MoveKey = TakeoverCore.MoveKey
 
-    /// A request for this node's marker that waits for the new owner's table.
-    private struct Cut {
-        var key: ClaimKey
-        var oldOwner: String
-        var tableSequence: UInt64
-    }
-
     private static let timerDistance = TimeAmount.milliseconds(100)
     /// More than can be waiting for one session.
     private static let restBytesMax = 256 << 20
@@ -33,10 +26,9 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     private var slots: [String: PeerSlot] = [:]
     /// Who has had each slot last. A stand-in has its owner's.
     private var names: [PeerSlot: String] = [:]
-    private var tables: [String: UInt64] = [:]
-    private var cuts: [String: [Cut]] = [:]
-    /// Cuts that have the new owner's table, and wait for the next call of `awaitQuiescence`.
-    private var unquiesced: [Cut] = []
+    private lazy var markers = MarkerScheduler(name: self.hub.configuration.name, broker: self.broker) { [weak self] in
+        self?.sendMarkers($0)
+    }
     var claims: [UInt64: SessionClaim] = [:]
     var queue: ClaimQueue<PendingClaim>
     private(set) lazy var batcher: ClaimBatcher = ClaimBatcher(self)
@@ -95,14 +87,14 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     /// Whether no session is on its way to this node or from it.
     var isIdle: Bool {
         self.core.movingCount == 0 && !self.isForwarding && self.claims.isEmpty && self.batcher.isEmpty
-            && self.departing.isEmpty && self.arriving.isEmpty && self.cuts.isEmpty && self.queue.isEmpty
+            && self.departing.isEmpty && self.arriving.isEmpty && !self.markers.isWaitingForTables && self.queue.isEmpty
     }
 
     // MARK: Inputs
 
     func attached(peer: String, slot: PeerSlot) {
         self.slots[peer] = slot
-        self.tables[peer] = 0
+        self.markers.onAttached(peer)
         if let earlier = self.names.updateValue(peer, forKey: slot), earlier != peer {
             for session in self.departing.values { session.forgetMarker(from: slot) }
             for session in self.arriving.values { session.forgetMarker(from: slot) }
@@ -111,8 +103,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
 
     func detached(peer: String) {
         self.slots[peer] = nil
-        self.tables[peer] = nil
-        self.cuts[peer] = nil
+        self.markers.onDetached(peer)
         self.core.awaitNextStandIn(after: peer, if: self.failover.hasSeveralCopies, now: self.loop.now)
         let hasCopies: Bool = self.failover.hasCopies(peer)
         // Promoted replicas stop before the links do.
@@ -146,9 +137,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
 
     /// The broker has the peer's subscriptions up to this change of the peer's table.
     func tableAdvanced(peer: String, to sequence: UInt64) {
-        self.tables[peer] = sequence
-        guard let cuts = self.cuts.removeValue(forKey: peer) else { return }
-        for cut in cuts { self.quiesce(cut) }
+        self.markers.onTable(of: peer, through: sequence, isBusy: self.core.isBusy)
     }
 
     /// Offers sessions of absent clients to peers. Succeeds when no more of them will be claimed.
@@ -226,7 +215,8 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
             )
             self.departing.removeValue(forKey: key)?.takeBack()
         case .quiesce(let key, let oldOwner, let tableSequence):
-            self.quiesce(Cut(key: key, oldOwner: oldOwner, tableSequence: tableSequence))
+            let request = MarkerScheduler.Request(key: key, source: oldOwner, tableSequence: tableSequence)
+            self.markers.add(request, isBusy: self.core.isBusy)
         case .install(let number, let oldOwner, let subscriptions):
             self.install(MoveKey(number: number, oldOwner: oldOwner), subscriptions)
         case .markerForArriving(let number, let oldOwner, let origin):
@@ -337,29 +327,9 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
         }
     }
 
-    private func quiesce(_ cut: Cut) {
-        let newOwner = cut.key.newOwner
-        if newOwner != self.hub.configuration.name {
-            guard let sequence = self.tables[newOwner] else { return }
-            guard sequence >= cut.tableSequence else {
-                self.cuts[newOwner, default: []].append(cut)
-                return
-            }
-        }
-        self.unquiesced.append(cut)
-        guard self.unquiesced.count == 1 else { return }
-        guard self.core.isBusy else { return self.awaitQuiescence() }
-        self.loop.assumeIsolated().execute { [weak self] in self?.awaitQuiescence() }
-    }
-
-    /// While many sessions migrate, the cuts of one turn share a wait and their markers are sent together.
-    private func awaitQuiescence() {
-        let cuts: [Cut] = exchange(&self.unquiesced, with: [])
-        self.broker.whenRoutesQuiesced { [weak self] in
-            guard let self else { return }
-            let now: NIODeadline = self.loop.now
-            for cut in cuts { self.carryOut(self.core.onQuiesced(cut.key, oldOwner: cut.oldOwner, now: now)) }
-        }
+    private func sendMarkers(_ requests: [MarkerScheduler.Request]) {
+        let now: NIODeadline = self.loop.now
+        for request in requests { self.carryOut(self.core.onQuiesced(request.key, oldOwner: request.source, now: now)) }
     }
 
     private func install(_ move: MoveKey, _ subscriptions: ByteBuffer) {
