@@ -249,8 +249,7 @@ public final class ClusterNode: Service {
                 await self.drain(hint: conduct.drainHint)
             }
         }
-        await self.bridgeService.release()
-        await self.broker.closeClients()
+        await self.lifecycle().closeClients()
         await conduct.onClientsGone()
         await self.stop()
         if let error = self.fate.error { throw error }
@@ -268,15 +267,8 @@ public final class ClusterNode: Service {
         await task.value
     }
 
-    /// First clients, so that their wills still reach the peers; then links; then gossip, which tells the ring that this node leaves.
     private func end() async {
-        await self.bridgeService.release()
-        await self.broker.closeClients()
-        await self.directoryService.stop()
-        await self.cluster?.stop()
-        await self.ring?.leave()
-        await self.ring?.shutdown()
-        await self.broker.stop()
+        await self.lifecycle().stop()
         self.fate.end()
         self.memberFeed.end()
     }

@@ -6,40 +6,26 @@ import NIOCore
 
 /// Operator commands on a running node.
 extension VirtualNode {
-    /// Follows `ClusterNode.drain` and `ClusterNode.stop`. The process's loop is dead once it has finished.
+    /// Drains and stops the node. The process's loop is dead once it has finished.
     func beginGracefulStop() {
         guard let process = self.process, let address = try? self.clientAddress else { return }
         self.simulation.tell("\(self.name) begins a graceful stop")
         self.isServing = false
         self.simulation.network.stopListening(at: address)
-        let service = process.service
         let loop = process.loop
+        let lifecycle = self.lifecycle(of: process.service, on: loop)
         Task(executorPreference: process.executor) {
-            // If the run fails meanwhile, the task resumes during teardown and must not schedule anything.
-            if !loop.isDead { await self.drain(service, loop) }
-            if !loop.isDead { await service.broker.closeClients() }
-            guard !loop.isDead else { return }
-            self.isClosingLinks = true
-            await service.stop()
-            guard !loop.isDead else { return }
-            self.simulation.membership.announceLeave(of: self)
-            self.storeMembers()
-            self.hasLeft = true
-            await service.broker.stop()
+            // A gradual drain is paced by the real clock, so it would not replay.
+            if !loop.isDead, !self.simulation.membership.peers(of: self).isEmpty {
+                await lifecycle.drain(over: .zero, to: [:])
+            }
+            await lifecycle.stop()
         }
     }
 
-    private func drain(_ service: ClusterService, _ loop: VirtualLoop) async {
-        guard !self.simulation.membership.peers(of: self).isEmpty else { return }
-        self.tags[ClusterService.drainingTag] = "1"
-        self.simulation.membership.announceTags(of: self)
-        // A gradual drain is paced by the real clock, so it would not replay.
-        await service.broker.drainClients(over: .zero, to: [:])
-        if !loop.isDead { await service.finishFailovers(within: .seconds(8)) }
-        guard !loop.isDead else { return }
-        let peers = self.simulation.membership.peers(of: self)
-        let (all, left) = await service.giveSessionsAway(to: peers, within: .seconds(15))
-        self.simulation.tell("\(self.name) has offered \(all) sessions to other nodes; \(left) remain")
+    func lifecycle(of service: ClusterService, on loop: VirtualLoop) -> NodeLifecycle {
+        let delegate = VirtualLifecycleDelegate(node: self, loop: loop)
+        return NodeLifecycle(broker: service.broker, cluster: service, delegate: delegate, logger: self.logger)
     }
 
     /// Copies the disk as `node backup` does, without wills, receipts or replicas. The result is filled as soon as
@@ -62,5 +48,37 @@ extension VirtualNode {
             }
         }
         return backup
+    }
+}
+
+/// Connects one process's startup and shutdown to the simulated membership. Simulated nodes have no bridges.
+private struct VirtualLifecycleDelegate: NodeLifecycleDelegate {
+    let node: VirtualNode
+    let loop: VirtualLoop
+
+    var isEnding: Bool { self.loop.isDead }
+    var isTerminated: Bool { self.loop.isDead }
+
+    func didFailToLoadSessions(_ error: any Error) {
+        if !self.loop.isDead { self.node.simulation.breaks("\(self.node.name) cannot load its sessions: \(error)") }
+    }
+
+    func activePeers() -> Set<String> { self.node.simulation.membership.peers(of: self.node) }
+
+    func announceDrain() {
+        self.node.tags[ClusterService.drainingTag] = "1"
+        self.node.simulation.membership.announceTags(of: self.node)
+    }
+
+    func releaseBridges() {}
+
+    func awaitBridgeSuccessors() {}
+
+    func willCloseLinks() { self.node.isClosingLinks = true }
+
+    func leaveCluster() {
+        self.node.simulation.membership.announceLeave(of: self.node)
+        self.node.storeMembers()
+        self.node.hasLeft = true
     }
 }

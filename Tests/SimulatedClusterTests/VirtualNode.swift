@@ -244,75 +244,34 @@ final class VirtualNode: @unchecked Sendable {
         )
         self.simulation.checkInvariants(of: links.value, on: loop)
         _ = links.value.hub.listen(host: "", port: 0)
-        let shard = broker.shards[0]
         let listener = try ListenerContext(.init(host: "127.0.0.1", port: 1883), of: broker.shared.configuration)
         let address = try self.clientAddress
         let network = self.simulation.network
         let site = self.site
         let loops = broker.shards.compactMap { $0.eventLoop as? VirtualLoop }
         let place = { [unowned self] in self.simulation.shardLayout.pick(loops) }
-        let accept: () -> Void = {
-            shard.value.publishLeftWills()
-            network.listen(at: address, site: site, loop: place) { channel in
-                for own in broker.shards where own.eventLoop === channel.eventLoop {
-                    try channel.pipeline.syncOperations.addHandler(Connection(shard: own.value, listener: listener))
+        let lifecycle = self.lifecycle(of: service, on: loop)
+        let loadsSessions = broker.hasHadCopies
+        let listen = NIOLoopBound<() -> Void>(
+            {
+                network.listen(at: address, site: site, loop: place) { channel in
+                    for own in broker.shards where own.eventLoop === channel.eventLoop {
+                        let connection = Connection(shard: own.value, listener: listener)
+                        try channel.pipeline.syncOperations.addHandler(connection)
+                    }
                 }
-            }
+            },
+            eventLoop: loop
+        )
+        Task(executorPreference: executor) {
+            _ = await lifecycle.join(loadsSessions: loadsSessions, patience: nil)
+            if !loop.isDead { await broker.acceptClients() }
+            guard !loop.isDead else { return }
+            listen.value()
             self.isServing = true
             self.simulation.tell("\(self.name) accepts clients")
         }
-        let serve = { Self.awaitCluster(service, loop, executor, then: accept) }
-        if broker.hasHadCopies {
-            self.loadSessions(of: broker, links, loop, executor, then: serve)
-        } else {
-            serve()
-        }
         return Process(epoch: self.epoch, loop: loop, executor: executor, broker: broker, service: service)
-    }
-
-    /// The waits of `ClusterNode.waitForOthers` after the sessions are loaded.
-    private static func awaitCluster(
-        _ service: ClusterService,
-        _ loop: VirtualLoop,
-        _ executor: VirtualExecutor,
-        then accept: @escaping () -> Void
-    ) {
-        let done = NIOLoopBound(accept, eventLoop: loop)
-        service.state.value.hub.whenInStep(within: .seconds(2)).whenSuccess { _ in
-            guard !loop.isDead else { return }
-            Task(executorPreference: executor) {
-                if !loop.isDead { await service.openLeftCopies(within: .seconds(2)) }
-                if !loop.isDead { await service.awaitFailoverRoutes(within: .seconds(10)) }
-                if !loop.isDead { done.value() }
-            }
-        }
-    }
-
-    /// With copies, another node may have taken over the sessions that are on the disk.
-    private func loadSessions(
-        of broker: Broker,
-        _ links: NIOLoopBound<ClusterService.Links>,
-        _ loop: VirtualLoop,
-        _ executor: VirtualExecutor,
-        then serve: @escaping () -> Void
-    ) {
-        let done = NIOLoopBound(serve, eventLoop: loop)
-        links.value.failover.whenFirstWords(within: .seconds(2), orAloneFor: nil).whenSuccess { taken in
-            Task(executorPreference: executor) {
-                do {
-                    let goneCount = try await broker.loadSessions(taken: taken?.batch, isOld: taken?.isOld == true)
-                    let words =
-                        taken.map { "batch \($0.batch) was opened elsewhere, \(goneCount) have ended" }
-                        ?? "nobody has them"
-                    self.simulation.tell("\(self.name) loads its sessions: \(words)")
-                } catch {
-                    if !loop.isDead { self.simulation.breaks("\(self.name) cannot load its sessions: \(error)") }
-                }
-                guard !loop.isDead else { return }
-                links.value.failover.beginLinks()
-                done.value()
-            }
-        }
     }
 
     /// Call this before replication begins, which advances the batch number.
@@ -363,8 +322,9 @@ final class VirtualNode: @unchecked Sendable {
         self.start?.executor.end()
         for process in self.earlierProcesses {
             process.broker.storage?.host.close()
-            process.executor.end()
+            process.failover.finishFirstWords()
             process.hub.finishFirstSync(false)
+            process.executor.end()
             process.links.takeover = nil
             process.links.host.onFirstPeer = nil
         }
@@ -375,6 +335,8 @@ final class VirtualNode: @unchecked Sendable {
         configuration.name = self.name
         configuration.showsStorage = self.disk != nil
         configuration.maximumConnections = 1000
+        // `$SYS` topics are paced by the real clock.
+        configuration.systemIntervalSeconds = 0
         if self.simulation.script == .slowSubscriber {
             configuration.maximumQueuedMessages = ClusterSimulation.smallQueueLimit
             configuration.maximumInflight = 1
@@ -402,7 +364,7 @@ final class VirtualNode: @unchecked Sendable {
         return configuration
     }
 
-    private var logger: Logger {
+    var logger: Logger {
         var log = StoryLog(node: self.name, simulation: self.simulation)
         if !self.simulation.isTelling { log.logLevel = .notice }
         return Logger(label: self.name) { _ in log }

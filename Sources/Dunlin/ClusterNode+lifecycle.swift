@@ -1,0 +1,56 @@
+import Cluster
+import DunlinBridge
+import DunlinControl
+import Gossip
+import LocalBroker
+import Logging
+import Support
+
+extension ClusterNode {
+    /// - Parameter drainHint: for the log, how to end the wait for a drain.
+    func lifecycle(drainHint: String = "") -> NodeLifecycle {
+        let delegate = LifecycleDelegate(node: self, drainHint: drainHint)
+        return NodeLifecycle(broker: self.broker, cluster: self.cluster, delegate: delegate, logger: self.logger)
+    }
+}
+
+private struct LifecycleDelegate: NodeLifecycleDelegate {
+    let node: ClusterNode
+    let drainHint: String
+
+    var isEnding: Bool { self.node.isEnding }
+    var isTerminated: Bool { false }
+
+    func didFailToLoadSessions(_ error: any Error) {
+        if case .corrupt(let reason)? = self.node.broker.storageStatus?.health {
+            self.node.fate.fail(.storageCorrupt(reason))
+        }
+        self.node.fate.fail(ClusterNodeError(.cannotLoadSessions, plainDescription(of: error)))
+    }
+
+    func activePeers() async -> Set<String> {
+        Set(ClientServers.members(await self.node.ring?.members() ?? []).filter { !$0.isLocal }.map(\.name))
+    }
+
+    func announceDrain() async {
+        do {
+            try await self.node.addTag(ClusterService.drainingTag, "1")
+        } catch {
+            self.node.logger.warning(
+                "cannot announce the shutdown; other nodes may still redirect clients here: \(error)"
+            )
+        }
+        self.node.logger.notice("draining clients to other nodes before stopping\(self.drainHint)")
+    }
+
+    func releaseBridges() async { await self.node.bridgeService.release() }
+
+    func awaitBridgeSuccessors() async { await self.node.bridgeService.awaitSuccessors() }
+
+    func willCloseLinks() async { await self.node.directoryService.stop() }
+
+    func leaveCluster() async {
+        await self.node.ring?.leave()
+        await self.node.ring?.shutdown()
+    }
+}
