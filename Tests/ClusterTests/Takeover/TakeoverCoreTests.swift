@@ -57,7 +57,7 @@ struct TakeoverCoreTests {
         _ = core.onTime(self.now + .seconds(5))
         #expect(core.movingCount == 1)
         let actions = core.onTime(self.now + core.settings.ownerTimeout)
-        #expect(actions.last == .finish(number, oldOwners: [], nil) && core.transfersByClient.isEmpty)
+        #expect(actions.last == .finish(number, oldOwners: [], nil) && !core.claims.contains(client: "s"))
     }
 
     @Test("of two nodes that fetch each other's session, the lower claim is refused", arguments: [7, 9] as [UInt64])
@@ -122,5 +122,31 @@ struct TakeoverCoreTests {
         _ = core.onMessage(self.claim(2, epoch: 9), from: "b", now: self.now)
         #expect(core.onPeerGone("b", now: self.now) == [.takeBack(self.key)])
         #expect(core.movingCount == 0)
+    }
+
+    @Test("nothing is remembered of a peer that is lost")
+    func forgetsPeers() {
+        var core = TakeoverCore(name: "a", epoch: 0)
+        _ = core.onKnown("b", epoch: 1, now: self.now)
+        _ = core.onLinkUp("b", now: self.now)
+        _ = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 8, now: self.now)
+        _ = core.onMessage(.barrier(1), from: "b", now: self.now)
+        core.onLinkDown("b", now: self.now)
+        let later = self.now + core.settings.ownerTimeout
+        _ = core.onMessage(.owned([HeldSession(clientID: "t", epoch: 1)]), from: "b", now: later)
+        _ = core.onPeerGone("b", hasCopies: true, now: later)
+        _ = core.onLost("b", now: later)
+        _ = core.onPeerGone("c", now: later + core.settings.standInTimeout)
+        #expect(core.peers.isEmpty && core.violatedInvariant(now: later) == nil)
+    }
+
+    @Test("no deadline stays due after a stall that outlasts both deadlines of a departure")
+    func longStall() {
+        var core = self.oldOwner()
+        _ = core.onMessage(.cut(claim: 1, oldOwner: "a", tableSequence: 0), from: "b", now: self.now)
+        let later = self.now + core.settings.giveTimeout
+        #expect(core.violatedInvariant(now: later) == nil)
+        #expect(core.onTime(later) == [.capture(self.key)])
+        #expect(core.nextDeadline == later + core.settings.giveTimeout)
     }
 }
