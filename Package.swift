@@ -71,8 +71,6 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
         .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
         .package(url: "https://github.com/swift-server/async-http-client", from: "1.37.0"),
-        // For `swift package generate-documentation`.
-        .package(url: "https://github.com/swiftlang/swift-docc-plugin", from: "1.5.0"),
     ],
     targets: [
         .target(name: "Support", dependencies: [nioCore, nioSSL, crypto, cryptoExtras], swiftSettings: settings),
@@ -98,10 +96,18 @@ let package = Package(
             path: "Sources/Auth",
             swiftSettings: settings
         ),
+        // The values that LocalBroker and DunlinClusterCore have in common, so that both can be compiled at the same time.
+        .target(
+            name: "DunlinClusterTypes",
+            dependencies: [nioCore],
+            path: "Sources/ClusterTypes",
+            swiftSettings: settings
+        ),
         .target(
             name: "LocalBroker",
             dependencies: [
-                "DunlinAuth", "DunlinStorage", "DunlinFiles", "Protocol", "Support", nioCore, nioPosix, nioTLS, nioSSL,
+                "DunlinAuth", "DunlinClusterTypes", "DunlinStorage", "DunlinFiles", "Protocol", "Support", nioCore,
+                nioPosix, nioTLS, nioSSL,
                 nioHTTP1, crypto, heapModule, logging, serviceLifecycle,
             ],
             swiftSettings: settings
@@ -123,7 +129,7 @@ let package = Package(
         .systemLibrary(name: "CZstd", pkgConfig: "libzstd", providers: [.apt(["libzstd-dev"]), .brew(["zstd"])]),
         .target(
             name: "DunlinClusterCore",
-            dependencies: ["LocalBroker", "Protocol", nioCore, dequeModule],
+            dependencies: ["DunlinClusterTypes", "DunlinStorage", "Protocol", nioCore, dequeModule],
             path: "Sources/ClusterCore",
             swiftSettings: settings
         ),
@@ -202,12 +208,22 @@ let package = Package(
             path: "Sources/HTTPAccess",
             swiftSettings: settings
         ),
+        // Separate from `node`, so that it is compiled at the same time as DunlinConsole.
+        .target(
+            name: "DunlinAdminCommands",
+            dependencies: [
+                "Dunlin", "DunlinClientCommands", "DunlinControl", "Gossip", "Protocol", "Support", nioCore,
+                argumentParser,
+            ],
+            path: "Sources/AdminCommands",
+            swiftSettings: settings
+        ),
         .executableTarget(
             name: "node",
             dependencies: [
                 "Dunlin", "DunlinClientCommands", "DunlinConsole", "DunlinControl", "Cluster", "Gossip", "Support",
                 nioCore, nioPosix, argumentParser, logging, serviceLifecycle, unixSignals, "CDunlinYAML",
-                "DunlinBridge", "DunlinHTTPAccess", "Protocol",
+                "DunlinAdminCommands", "DunlinBridge", "DunlinHTTPAccess", "Protocol",
             ],
             swiftSettings: settings
         ),
@@ -288,7 +304,7 @@ let package = Package(
             dependencies: [
                 "TestSupport", "node", "Dunlin", "DunlinConsole", "DunlinControl", "Protocol", "LocalBroker", "Cluster",
                 "DunlinClient", "DunlinClientCommands", "Gossip", "Support", nioCore, nioPosix, nioEmbedded,
-                argumentParser, "DunlinHTTPAccess",
+                argumentParser, "DunlinAdminCommands", "DunlinHTTPAccess",
             ],
             swiftSettings: testSettings
         ),

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Dunlin
+import DunlinAdminCommands
 import DunlinClientCommands
 import Logging
 import Support
@@ -32,13 +33,7 @@ struct Node: AsyncParsableCommand {
     )
 
     private static var administrationCommands: [any ParsableCommand.Type] {
-        [
-            ConfigCommand.self, MembersCommand.self, StatusCommand.self, ClientsCommand.self, TopCommand.self,
-            TraceCommand.self, QueueCommand.self, RetainedCommand.self, BridgesCommand.self, DeadLettersCommand.self,
-            CheckCommand.self, ReloadCommand.self, DrainCommand.self, ForgetCommand.self, ImportCommand.self,
-            BackupCommand.self, UserCommand.self, RoleCommand.self, BanCommand.self, PasswdCommand.self,
-            KeyCommand.self, TokenCommand.self, ConsoleCommand.self,
-        ]
+        [ConfigCommand.self] + AdminCommands.operations + [BackupCommand.self] + AdminCommands.access
     }
 
     /// Declared only so that they are checked. `run` combines them with the file and the environment.

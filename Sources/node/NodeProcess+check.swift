@@ -1,4 +1,5 @@
 import Dunlin
+import DunlinAdminCommands
 import DunlinConsole
 import DunlinControl
 import Logging

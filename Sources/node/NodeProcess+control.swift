@@ -1,5 +1,6 @@
 import Cluster
 import Dunlin
+import DunlinAdminCommands
 import DunlinClientCommands
 import DunlinConsole
 import DunlinControl

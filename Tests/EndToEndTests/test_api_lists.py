@@ -162,8 +162,9 @@ def test_history_counts_each_message_once_even_after_a_restart(cluster, system_i
         subscriber.subscribe("a", 1)
         for _ in range(50):
             publisher.publish("a", "x", qos=1)
-        settled = time.time() + 11
-        until(lambda: found(first, "history")["end"] > settled, "the points are complete", 90)
+        # A sample spreads the messages over 10 s, which can end in the next point. A peer has that point 20 s later.
+        settled = time.time() + 41
+        until(lambda: found(first, "history")["end"] > settled, "the points are complete", 120)
         until(lambda: (count("received"), count("sent")) == (50, 50), "all messages are counted")
     second.pause()
     history = found(first, "history")

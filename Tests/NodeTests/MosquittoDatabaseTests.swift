@@ -6,6 +6,7 @@ import Protocol
 import TestSupport
 import Testing
 
+@testable import DunlinAdminCommands
 @testable import node
 
 /// `Scenario` in `test_mosquitto_import.py` describes the samples.

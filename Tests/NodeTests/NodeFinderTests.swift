@@ -1,6 +1,7 @@
 import DunlinControl
 import Testing
 
+@testable import DunlinAdminCommands
 @testable import node
 
 @Suite("How commands find their node")

@@ -1,4 +1,4 @@
-package import LocalBroker
+package import DunlinClusterTypes
 package import NIOCore
 
 /// The number of a frame's type. A receiver skips unknown types from 128 on. An unknown type below that ends the link.

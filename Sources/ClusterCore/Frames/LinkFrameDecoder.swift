@@ -1,4 +1,4 @@
-import LocalBroker
+import DunlinClusterTypes
 package import NIOCore
 import Protocol
 

@@ -1,4 +1,4 @@
-import LocalBroker
+import DunlinClusterTypes
 import NIOCore
 
 /// Steps over the records of a batch without decoding them. It reads only each record's length and the flags with its
@@ -15,7 +15,7 @@ enum RecordWalk {
 
         var qos: UInt8 { self.flags & 3 }
         /// The record is only for the share groups that it names.
-        var namesGroups: Bool { self.flags & MessageRecord.groupsFlag != 0 }
+        var namesGroups: Bool { self.flags & RecordFlags.groups != 0 }
     }
 
     /// The record whose length is at `offset`.
@@ -34,7 +34,7 @@ enum RecordWalk {
 
     /// A record, with its length, that names no share group and so is for nobody.
     static func recordForNobody(qos: UInt8) -> [UInt8] {
-        [10, MessageRecord.groupsFlag | qos, 5, 0, 0, 0, 0, 0, 0, 1, UInt8(ascii: "-")]
+        [10, RecordFlags.groups | qos, 5, 0, 0, 0, 0, 0, 0, 1, UInt8(ascii: "-")]
     }
 
     /// Counts the records. The last one must end where the bytes end.
@@ -60,7 +60,7 @@ extension RecordBatch {
         let span: RawSpan = records.readableBytesSpan
         var offset: Int = 0
         while offset < span.byteCount, let step = try? RecordWalk.step(span, at: offset) {
-            if step.flags & MessageRecord.retainFlag != 0 { return true }
+            if step.flags & RecordFlags.retain != 0 { return true }
             offset = step.end
         }
         return false

@@ -1,4 +1,4 @@
-import LocalBroker
+import DunlinClusterTypes
 import NIOCore
 
 /// How much an incoming link takes in during one turn. The clients of its event loop wait meanwhile.

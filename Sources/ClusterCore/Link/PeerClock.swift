@@ -1,4 +1,4 @@
-import LocalBroker
+import DunlinClusterTypes
 
 /// A node's clocks at one moment, in milliseconds since the Unix epoch.
 package struct LinkClocks: Hashable, Sendable {

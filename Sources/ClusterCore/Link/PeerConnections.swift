@@ -1,4 +1,4 @@
-package import LocalBroker
+package import DunlinClusterTypes
 
 /// What the `connections` frames of one peer process have said.
 package struct PeerConnections: Sendable {

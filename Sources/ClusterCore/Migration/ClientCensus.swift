@@ -1,4 +1,4 @@
-import LocalBroker
+import DunlinClusterTypes
 import NIOCore
 
 /// The clients that a node has sessions for, as a Bloom filter with one hash function.

@@ -1,4 +1,4 @@
-import LocalBroker
+import DunlinClusterTypes
 
 /// Which node each client has connected to last, and which one before.
 ///

@@ -1,4 +1,4 @@
-import LocalBroker
+import DunlinClusterTypes
 import NIOCore
 
 /// Sessions that have come here from other nodes of late.

@@ -1,4 +1,4 @@
-import LocalBroker
+import DunlinClusterTypes
 package import NIOCore
 
 /// Forwarding the messages that stragglers still send here for sessions that have left. See `LeftoverTable`.

@@ -1,4 +1,4 @@
-package import LocalBroker
+package import DunlinClusterTypes
 package import NIOCore
 
 /// Giving sessions to other nodes before this one ends.

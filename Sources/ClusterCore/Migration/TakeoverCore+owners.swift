@@ -1,4 +1,4 @@
-import LocalBroker
+import DunlinClusterTypes
 import NIOCore
 
 /// Waiting for silent nodes that may have a session.

@@ -1,4 +1,4 @@
-import LocalBroker
+import DunlinClusterTypes
 package import NIOCore
 
 /// What becomes of sessions on their way when peers come and go.

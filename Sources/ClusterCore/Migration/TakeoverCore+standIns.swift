@@ -1,4 +1,4 @@
-import LocalBroker
+import DunlinClusterTypes
 package import NIOCore
 
 /// Waiting for the stand-in of a dead node that may have a client's session.
@@ -235,7 +235,7 @@ extension TakeoverCore {
     package mutating func prolongBridgeClaims(promoting owners: Set<NodeID>, now: NIODeadline) {
         guard !owners.isEmpty else { return }
         let deadline: NIODeadline = now + self.settings.standInTimeout
-        for number in self.claims.sortedNumbers(where: { SessionClaim.isBridge($0.message.clientID) }) {
+        for number in self.claims.sortedNumbers(where: { SpecialClientID.isBridge($0.message.clientID) }) {
             guard let claim = self.claims[number], self.claims.connection(of: claim.message.clientID)?.number == number,
                 claim.isForAnyNode, claim.refusal == nil, claim.arrivals.values.allSatisfy(\.isPartial),
                 !claim.paging.isActive

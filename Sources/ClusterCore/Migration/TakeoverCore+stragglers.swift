@@ -1,4 +1,4 @@
-import LocalBroker
+import DunlinClusterTypes
 package import NIOCore
 
 /// Nodes that are out of reach while a session moves: *stragglers*.

@@ -1,4 +1,4 @@
-package import LocalBroker
+package import DunlinClusterTypes
 package import NIOCore
 
 /// Decides which node has a client's session, and brings it there.

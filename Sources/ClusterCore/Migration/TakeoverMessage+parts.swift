@@ -1,4 +1,4 @@
-package import LocalBroker
+package import DunlinClusterTypes
 package import NIOCore
 
 /// Splits content that is too long for one message.

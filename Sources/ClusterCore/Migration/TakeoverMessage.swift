@@ -1,4 +1,4 @@
-package import LocalBroker
+package import DunlinClusterTypes
 package import NIOCore
 
 /// Names one claim in the whole cluster: the node that made it, and its number there.

@@ -1,4 +1,4 @@
-import LocalBroker
+import DunlinClusterTypes
 
 /// Decides what remains to be done with a segment of the outbox. No timeout deletes one.
 ///

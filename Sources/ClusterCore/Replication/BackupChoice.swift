@@ -1,4 +1,4 @@
-import LocalBroker
+import DunlinClusterTypes
 package import NIOCore
 
 /// Chooses the backups of a node among the other members.

@@ -1,4 +1,4 @@
-package import LocalBroker
+package import DunlinStorage
 package import NIOCore
 
 /// The backups of a node: who is one, who is being filled, and up to which batch answers to clients may go out.

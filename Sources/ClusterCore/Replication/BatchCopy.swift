@@ -1,4 +1,4 @@
-package import LocalBroker
+package import DunlinStorage
 package import NIOCore
 
 /// How much of its owner's storage a copy has.

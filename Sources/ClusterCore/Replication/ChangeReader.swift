@@ -1,4 +1,4 @@
-import LocalBroker
+import DunlinStorage
 import NIOCore
 import Protocol
 

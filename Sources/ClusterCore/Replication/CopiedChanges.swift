@@ -1,4 +1,5 @@
-package import LocalBroker
+import DunlinClusterTypes
+package import DunlinStorage
 package import NIOCore
 
 /// The changes of a storage batch as bytes, as an owner sends them to its backup.
@@ -13,7 +14,7 @@ package enum CopiedChanges {
     ]
 
     /// Whether a backup gets the setting of this name.
-    package static func isCopied(setting name: String) -> Bool { Stored.Setting(name: name, value: "").isReplicated }
+    package static func isCopied(setting name: String) -> Bool { ReplicatedSettings.contains(name) }
 
     package static func encode(_ changes: some Sequence<StorageChange>) -> ByteBuffer {
         var writer = ChangeWriter()

@@ -1,4 +1,4 @@
-package import LocalBroker
+package import DunlinStorage
 
 /// The keys of a page of an owner's table, to be compared with those that a copy of it has there.
 ///

@@ -1,4 +1,4 @@
-package import LocalBroker
+package import DunlinStorage
 package import NIOCore
 
 /// Values that were read, ready to be sent. Make it where the storage is read, not on the link loop.

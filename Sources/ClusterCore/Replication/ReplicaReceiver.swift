@@ -1,4 +1,4 @@
-package import LocalBroker
+package import DunlinStorage
 import NIOCore
 
 /// A backup's view of the copy that it has for one owner: which batches go into it, and what to answer.

@@ -1,5 +1,5 @@
 import DequeModule
-package import LocalBroker
+package import DunlinStorage
 package import NIOCore
 
 /// An owner's view of one backup: fills a new copy, and then keeps it in step with the storage.

@@ -7,7 +7,7 @@ import Support
 /// There is no limit by user name alone, with which anybody could lock an operator out.
 struct LoginThrottle: Sendable {
     private struct Key: Hashable, Sendable {
-        var origin: Admission.Origin?
+        var origin: AddressOrigin?
         /// Nil for all users at the address.
         var user: SecretHash?
     }
@@ -33,7 +33,7 @@ struct LoginThrottle: Sendable {
     }
 
     private static func keys(_ user: String, _ address: SocketAddress?) -> [Key] {
-        let origin: Admission.Origin? = address.flatMap { Admission.Origin($0) }
+        let origin: AddressOrigin? = address.flatMap { AddressOrigin($0) }
         return [Key(origin: origin), Key(origin: origin, user: SecretHash(user))]
     }
 }

@@ -46,7 +46,7 @@ extension AccessControl {
         _ password: [UInt8],
         _ hashes: [PasswordHash],
         _ passwords: AccessFile,
-        from origin: Admission.Origin?
+        from origin: AddressOrigin?
     ) async -> Bool {
         guard let effort: PasswordEffort = self.effort(passwords), let pool = self.pool else { return false }
         let isRight = await self.turns.run(for: origin) {

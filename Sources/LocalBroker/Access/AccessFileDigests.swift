@@ -37,28 +37,3 @@ package struct AccessFileReport: Codable, Equatable, Sendable {
     /// The files that apply to each listener, by its name.
     package var listeners: [String: AccessFileDigests]
 }
-
-extension Broker {
-    /// Takes time proportional to the size of the files, so it must not be called on an event loop.
-    package func accessFileReport() -> AccessFileReport {
-        let access: AccessControl = self.shared.access
-        let files: (passwords: [String: PasswordBook], rules: [String: ACLFile]) = access.files
-        var computed: [[String?]: AccessFileDigests] = [:]
-        func digests(_ passwords: AccessFile, _ acl: AccessFile) -> AccessFileDigests {
-            let passwordPath: String? = passwords.resolved(access.configuration.passwordFile)
-            let aclPath: String? = acl.resolved(access.configuration.aclFile)
-            if let known: AccessFileDigests = computed[[passwordPath, aclPath]] { return known }
-            let result: AccessFileDigests = AccessFileDigests(
-                passwords: passwordPath.flatMap { files.passwords[$0] },
-                rules: aclPath.flatMap { files.rules[$0] }
-            )
-            computed[[passwordPath, aclPath]] = result
-            return result
-        }
-        var report: AccessFileReport = AccessFileReport(brokerWide: digests(.inherited, .inherited), listeners: [:])
-        for listener in self.shared.configuration.listeners {
-            report.listeners[listener.name] = digests(listener.passwordFile, listener.aclFile)
-        }
-        return report
-    }
-}

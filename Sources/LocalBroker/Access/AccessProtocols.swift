@@ -100,7 +100,7 @@ public struct AuthenticationRequest: Sendable {
     var isFromPrivateAddress: Bool { !self.isBehindPublicProxy && AddressRule.isPrivate(self.remoteAddress) }
 
     /// The client's network address.
-    var origin: Admission.Origin? { self.remoteAddress.flatMap { Admission.Origin($0) } }
+    var origin: AddressOrigin? { self.remoteAddress.flatMap { AddressOrigin($0) } }
 
     /// Whether the client has no credentials. Many clients send fields that nobody has filled in as empty ones.
     var isAnonymous: Bool { (self.userName ?? "").isEmpty && (self.password ?? []).isEmpty }

@@ -49,10 +49,6 @@ package enum TopicDecision: Sendable, Hashable {
     case unavailable
 }
 
-extension Broker {
-    package var authenticationOutages: [String: String] { self.shared.access.configuration.service?.outages ?? [:] }
-}
-
 extension AuthenticationService {
     package var outages: [String: String] { [:] }
 

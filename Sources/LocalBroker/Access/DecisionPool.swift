@@ -9,7 +9,7 @@ import Synchronization
 /// answered at once with no.
 final class DecisionPool: Sendable {
     private struct Place {
-        var origin: Admission.Origin?
+        var origin: AddressOrigin?
         var task: Task<Void, Never>
         /// Tells whoever waits that the place is gone.
         var onGivenUp: @Sendable () -> Void
@@ -19,12 +19,12 @@ final class DecisionPool: Sendable {
         var lastNumber: UInt64 = 0
         /// By number. Later ones have higher numbers.
         var places: [UInt64: Place] = [:]
-        var counts: [Admission.Origin?: Int] = [:]
+        var counts: [AddressOrigin?: Int] = [:]
         /// Places that were given up although their work has not ended yet.
         var givenUp: Set<UInt64> = []
 
         /// The place to give up for another address; nil if no address has more places than that one.
-        func placeToGiveUp(for origin: Admission.Origin?) -> UInt64? {
+        func placeToGiveUp(for origin: AddressOrigin?) -> UInt64? {
             guard let (most, count) = self.counts.max(by: { $0.value < $1.value }),
                 count > self.counts[origin, default: 0] + 1
             else { return nil }
@@ -66,7 +66,7 @@ final class DecisionPool: Sendable {
     ///   - then: never called before this call has returned.
     /// - Returns: the task, to be cancelled when nobody needs the outcome any more; nil if there is none.
     func decide<Value: Sendable>(
-        for origin: Admission.Origin?,
+        for origin: AddressOrigin?,
         on loop: any EventLoop,
         isLimited: Bool = true,
         busy: Value,
@@ -106,7 +106,7 @@ final class DecisionPool: Sendable {
 
     /// Begins the work if there is a place for it.
     private func takePlace(
-        _ origin: Admission.Origin?,
+        _ origin: AddressOrigin?,
         isLimited: Bool,
         begin: (UInt64) -> Task<Void, Never>,
         onGivenUp: @escaping @Sendable () -> Void

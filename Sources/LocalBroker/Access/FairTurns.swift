@@ -12,11 +12,11 @@ final class FairTurns: Sendable {
     private struct State {
         var free: Int
         var lastNumber: UInt64 = 0
-        var waiters: [Admission.Origin?: CircularBuffer<Waiter>] = [:]
+        var waiters: [AddressOrigin?: CircularBuffer<Waiter>] = [:]
         /// The waiting addresses, each once, in the order of their turns.
-        var order: CircularBuffer<Admission.Origin?> = CircularBuffer()
+        var order: CircularBuffer<AddressOrigin?> = CircularBuffer()
 
-        mutating func add(_ waiter: Waiter, _ origin: Admission.Origin?) {
+        mutating func add(_ waiter: Waiter, _ origin: AddressOrigin?) {
             if self.waiters[origin, default: CircularBuffer()].isEmpty { self.order.append(origin) }
             self.waiters[origin, default: CircularBuffer()].append(waiter)
         }
@@ -33,7 +33,7 @@ final class FairTurns: Sendable {
         }
 
         /// Takes out one that does not wait any more.
-        mutating func remove(_ number: UInt64, _ origin: Admission.Origin?) -> Waiter? {
+        mutating func remove(_ number: UInt64, _ origin: AddressOrigin?) -> Waiter? {
             guard let index = self.waiters[origin]?.firstIndex(where: { $0.number == number }) else { return nil }
             let waiter = self.waiters[origin]?.remove(at: index)
             if self.waiters[origin]?.isEmpty == true {
@@ -55,13 +55,13 @@ final class FairTurns: Sendable {
     var waitingCount: Int { self.state.withLock { $0.waiters.values.reduce(0) { $0 + $1.count } } }
 
     /// Does some work when its turn comes; nil if the task is cancelled before.
-    func run<Value>(for origin: Admission.Origin?, _ body: () async -> Value) async -> Value? {
+    func run<Value>(for origin: AddressOrigin?, _ body: () async -> Value) async -> Value? {
         guard await self.enter(origin) else { return nil }
         defer { self.leave() }
         return await body()
     }
 
-    private func enter(_ origin: Admission.Origin?) async -> Bool {
+    private func enter(_ origin: AddressOrigin?) async -> Bool {
         let number = self.state.withLock { state in
             state.lastNumber += 1
             return state.lastNumber

@@ -9,7 +9,7 @@ final class PasswordTurns: Sendable {
     static let shared = PasswordTurns(threads: AccessControl.passwordThreads(cores: ProcessorCores.available))
 
     /// The address of the client that is being judged; nil for what has nothing to do with a client.
-    @TaskLocal static var origin: Admission.Origin?
+    @TaskLocal static var origin: AddressOrigin?
 
     private let turns: FairTurns
     private let pool: NIOThreadPool

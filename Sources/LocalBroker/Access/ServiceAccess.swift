@@ -25,7 +25,7 @@ final class ServiceAccess {
     func remember(_ answers: [TopicQuestion: Bool], until: NIODeadline) {
         guard self.topics.cacheSeconds > 0 else { return }
         for (question, isAllowed) in answers
-        where question.kind != TopicQuestion.subscribe && question.topic.count <= ClientAccess.rememberedBytesMax {
+        where question.kind != TopicQuestion.subscribe && question.topic.count <= TopicQuestion.rememberedBytesMax {
             // Evicting the oldest entry would miss every time for a client that cycles through more topics than fit.
             if self.answers.count >= Self.answersMax, self.answers[question] == nil,
                 let evicted: TopicQuestion = self.answers.keys.randomElement()

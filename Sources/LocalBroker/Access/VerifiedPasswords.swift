@@ -77,14 +77,3 @@ final class VerifiedPasswords: Sendable {
         return HMACSHA256.code(of: password, key: Array(key.utf8)).prefix(16).reduce(0) { $0 << 8 | UInt128($1) }
     }
 }
-
-extension Broker {
-    /// The next digests of verified passwords to announce to a peer. Advances the position.
-    package func verifiedPasswords(after serial: inout UInt64, countMax: Int) -> [UInt128] {
-        self.shared.access.verifiedPasswords.page(after: &serial, countMax: countMax)
-    }
-
-    package func noteVerifiedPasswords(_ digests: [UInt128]) {
-        self.shared.access.verifiedPasswords.insert(fromPeer: digests)
-    }
-}

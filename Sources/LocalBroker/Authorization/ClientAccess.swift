@@ -10,8 +10,6 @@ import Darwin
 /// A connected client's rights; there is no such object if nothing restricts the client. Owned by the connection's
 /// event loop.
 final class ClientAccess {
-    /// Only topics and filters up to this length are remembered, so that memory has a bound.
-    static let rememberedBytesMax = 256
     static let answersMax = 32
 
     /// An authorizer's answer for a topic.
@@ -173,7 +171,7 @@ final class ClientAccess {
     }
 
     private func rememberLast(_ topic: UnsafeRawBufferPointer, _ kind: UInt8, until: NIODeadline) {
-        guard topic.count <= Self.rememberedBytesMax else { return }
+        guard topic.count <= TopicQuestion.rememberedBytesMax else { return }
         self.lastTopic.removeAll(keepingCapacity: true)
         self.lastTopic.append(contentsOf: topic)
         self.lastKind = kind
@@ -212,7 +210,7 @@ final class ClientAccess {
         self.heldAnswers.merge(answers) { $1 }
         if let service: ServiceAccess = self.service { return service.remember(answers, until: until) }
         for (question, isAllowed) in answers
-        where question.kind != TopicQuestion.subscribe && question.topic.count <= Self.rememberedBytesMax {
+        where question.kind != TopicQuestion.subscribe && question.topic.count <= TopicQuestion.rememberedBytesMax {
             let answer = Answer(kind: question.kind, topic: question.topic, isAllowed: isAllowed, until: until)
             if self.answers.count < Self.answersMax {
                 self.answers.append(answer)
@@ -234,35 +232,3 @@ final class ClientAccess {
 
 @available(*, unavailable)
 extension ClientAccess: Sendable {}
-
-/// A question to an authorizer, as a dictionary key.
-struct TopicQuestion: Hashable, Sendable {
-    static let subscribe: UInt8 = 0x80
-
-    var kind: UInt8
-    var topic: [UInt8]
-    /// Sent to a `TopicService`. It is not part of the key, because a packet gets one answer for each filter.
-    var subscriptionQoS: UInt8 = 0
-
-    static func == (left: TopicQuestion, right: TopicQuestion) -> Bool {
-        left.kind == right.kind && left.topic == right.topic
-    }
-
-    func hash(into hasher: inout Hasher) {
-        hasher.combine(self.kind)
-        hasher.combine(self.topic)
-    }
-
-    static func kind(_ qos: QoS, _ retain: Bool) -> UInt8 { qos.rawValue | (retain ? 4 : 0) }
-
-    func request(clientID: String, userName: String?) -> AuthorizationRequest {
-        let isSubscribe = self.kind == Self.subscribe
-        return AuthorizationRequest(
-            action: isSubscribe
-                ? .subscribe : .publish(qos: QoS(rawValue: self.kind & 3) ?? .atMostOnce, retain: self.kind & 4 != 0),
-            topic: String(decoding: self.topic, as: UTF8.self),
-            clientID: clientID,
-            userName: userName
-        )
-    }
-}

@@ -4,8 +4,7 @@ import Synchronization
 
 /// The extra state of a bridge's local session. None of it is stored or migrates. Owned by the shard's event loop.
 final class BridgeSession {
-    /// Begins the client IDs of bridges, and the filters that they use as markers.
-    static let prefix: String = "$bridge/"
+    static let prefix: String = SpecialClientID.bridgePrefix
     /// Follows the bridge's name in the client ID of its dead-letter queue.
     static let deadLetterSuffix: String = "/dead-letters"
 

@@ -40,7 +40,7 @@ struct OwedReleases {
 /// Assigns stored `OwedReleases` to their sessions at startup. Each is a setting named
 /// `pubrel/<session>/<packet identifier>`, which earlier versions ignore.
 struct StoredReleases: Sendable {
-    static let settingPrefix: String = "pubrel/"
+    static let settingPrefix: String = ReplicatedSettings.owedRelease
 
     private var sessions: [UInt64: [UInt16]] = [:]
     private var identifiers: [UInt64: StoredIdentifiers] = [:]

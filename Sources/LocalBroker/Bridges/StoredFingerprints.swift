@@ -1,7 +1,7 @@
 /// Assigns stored `ReceiptFingerprints` to their sessions at startup. Each is a setting named
 /// `receipt/<session>/<packet identifier>`, which earlier releases ignore.
 struct StoredFingerprints: Sendable {
-    static let settingPrefix: String = "receipt/"
+    static let settingPrefix: String = ReplicatedSettings.fingerprint
 
     private var sessions: [UInt64: [UInt16: UInt64]] = [:]
     /// The settings that are malformed or that no session has taken.

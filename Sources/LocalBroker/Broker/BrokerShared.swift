@@ -125,7 +125,7 @@ final class BrokerShared: Sendable {
         self.entrances = eventLoops.map { _ in LocalEntrance() }
         self.routes = Self.makeRoutes(eventLoops, seed: seed)
         self.retained = RetainedStore(limits: configuration.retainedLimits, notesRemovals: storage != nil)
-        self.assignedPrefix = String(UInt64.random(in: SessionClaim.assignedPrefixes), radix: 36) + "-"
+        self.assignedPrefix = String(UInt64.random(in: SpecialClientID.assignedPrefixes), radix: 36) + "-"
     }
 
     private static func makeRoutes(_ loops: [any EventLoop], seed: UInt64) -> RoutingTable {

@@ -8,24 +8,7 @@ import Musl
 import Darwin
 #endif
 
-/// What the machine's clocks show at one moment.
-package struct ClockReading: Sendable, Hashable {
-    /// If a wall clock differs from the others' by more than this, it is wrong. In milliseconds.
-    package static let differenceMax: UInt64 = 60_000
-
-    /// Names the machine's present boot; nil if the system does not tell.
-    package var boot: String?
-    /// The monotonic clock, which begins again with each boot.
-    package var uptime: NIODeadline
-    /// Milliseconds since the Unix epoch.
-    package var wallMilliseconds: UInt64
-
-    package init(boot: String?, uptime: NIODeadline, wallMilliseconds: UInt64) {
-        self.boot = boot
-        self.uptime = uptime
-        self.wallMilliseconds = wallMilliseconds
-    }
-
+extension ClockReading {
     /// What this machine's clocks show now.
     package static var now: ClockReading {
         ClockReading(boot: Self.bootID, uptime: .now(), wallMilliseconds: BrokerShared.wallClock())

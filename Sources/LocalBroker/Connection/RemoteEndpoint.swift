@@ -14,7 +14,7 @@ struct RemoteEndpoint {
         self.address = address
     }
 
-    var origin: Admission.Origin? { self.address.flatMap { Admission.Origin($0) } }
+    var origin: AddressOrigin? { self.address.flatMap { AddressOrigin($0) } }
 
     /// - Parameter source: nil if the proxy names no address, and the socket's applies.
     mutating func onProxied(source: SocketAddress?) {

@@ -50,7 +50,7 @@ final class HookSeries<Answer: Sendable>: Sendable {
     private let timeout: TimeAmount
     private let isWhole: Bool
     private let pool: DecisionPool
-    private let origin: Admission.Origin?
+    private let origin: AddressOrigin?
     private let loop: any EventLoop
     private let call: @Sendable (Int) async throws -> Answer
     private let then: @Sendable ([Outcome]) -> Void
@@ -66,7 +66,7 @@ final class HookSeries<Answer: Sendable>: Sendable {
         timeout: TimeAmount,
         isWhole: Bool,
         pool: DecisionPool,
-        origin: Admission.Origin?,
+        origin: AddressOrigin?,
         loop: any EventLoop,
         call: @escaping @Sendable (Int) async throws -> Answer,
         then: @escaping @Sendable ([Outcome]) -> Void

@@ -1,5 +1,4 @@
-package import NIOCore
-import Support
+import NIOCore
 import Synchronization
 
 /// Counts connections against their limits. Shared by all loops, and used when a connection opens or closes.
@@ -8,20 +7,13 @@ package final class Admission: Sendable {
     /// at once.
     static let answeredMax = 256
 
-    /// A client's network address: an IPv4 address, or the first half of an IPv6 address, as one client may have all of
-    /// the other half.
-    package struct Origin: Hashable, Sendable {
-        var family: UInt8
-        var bits: UInt64
-    }
-
     private let connectionLimit: Atomic<Int> = Atomic(0)
     /// As `answeredMax`, but less if the process may open only few files.
     private let answered: Int
     /// `Int.max` for no limit.
     private let perOriginMax: Atomic<Int> = Atomic(0)
     private let open = Atomic<Int>(0)
-    private let origins = Mutex<[Origin: Int]>([:])
+    private let origins = Mutex<[AddressOrigin: Int]>([:])
 
     init(_ configuration: BrokerConfiguration) {
         self.answered = min(Self.answeredMax, (FileDescriptors.limit ?? .max) / 4)
@@ -61,7 +53,7 @@ package final class Admission: Sendable {
     }
 
     /// Counts a client of this address. False if there are too many, and then it is not counted.
-    func enter(from origin: Origin) -> Bool {
+    func enter(from origin: AddressOrigin) -> Bool {
         let max: Int = self.perOriginMax.load(ordering: .relaxed)
         return self.origins.withLock { origins in
             let count = origins[origin, default: 0]
@@ -71,7 +63,7 @@ package final class Admission: Sendable {
         }
     }
 
-    func leave(from origin: Origin) {
+    func leave(from origin: AddressOrigin) {
         self.origins.withLock { origins in
             guard let count = origins[origin] else { return }
             origins[origin] = count > 1 ? count - 1 : nil
@@ -79,23 +71,8 @@ package final class Admission: Sendable {
     }
 
     /// The address to count by; nil if addresses have no limit, or the client has no address.
-    func origin(of address: SocketAddress?) -> Origin? {
-        self.perOriginMax.load(ordering: .relaxed) == .max ? nil : address.flatMap { Origin($0) }
-    }
-}
-
-extension Admission.Origin {
-    package init?(_ address: SocketAddress) {
-        let origin: Self? = address.withIPBytes { bytes in
-            let bytes = bytes.unmappedIP
-            return switch bytes.count {
-            case 4: Self(family: 4, bits: UInt64(bytes.loadUnaligned(as: UInt32.self)))
-            case 16: Self(family: 6, bits: bytes.loadUnaligned(as: UInt64.self))
-            default: nil
-            }
-        }
-        guard let origin else { return nil }
-        self = origin
+    func origin(of address: SocketAddress?) -> AddressOrigin? {
+        self.perOriginMax.load(ordering: .relaxed) == .max ? nil : address.flatMap { AddressOrigin($0) }
     }
 }
 

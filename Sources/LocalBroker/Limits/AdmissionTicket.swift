@@ -4,7 +4,7 @@ import NIOCore
 struct AdmissionTicket {
     /// The limit that the connection exceeds, if any.
     let limit: Limit?
-    private var origin: Admission.Origin?
+    private var origin: AddressOrigin?
 
     init(entering admission: Admission, through listener: ListenerContext) {
         self.limit = admission.enter(listener)
@@ -12,13 +12,13 @@ struct AdmissionTicket {
 
     /// Counts the client's address, which is known only after a PROXY header. Returns false if it has too many clients.
     mutating func enter(_ admission: Admission, from address: SocketAddress?) -> Bool {
-        guard self.origin == nil, let origin: Admission.Origin = admission.origin(of: address) else { return true }
+        guard self.origin == nil, let origin: AddressOrigin = admission.origin(of: address) else { return true }
         if admission.enter(from: origin) { self.origin = origin }
         return self.origin != nil
     }
 
     func leave(_ admission: Admission, through listener: ListenerContext) {
         admission.leave(listener)
-        if let origin: Admission.Origin = self.origin { admission.leave(from: origin) }
+        if let origin: AddressOrigin = self.origin { admission.leave(from: origin) }
     }
 }

@@ -18,13 +18,13 @@ package import Protocol
 /// retained messages only their `RetainedPublisher` and `PublicationTime`.
 /// `docs/internals/link-protocol.md` describes the format.
 package enum MessageRecord {
-    package static let retainFlag: UInt8 = 0x04
+    private static var retainFlag: UInt8 { RecordFlags.retain }
     private static let propertiesFlag: UInt8 = 0x08
     private static let expiryFlag: UInt8 = 0x10
     private static let stampFlag: UInt8 = 0x20
     private static let originFlag: UInt8 = 0x40
     /// The record names share groups, and is for nobody else.
-    package static let groupsFlag: UInt8 = 0x80
+    private static var groupsFlag: UInt8 { RecordFlags.groups }
 
     /// The number of bytes that `append` will write.
     package static func size(of message: MessageView, keepsOrigin: Bool = false) -> Int {

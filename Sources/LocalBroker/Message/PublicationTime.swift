@@ -28,9 +28,3 @@ enum PublicationTime {
         return rest.count == Self.size ? UInt64(bigEndian: rest.loadUnaligned(as: UInt64.self)) : nil
     }
 }
-
-extension RetainedEntry {
-    var publicationTime: UInt64 {
-        self.withRecord { MessageRecord.read($0).flatMap(PublicationTime.of) } ?? self.stamp.milliseconds
-    }
-}

@@ -29,44 +29,6 @@ package struct SessionClaim: Sendable {
     package let isNew: Bool
     /// Called on the target's shard.
     let reply: @Sendable (Shard, ClaimReply) -> Void
-
-    /// An assigned client ID is the listener's prefix, one of these numbers (13 digits in base 36), a hyphen and a counter.
-    static let assignedPrefixes: ClosedRange<UInt64> = (1 << 63)...UInt64.max
-
-    /// Whether the client ID has the form of those that nodes assign.
-    package static func mayBeAssigned(_ clientID: String) -> Bool {
-        guard let hyphen = clientID.utf8.lastIndex(of: UInt8(ascii: "-")) else { return false }
-        let digits: String = String(decoding: clientID.utf8[..<hyphen].suffix(13), as: UTF8.self)
-        guard let prefix = UInt64(digits, radix: 36) else { return false }
-        return Self.assignedPrefixes.contains(prefix)
-    }
-
-    /// Whether the client ID is that of a bridge's local session.
-    package static func isBridge(_ clientID: String) -> Bool { clientID.utf8.starts(with: BridgeSession.prefix.utf8) }
-}
-
-/// What a node tells others of a session that it has.
-package struct HeldSession: Hashable, Sendable {
-    package var clientID: String
-    package var epoch: UInt64
-
-    package init(clientID: String, epoch: UInt64) {
-        self.clientID = clientID
-        self.epoch = epoch
-    }
-}
-
-/// The session of an absent client that a node offers to another one.
-package struct OfferedSession: Hashable, Sendable {
-    package var clientID: String
-    package var userName: String?
-    package var epoch: UInt64
-
-    package init(clientID: String, userName: String?, epoch: UInt64) {
-        self.clientID = clientID
-        self.userName = userName
-        self.epoch = epoch
-    }
 }
 
 /// What to do if another node has a session of the same client.

@@ -1,7 +1,7 @@
 /// Up to where a peer's QoS 1 and 2 messages have been taken in.
 package struct PeerPosition: Sendable, Hashable {
     /// The names of the settings that hold positions begin with this.
-    package static let settingPrefix = "link/"
+    package static let settingPrefix = ReplicatedSettings.linkPosition
 
     package var name: String
     /// The peer's boot epoch, the stream of sequence numbers, and the last number.

@@ -4,7 +4,7 @@ import Support
 /// A part of a `DeliveryHistory`, stored as the setting `ledger/<session>/<index>` with the value
 /// `1 <client> <runs in Base64>`.
 struct HistoryRow: Equatable, Sendable {
-    static let settingPrefix: String = "ledger/"
+    static let settingPrefix: String = ReplicatedSettings.history
     static let indexMax: Int = 65_535
 
     var session: UInt64

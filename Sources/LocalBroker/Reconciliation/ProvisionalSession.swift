@@ -5,7 +5,7 @@ import NIOCore
 /// The original may still be in use behind a network partition. A provisional session therefore yields to any other copy,
 /// and postpones its will.
 final class ProvisionalSession: Sendable {
-    static let settingPrefix: String = "provisional/"
+    static let settingPrefix: String = ReplicatedSettings.provisionalSession
     /// Lower than the epoch of any session that is not provisional.
     static let epoch: UInt64 = 2
     /// Lower still, because a remnant lacks the will, the QoS 2 state and the older messages of its session.

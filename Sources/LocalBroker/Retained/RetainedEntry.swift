@@ -111,3 +111,9 @@ package final class RetainedEntry: Sendable {
         self.expiry <= nowMilliseconds
     }
 }
+
+extension RetainedEntry {
+    var publicationTime: UInt64 {
+        self.withRecord { MessageRecord.read($0).flatMap(PublicationTime.of) } ?? self.stamp.milliseconds
+    }
+}

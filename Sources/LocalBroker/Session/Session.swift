@@ -1,115 +1,6 @@
 import NIOCore
 import Protocol
 
-#if canImport(Glibc)
-import Glibc
-#elseif canImport(Musl)
-import Musl
-#elseif canImport(Darwin)
-import Darwin
-#endif
-
-/// A client's will, kept while it may have to be published. [MQTT-3.1.2-7]
-struct StoredWill: Sendable {
-    var topic: [UInt8]
-    /// MQTT 5 property bytes in the form of a message record.
-    var properties: ByteBuffer
-    var payload: [UInt8]
-    var qos: QoS
-    var retain: Bool
-    var delaySeconds: UInt32
-    var expirySeconds: UInt32?
-    /// Names its connection; absent if the broker is no cluster node, or an earlier release stored the will.
-    var id: MessageID = .absent
-    /// The lowest timestamp that it may have as a retained message.
-    var stampFloor: UInt64 = 0
-    /// Of its connection; 0 for none or unknown. A stored will has it in its record's otherwise unused expiry field.
-    var keepAliveSeconds: UInt16 = 0
-
-    init(_ will: Will) throws(ProtocolError) {
-        self.topic = Array(will.topic.utf8)
-        self.properties = ByteBuffer()
-        try will.properties.encodeForwarded(into: &self.properties)
-        self.payload = will.payload
-        self.qos = will.qos
-        self.retain = will.retain
-        self.delaySeconds = will.properties.willDelayInterval ?? 0
-        self.expirySeconds = will.properties.messageExpiryInterval
-    }
-
-    /// Reads a stored will; nil if it is malformed.
-    init?(_ stored: Stored.Will) {
-        let parts = stored.record.withUnsafeBytes { record in
-            MessageRecord.read(record).map { message in
-                (
-                    topic: [UInt8](message.topic), properties: ByteBuffer(bytes: message.properties),
-                    payload: [UInt8](message.payload), qos: message.qos, retain: message.retain,
-                    id: message.id, stamp: message.stamp, keepAlive: UInt16(clamping: message.expiry)
-                )
-            }
-        }
-        guard let parts, !parts.topic.isEmpty else { return nil }
-        self.topic = parts.topic
-        self.properties = parts.properties
-        self.payload = parts.payload
-        self.qos = parts.qos
-        self.retain = parts.retain
-        self.delaySeconds = stored.delaySeconds
-        self.expirySeconds = stored.expirySeconds
-        self.keepAliveSeconds = parts.keepAlive
-        if parts.id.isWill {
-            self.id = parts.id
-            self.stampFloor = parts.stamp
-        }
-    }
-
-    /// Hands out the will as a message.
-    func withMessage<Result>(expiry: UInt64, _ body: (MessageView) -> Result) -> Result {
-        self.topic.withUnsafeBytes { topic in
-            self.properties.withUnsafeReadableBytes { properties in
-                self.payload.withUnsafeBytes { (payload: UnsafeRawBufferPointer) -> Result in
-                    var message: MessageView = MessageView(
-                        topic: topic,
-                        properties: properties,
-                        payload: payload,
-                        qos: self.qos,
-                        retain: self.retain,
-                        expiry: expiry,
-                        stamp: self.stampFloor
-                    )
-                    message.id = self.id
-                    return body(message)
-                }
-            }
-        }
-    }
-}
-
-/// A client identifier as a dictionary key, compared by bytes. Swift's strings would be equal if canonically
-/// equivalent.
-struct ClientID: Hashable, Sendable {
-    var text: String
-
-    static func == (left: ClientID, right: ClientID) -> Bool {
-        left.withBytes { left in
-            right.withBytes { right in
-                guard left.count == right.count else { return false }
-                guard let start = left.baseAddress, let other = right.baseAddress else { return true }
-                return memcmp(start, other, left.count) == 0
-            }
-        }
-    }
-
-    func hash(into hasher: inout Hasher) {
-        self.withBytes { hasher.combine(bytes: $0) }
-    }
-
-    func withBytes<Result>(_ body: (UnsafeRawBufferPointer) -> Result) -> Result {
-        let result = self.text.utf8.withContiguousStorageIfAvailable { body(UnsafeRawBufferPointer($0)) }
-        return result ?? Array(self.text.utf8).withUnsafeBytes(body)
-    }
-}
-
 /// A client's subscription.
 struct HeldSubscription: Sendable, Equatable {
     var options: SubscriptionOptions
@@ -321,4 +212,8 @@ struct HandOver: Sendable {
         if case .client = self.newcomer { return true }
         return false
     }
+}
+
+extension SessionState {
+    var subscribesExactlyOnce: Bool { self.subscriptions.values.contains { $0.options.qos == 2 } }
 }

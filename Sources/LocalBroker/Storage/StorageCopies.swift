@@ -41,29 +41,11 @@ package struct StoredBatch: Sendable, Equatable {
     }
 }
 
-/// Asks for some values of a table: the next ones behind a key.
-package struct StorageRead: Hashable, Sendable {
-    package var table: StorageTable
-    /// Nil for the first ones.
-    package var after: StorageKey?
-    /// How many values to read at most. Messages can be large.
-    package var limit: Int
-
-    package init(table: StorageTable, after: StorageKey?, limit: Int) {
-        self.table = table
-        self.after = after
-        self.limit = limit
-    }
-}
-
 extension StorageKey {
-    /// All nodes have retained messages, and a node's identity, clock and members are its own.
+    /// Retained messages are not replicated, because all nodes have them.
     var isCopied: Bool {
         switch self {
-        case .setting(let name):
-            name.hasPrefix(PeerPosition.settingPrefix) || name.hasPrefix(ProvisionalSession.settingPrefix)
-                || name.hasPrefix(HistoryRow.settingPrefix) || name.hasPrefix(StoredFingerprints.settingPrefix)
-                || name.hasPrefix(StoredReleases.settingPrefix)
+        case .setting(let name): ReplicatedSettings.contains(name)
         case .retained: false
         case .session, .subscription, .message, .delivery, .receipt, .will: true
         }

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Dunlin
+import DunlinAdminCommands
 
 /// A key of a bridge in the settings file, with the conversions between its text and `BridgeConfiguration`.
 ///

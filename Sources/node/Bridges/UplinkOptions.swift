@@ -1,5 +1,6 @@
 import ArgumentParser
 import Dunlin
+import DunlinAdminCommands
 import DunlinClientCommands
 
 /// The flags that define one bridge without a settings file.

@@ -1,4 +1,5 @@
 import Dunlin
+import DunlinAdminCommands
 import DunlinClientCommands
 import Support
 

@@ -1,4 +1,5 @@
 import ArgumentParser
+import DunlinAdminCommands
 import DunlinClientCommands
 import DunlinHTTPAccess
 

@@ -1,3 +1,4 @@
+import DunlinAdminCommands
 import DunlinClientCommands
 import Support
 

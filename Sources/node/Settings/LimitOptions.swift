@@ -1,5 +1,6 @@
 import ArgumentParser
 import Dunlin
+import DunlinAdminCommands
 
 /// Limits of clients and of the node.
 struct LimitOptions: ParsableArguments {

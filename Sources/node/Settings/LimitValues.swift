@@ -1,5 +1,6 @@
 import ArgumentParser
 import Dunlin
+import DunlinAdminCommands
 
 /// A number of things, or no limit.
 enum Maximum: SettingValue, Equatable {

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Dunlin
+import DunlinAdminCommands
 
 /// An item of `listeners:` in the settings file. Its keys are declared as flags, so that they are read and checked as all
 /// other settings are.

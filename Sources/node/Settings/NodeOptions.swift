@@ -1,5 +1,6 @@
 import ArgumentParser
 import Dunlin
+import DunlinAdminCommands
 import DunlinClientCommands
 import DunlinConsole
 import Gossip

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Dunlin
+import DunlinAdminCommands
 
 /// Choices that MQTT leaves to the broker.
 struct ProtocolOptions: ParsableArguments {

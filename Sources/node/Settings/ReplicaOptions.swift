@@ -1,5 +1,6 @@
 import ArgumentParser
 import Dunlin
+import DunlinAdminCommands
 
 /// Copies of what a node stores for its clients, at other nodes.
 struct ReplicaOptions: ParsableArguments {

@@ -1,4 +1,5 @@
 import ArgumentParser
+import DunlinAdminCommands
 
 /// A setting from one source.
 struct SettingEntry: Equatable {

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Dunlin
+import DunlinAdminCommands
 import DunlinClientCommands
 import Logging
 import Support
@@ -181,61 +182,6 @@ enum Duration: SettingValue, Equatable {
 
 extension FilePath: SettingValue {
     static let valid: String = "a path, such as /etc/dunlin/file"
-}
-
-/// Parsers for numbers with a range, which their errors name.
-enum Number {
-    /// A whole number.
-    static func count(_ range: ClosedRange<Int>) -> @Sendable (String) throws -> Int {
-        Self.whole("a number", range)
-    }
-
-    static func seconds(_ range: ClosedRange<Int>) -> @Sendable (String) throws -> Int {
-        Self.whole("a number of seconds", range)
-    }
-
-    private static func whole(_ what: String, _ range: ClosedRange<Int>) -> @Sendable (String) throws -> Int {
-        { text in
-            guard let number = Int(text), range.contains(number) else {
-                let upTo = range.upperBound == .max ? " upward" : " to \(range.upperBound)"
-                let example = min(max(10, range.lowerBound), range.upperBound)
-                throw WrongValue(valid: "\(what) from \(range.lowerBound)\(upTo), such as \(example)")
-            }
-            return number
-        }
-    }
-
-    /// A number of bytes, perhaps with K, M or G for 1024, 1024² and 1024³.
-    static func bytes(_ range: ClosedRange<Int>) -> @Sendable (String) throws -> Int {
-        { text in
-            guard let number = Self.size(text), range.contains(number) else {
-                let words =
-                    "a size from \(range.lowerBound) to \(range.upperBound) bytes, with an optional K, M or G suffix"
-                throw WrongValue(valid: "\(words), such as 64M")
-            }
-            return number
-        }
-    }
-
-    /// A number of bytes, perhaps with K, M or G; nil if it is invalid or larger than any setting allows.
-    static func size(_ text: String) -> Int? {
-        let shifts: [Character: Int] = ["k": 10, "m": 20, "g": 30]
-        let shift = text.last.flatMap { shifts[Character($0.lowercased())] }
-        guard let number = Int(shift == nil ? text : String(text.dropLast())) else { return nil }
-        let (product, isOver) = number.multipliedReportingOverflow(by: 1 << (shift ?? 0))
-        return isOver || product > BrokerConfiguration.bytesMax ? nil : product
-    }
-}
-
-/// An invalid value.
-struct WrongValue: Error, CustomStringConvertible {
-    /// Valid values, with an example.
-    var valid: String
-
-    var description: String { Self.words + self.valid }
-
-    /// Comes before that text, and marks it within the argument parser's message.
-    static let words = "expected "
 }
 
 /// Parsers for names. They must be printable, as they appear in logs and are sent to other nodes.

@@ -15,9 +15,9 @@ private final class Events: Sendable {
     func add(_ event: String) { self.events.withLock { $0.append(event) } }
 }
 
-private let one = Admission.Origin(family: 4, bits: 1)
-private let two = Admission.Origin(family: 4, bits: 2)
-private let three = Admission.Origin(family: 4, bits: 3)
+private let one = AddressOrigin(family: 4, bits: 1)
+private let two = AddressOrigin(family: 4, bits: 2)
+private let three = AddressOrigin(family: 4, bits: 3)
 
 @Suite("Places for those who are judged")
 struct DecisionPoolTests {
@@ -25,7 +25,7 @@ struct DecisionPoolTests {
     private let events = Events()
 
     /// Asks for a decision that is made only when its task is cancelled.
-    private func ask(_ pool: DecisionPool, _ name: String, _ origin: Admission.Origin?) async throws {
+    private func ask(_ pool: DecisionPool, _ name: String, _ origin: AddressOrigin?) async throws {
         try await self.decide(pool, name, origin) {
             // It ends early only when the task is cancelled.
             try? await Task.sleep(for: .seconds(3600))
@@ -36,7 +36,7 @@ struct DecisionPoolTests {
     private func decide(
         _ pool: DecisionPool,
         _ name: String,
-        _ origin: Admission.Origin?,
+        _ origin: AddressOrigin?,
         _ work: @escaping @Sendable () async -> String
     ) async throws {
         let (loop, events) = (self.loop, self.events)
@@ -82,7 +82,7 @@ struct DecisionPoolTests {
     func boundedGivenUp() async throws {
         let pool = DecisionPool(pendingMax: 2, timeout: .hours(1))
         for index in 1...6 {
-            let origin = Admission.Origin(family: 4, bits: index <= 2 ? 1 : UInt64(index))
+            let origin = AddressOrigin(family: 4, bits: index <= 2 ? 1 : UInt64(index))
             try await self.decide(pool, "\(index)", origin) {
                 await withUnsafeContinuation { (_: UnsafeContinuation<Void, Never>) in }
                 return "never"
@@ -123,7 +123,7 @@ struct FairTurnsTests {
     private let gate = Gate()
 
     /// Asks for a turn and waits until it has been taken note of.
-    private func ask(_ name: String, _ origin: Admission.Origin) async throws -> Task<Void, Never> {
+    private func ask(_ name: String, _ origin: AddressOrigin) async throws -> Task<Void, Never> {
         let count = self.turns.waitingCount + self.events.all.count
         let task = Task {
             let done: Void? = await self.turns.run(for: origin) {

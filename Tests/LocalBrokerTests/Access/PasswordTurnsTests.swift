@@ -92,7 +92,7 @@ struct PasswordTurnsTests {
     /// Notes in whose name passwords would be hashed.
     private final class Judge: Authenticator, EnhancedAuthenticator, EnhancedAuthentication {
         let method = "OWN"
-        let origins = Mutex<[Admission.Origin?]>([])
+        let origins = Mutex<[AddressOrigin?]>([])
 
         func authenticate(_ request: AuthenticationRequest) async -> AuthenticationDecision {
             self.origins.withLock { $0.append(PasswordTurns.origin) }
@@ -117,7 +117,7 @@ struct PasswordTurnsTests {
         try await TestBroker.run(configuration) { broker in
             _ = try await broker.connect("a")
             _ = try await broker.connect("b") { $0.authenticationMethod = "OWN" }
-            let origin = try #require(Admission.Origin(broker.address))
+            let origin = try #require(AddressOrigin(broker.address))
             #expect(judge.origins.withLock { $0 } == [origin, origin, origin])
         }
     }

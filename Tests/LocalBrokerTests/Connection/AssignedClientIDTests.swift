@@ -6,13 +6,13 @@ import Testing
 struct AssignedClientIDTests {
     @Test("they are recognized with any listener prefix", arguments: ["dunlin-", "", "auto", "site-7-"])
     func assigned(prefix: String) {
-        for number in [SessionClaim.assignedPrefixes.lowerBound, SessionClaim.assignedPrefixes.upperBound] {
-            #expect(SessionClaim.mayBeAssigned("\(prefix)\(String(number, radix: 36))-42"))
+        for number in [SpecialClientID.assignedPrefixes.lowerBound, SpecialClientID.assignedPrefixes.upperBound] {
+            #expect(SpecialClientID.mayBeAssigned("\(prefix)\(String(number, radix: 36))-42"))
         }
     }
 
     @Test("other IDs are not", arguments: ["", "-", "sensor", "dunlin-42", "temperaturesensor-1"])
     func chosen(clientID: String) {
-        #expect(!SessionClaim.mayBeAssigned(clientID))
+        #expect(!SpecialClientID.mayBeAssigned(clientID))
     }
 }

@@ -90,7 +90,7 @@ struct ConnectionLimitTests {
         ]
     )
     func origins(first: String, second: String, isSame: Bool) throws {
-        let origins = try [first, second].map { Admission.Origin(try SocketAddress(ipAddress: $0, port: 1)) }
+        let origins = try [first, second].map { AddressOrigin(try SocketAddress(ipAddress: $0, port: 1)) }
         #expect((origins[0] == origins[1]) == isSame)
     }
 

@@ -1,4 +1,4 @@
-import LocalBroker
+import DunlinClusterTypes
 import NIOCore
 
 /// Finishes claims without the answer of one silent peer that cannot have the session.
@@ -43,9 +43,9 @@ extension TakeoverCore {
 
     private func isUnrelated(_ peer: String, to claim: Claim) -> Bool {
         let clientID: String = claim.message.clientID
-        if SessionClaim.isBridge(clientID) { return false }
+        if SpecialClientID.isBridge(clientID) { return false }
         // A node makes no claim for an identifier that it has just assigned.
-        if claim.isNew, self.directory.hasEvicted || SessionClaim.mayBeAssigned(clientID) { return false }
+        if claim.isNew, self.directory.hasEvicted || SpecialClientID.mayBeAssigned(clientID) { return false }
         guard let owners = self.directory.owners(of: clientID) else { return true }
         // Two refused connections are enough to displace the real owner from the directory.
         if claim.isNew, !claim.message.discards, owners.previous != nil { return false }

@@ -1,25 +1,6 @@
 import NIOCore
 
-/// Selects the sessions that accept a redirected message. It travels in the message's origin field.
-package struct Redirection: Hashable, Sendable {
-    /// As `formerNode`, selects the sessions that may have been on any other node.
-    package static let unknownNode: UInt64 = 0
-    /// As `formerNode`, selects all persistent sessions.
-    package static let everySession: UInt64 = .max
-
-    /// The boot epoch of the node that the message was queued for. Only its former sessions accept the message.
-    var formerNode: UInt64
-    /// The boot epoch of that node's next process if it receives the backlog too, otherwise 0.
-    var restartedNode: UInt64
-    /// The hash of the only client ID that accepts the message, or 0 for any.
-    var client: UInt64
-
-    package init(formerNode: UInt64, restartedNode: UInt64 = 0, client: UInt64 = 0) {
-        self.formerNode = formerNode
-        self.restartedNode = restartedNode
-        self.client = client
-    }
-
+extension Redirection {
     /// No publisher can use packet identifier 0.
     var encoded: ByteBuffer {
         var buffer: ByteBuffer = ByteBuffer()
@@ -42,9 +23,7 @@ package struct Redirection: Hashable, Sendable {
         return self.restartedNode == 0 || self.restartedNode != node
             || ledger.homes.contains { $0.node != self.formerNode }
     }
-}
 
-extension Redirection {
     /// Fails for the origin of an ordinary message.
     init?(_ origin: MessageOrigin) {
         guard origin.packetID == 0, let earlier = origin.earlier else { return nil }

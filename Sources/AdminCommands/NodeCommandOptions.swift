@@ -1,6 +1,6 @@
-import ArgumentParser
-import DunlinControl
-import NIOCore
+package import ArgumentParser
+package import DunlinControl
+package import NIOCore
 import Support
 
 #if canImport(FoundationEssentials)
@@ -16,22 +16,24 @@ import Darwin
 #endif
 
 /// What all commands have in common that ask a running node.
-struct NodeCommandOptions: ParsableArguments {
+package struct NodeCommandOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             "Name, address or control socket path of the local node to contact. Required if several nodes run on this host.",
             valueName: "addr"
         )
     )
-    var node: String?
+    package var node: String?
 
     @Flag(help: "Print JSON.")
     var json = false
 
+    package init() {}
+
     /// Asks the node, and prints why if that fails.
     ///
     /// - Throws: the exit status 1.
-    func ask<Question: ControlQuestion>(
+    package func ask<Question: ControlQuestion>(
         _ question: Question,
         within timeout: TimeAmount = .seconds(10)
     ) throws -> Question.Answer {
@@ -45,7 +47,7 @@ struct NodeCommandOptions: ParsableArguments {
     }
 
     /// Prints an answer as text or JSON.
-    func show(_ answer: some Encodable, text: @autoclosure () -> String) throws {
+    package func show(_ answer: some Encodable, text: @autoclosure () -> String) throws {
         guard self.json else { return Output.write(text(), to: STDOUT_FILENO) }
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
@@ -53,7 +55,7 @@ struct NodeCommandOptions: ParsableArguments {
         Output.write(text.escapedJSON + "\n", to: STDOUT_FILENO)
     }
 
-    static func fail(_ reason: String) throws -> Never {
+    package static func fail(_ reason: String) throws -> Never {
         Output.write("Error: \(reason.hasSuffix("\n") ? String(reason.dropLast()) : reason)\n", to: STDERR_FILENO)
         throw ExitCode.failure
     }

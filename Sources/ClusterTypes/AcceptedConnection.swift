@@ -9,10 +9,6 @@ package struct AcceptedConnection: Hashable, Sendable {
         self.client = client & (UInt64.max >> 4)
         self.epoch = epoch
     }
-
-    init(_ clientID: ClientID, epoch: UInt64 = 0) {
-        self.init(client: clientID.withBytes { StableHash.hash($0) }, epoch: epoch)
-    }
 }
 
 /// Consecutive entries of a node's `ConnectionLog`.
@@ -49,30 +45,4 @@ package enum ConnectionSelection: Hashable, Sendable {
     case direct
     /// The other entries up to a serial, except those that the receiver has from their source.
     case relayed(through: UInt64, receipts: [UInt64: UInt64])
-}
-
-/// A will is identified by its connection, so it has the same identity at every node that publishes it.
-extension MessageID {
-    /// The streams of ordinary messages end near 2^62, far below those of wills.
-    init(willOf connection: AcceptedConnection) {
-        self.init(stream: 0x6000_0000_0000_0000 | connection.client, sequence: connection.epoch)
-    }
-
-    @inline(__always)
-    var isWill: Bool { self.stream >> 61 == 3 }
-
-    /// The connection that a will belongs to.
-    var connection: AcceptedConnection { AcceptedConnection(client: self.stream, epoch: self.sequence) }
-
-    var isPresumed: Bool { self.stream >> 60 == 7 }
-
-    /// Marks a will that is published without proof that its connection has ended.
-    ///
-    /// It takes the next epoch, which no connection gets. Nodes announce that epoch like a connection, so the client's
-    /// node learns of the will, and the connection's own will is superseded.
-    mutating func markPresumed() {
-        guard self.isWill, !self.isPresumed else { return }
-        self.stream |= 0x1000_0000_0000_0000
-        self.sequence &+= 1
-    }
 }

@@ -51,7 +51,7 @@ final class EnhancedExchange {
     /// Passes the client's data on. Calls `then` with the next step, at once or later on the loop.
     func onData(
         _ data: [UInt8]?,
-        from origin: Admission.Origin?,
+        from origin: AddressOrigin?,
         access: AccessControl,
         loop: any EventLoop,
         then: @escaping (Outcome) -> Void

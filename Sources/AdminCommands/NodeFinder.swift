@@ -16,6 +16,8 @@ import Darwin
 
 /// Finds the node of this host that a command is meant for.
 struct NodeFinder {
+    private static let socketVariable: String = "DUNLIN_CONTROL_SOCKET"
+
     /// The value of `--node`: a node's name, one of its addresses with or without a port, or its socket's path. nil for
     /// the only node.
     let wanted: String?
@@ -74,7 +76,7 @@ struct NodeFinder {
 
     /// The folders in which a node of this user would have its socket.
     private var folders: [ControlDirectory] {
-        switch self.environment[EnvironmentSettings.variable("control-socket")].flatMap(ControlSocket.init(argument:)) {
+        switch self.environment[Self.socketVariable].flatMap(ControlSocket.init(argument:)) {
         case .folder(let path): [ControlDirectory(path: path)]
         case .path, .off, nil: ControlDirectory.standard(environment: self.environment, userID: self.userID)
         }
@@ -82,7 +84,7 @@ struct NodeFinder {
 
     /// Sockets that somebody seems to listen on.
     private var sockets: [String] {
-        let variable = self.environment[EnvironmentSettings.variable("control-socket")]
+        let variable = self.environment[Self.socketVariable]
         if case .path(let path)? = variable.flatMap(ControlSocket.init(argument:)) { return [path] }
         return self.folders.filter { $0.isTrusted(by: self.userID) }.flatMap(\.sockets).filter { path in
             switch LocalSocket.tenant(of: path) {

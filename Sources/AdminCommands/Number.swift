@@ -1,0 +1,60 @@
+import Dunlin
+
+/// Parsers for numbers with a range, which their errors name.
+package enum Number {
+    /// A whole number.
+    package static func count(_ range: ClosedRange<Int>) -> @Sendable (String) throws -> Int {
+        Self.whole("a number", range)
+    }
+
+    package static func seconds(_ range: ClosedRange<Int>) -> @Sendable (String) throws -> Int {
+        Self.whole("a number of seconds", range)
+    }
+
+    private static func whole(_ what: String, _ range: ClosedRange<Int>) -> @Sendable (String) throws -> Int {
+        { text in
+            guard let number = Int(text), range.contains(number) else {
+                let upTo = range.upperBound == .max ? " upward" : " to \(range.upperBound)"
+                let example = min(max(10, range.lowerBound), range.upperBound)
+                throw WrongValue(valid: "\(what) from \(range.lowerBound)\(upTo), such as \(example)")
+            }
+            return number
+        }
+    }
+
+    /// A number of bytes, perhaps with K, M or G for 1024, 1024² and 1024³.
+    package static func bytes(_ range: ClosedRange<Int>) -> @Sendable (String) throws -> Int {
+        { text in
+            guard let number = Self.size(text), range.contains(number) else {
+                let words =
+                    "a size from \(range.lowerBound) to \(range.upperBound) bytes, with an optional K, M or G suffix"
+                throw WrongValue(valid: "\(words), such as 64M")
+            }
+            return number
+        }
+    }
+
+    /// A number of bytes, perhaps with K, M or G; nil if it is invalid or larger than any setting allows.
+    package static func size(_ text: String) -> Int? {
+        let shifts: [Character: Int] = ["k": 10, "m": 20, "g": 30]
+        let shift = text.last.flatMap { shifts[Character($0.lowercased())] }
+        guard let number = Int(shift == nil ? text : String(text.dropLast())) else { return nil }
+        let (product, isOver) = number.multipliedReportingOverflow(by: 1 << (shift ?? 0))
+        return isOver || product > BrokerConfiguration.bytesMax ? nil : product
+    }
+}
+
+/// An invalid value.
+package struct WrongValue: Error, CustomStringConvertible {
+    /// Valid values, with an example.
+    package var valid: String
+
+    package init(valid: String) {
+        self.valid = valid
+    }
+
+    package var description: String { Self.words + self.valid }
+
+    /// Comes before that text, and marks it within the argument parser's message.
+    package static let words = "expected "
+}

@@ -1,0 +1,25 @@
+/// A will is identified by its connection, so it has the same identity at every node that publishes it.
+extension MessageID {
+    /// The streams of ordinary messages end near 2^62, far below those of wills.
+    init(willOf connection: AcceptedConnection) {
+        self.init(stream: 0x6000_0000_0000_0000 | connection.client, sequence: connection.epoch)
+    }
+
+    @inline(__always)
+    var isWill: Bool { self.stream >> 61 == 3 }
+
+    /// The connection that a will belongs to.
+    var connection: AcceptedConnection { AcceptedConnection(client: self.stream, epoch: self.sequence) }
+
+    var isPresumed: Bool { self.stream >> 60 == 7 }
+
+    /// Marks a will that is published without proof that its connection has ended.
+    ///
+    /// It takes the next epoch, which no connection gets. Nodes announce that epoch like a connection, so the client's
+    /// node learns of the will, and the connection's own will is superseded.
+    mutating func markPresumed() {
+        guard self.isWill, !self.isPresumed else { return }
+        self.stream |= 0x1000_0000_0000_0000
+        self.sequence &+= 1
+    }
+}

@@ -1,0 +1,14 @@
+/// Asks for some values of a table: the next ones behind a key.
+package struct StorageRead: Hashable, Sendable {
+    package var table: StorageTable
+    /// Nil for the first ones.
+    package var after: StorageKey?
+    /// How many values to read at most. Messages can be large.
+    package var limit: Int
+
+    package init(table: StorageTable, after: StorageKey?, limit: Int) {
+        self.table = table
+        self.after = after
+        self.limit = limit
+    }
+}
