@@ -42,6 +42,8 @@ from failover import build_load, is_in_step
 LOOPBACK: str = "127.0.0.1"
 PREFIX: str = "plant"
 PUBLISHERS: int = 16
+# With Python's default switch interval, a busy subscriber would delay each of the uplink's threads by up to 5 ms.
+SWITCH_SECONDS: float = 0.0002
 NODE_FLAGS: list[str] = ["--console-port", "off", "--log-format", "json"]
 
 # Data and the time at which it is due. Empty data ends the stream.
@@ -186,7 +188,7 @@ def wait_for_replicas(options: argparse.Namespace, nodes: list[Node]) -> None:
     wait(lambda: len(nodes) == 1 or all(map(is_in_step, nodes)), "the replicas are in sync", options.timeout)
 
 
-def measure_drain(options: argparse.Namespace, report: Report) -> None:
+def measure_drain(options: argparse.Namespace, report: Report) -> dict[str, float]:
     """Measures from the bridge's TCP connection until a subscriber of a remote with --data has the last message."""
     with (
         remote_broker(options, data=True) as remote,
@@ -202,6 +204,7 @@ def measure_drain(options: argparse.Namespace, report: Report) -> None:
     goal = 10 * options.qos
     what = f"draining {options.messages:,} messages, QoS {options.qos}, round trip {options.round_trip:g} ms"
     report.add(what, f"{seconds:.2f} s; the window allows {minimum:.2f} s", f"≤ {goal} s", seconds <= goal)
+    return {"seconds": seconds, "minimum_seconds": minimum}
 
 
 def take_peak_mib(node: Node) -> float:
@@ -361,12 +364,12 @@ def cpu_case(text: str) -> str:
     return text if text in ("saturated", "backlog") else str(positive(text))
 
 
-def parse_options() -> argparse.Namespace:
+def parse_options(arguments: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     scenarios = parser.add_subparsers(dest="scenario", required=True)
 
     def scenario(
-        name: str, measure: Callable[[argparse.Namespace, Report], None], messages: int, round_trip: int
+        name: str, measure: Callable[[argparse.Namespace, Report], object], messages: int, round_trip: int
     ) -> argparse.ArgumentParser:
         formatter = argparse.ArgumentDefaultsHelpFormatter
         command = scenarios.add_parser(name, description=measure.__doc__, formatter_class=formatter)
@@ -394,16 +397,15 @@ def parse_options() -> argparse.Namespace:
     cpu.add_argument("--seconds", type=positive, default=2, help="duration of a live run")
     cpu.add_argument("--without-data", action="store_true", help="run the Dunlin gateway without --data")
     cpu.add_argument("--mosquitto", default=shutil.which("mosquitto") or "/usr/sbin/mosquitto", help="its executable")
-    options = parser.parse_args()
+    options = parser.parse_args(arguments)
     if options.message_bytes < 24:
         parser.error("--message-bytes must be at least 24")
     return options
 
 
 def main() -> None:
-    options = parse_options()
-    # By default a busy subscriber would delay each of the uplink's threads by up to 5 ms.
-    sys.setswitchinterval(0.0002)
+    options = parse_options(sys.argv[1:])
+    sys.setswitchinterval(SWITCH_SECONDS)
     report = Report()
     options.measure(options, report)
     report.print()

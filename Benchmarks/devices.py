@@ -42,7 +42,7 @@ WEAR_CASES: dict[str, tuple[str, int | None]] = {
     "sensor": ("a sensor that connects for each message", 12),
 }
 
-Measure = Callable[[argparse.Namespace, int, Results], None]
+Measure = Callable[[argparse.Namespace, int, Results], object]
 
 
 def node_flags(shards: int) -> list[str]:
@@ -89,7 +89,7 @@ def publish_in_turn(device: Device, seconds: float) -> tuple[float, str]:
     return rate, f"{rate:,.0f} a second, median {1000 * statistics.median(latencies):.1f} ms"
 
 
-def measure_waiting(options: argparse.Namespace, shards: int, report: Results) -> None:
+def measure_waiting(options: argparse.Namespace, shards: int, report: Results) -> dict[str, float]:
     """Measures a publisher that waits for each PUBACK. Its messages are queued for an offline session."""
     command = [str(make_mqload(False)), *f"pair -p 30 -q 1 --keep -s {MESSAGE_BYTES} --ack-delay 50".split()]
     command += ["-r", str(options.rate), "-d", str(options.seconds + 2 * MARGIN_SECONDS)]
@@ -107,6 +107,7 @@ def measure_waiting(options: argparse.Namespace, shards: int, report: Results) -
     report.add_without_goal(with_shards("waiting publisher, alone", shards), shown_alone)
     what = with_shards(f"waiting publisher, alongside {options.rate:,} messages a second", shards)
     report.add(what, f"{shown}: {alongside / alone:.2f} times", "≥ 0.5 times", alongside >= alone / 2)
+    return {"rate_alone": alone, "rate_alongside": alongside}
 
 
 def send_reading(case: str, controller: Device, number: int) -> None:
@@ -136,8 +137,9 @@ def survives_kill(nodes: list[Node], controller: Device) -> bool:
     return payloads == [b"last"]
 
 
-def measure_wear(options: argparse.Namespace, shards: int, report: Results) -> None:
+def measure_wear(options: argparse.Namespace, shards: int, report: Results) -> dict[str, float]:
     """Measures the bytes that both nodes write per message. A short run may miss checkpoints."""
+    kilobytes_by_case: dict[str, float] = {}
     for case in options.cases:
         with pair(options, shards) as (nodes, _):
             create_offline_session(nodes[0], "historian", "queued", qos=2)
@@ -154,6 +156,7 @@ def measure_wear(options: argparse.Namespace, shards: int, report: Results) -> N
             # Includes delayed writes.
             time.sleep(1.5)
             kilobytes = (written_bytes(*nodes) - before) / options.messages / 1000
+            kilobytes_by_case[case] = kilobytes
             description, goal = WEAR_CASES[case]
             what = with_shards(f"written per message, {description}", shards)
             shown = f"{kilobytes:.1f} kB; {kilobytes * rate * 86_400 / 1e6:.1f} GB a day at {rate:.0f} a second"
@@ -165,6 +168,7 @@ def measure_wear(options: argparse.Namespace, shards: int, report: Results) -> N
                 is_restored = survives_kill(nodes, controller)
                 what = with_shards(f"{description}, both nodes killed after 1 s", shards)
                 report.add(what, "restored" if is_restored else "lost", "restored", is_restored)
+    return kilobytes_by_case
 
 
 class CommandLine:

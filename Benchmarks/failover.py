@@ -22,7 +22,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from cluster import MQLOAD, ROOT, Client, Node, Report, are_in_step, cluster, packet, quantile, text, until
@@ -88,19 +88,25 @@ def measure_kill(options: argparse.Namespace, report: Any) -> None:
         report.add_times(f"process killed, until CONNACK with the session, {where}", 200, times)
 
 
-def measure_vanish(options: argparse.Namespace, report: Any) -> None:
-    from network import Network, namespaces_possible
+def host_failovers(options: argparse.Namespace, rounds: int) -> list[float]:
+    """Like `failovers`, for a host that is disconnected from the network."""
+    from network import Network
 
-    if not namespaces_possible():
-        return print("vanish is not measured: it needs root and iproute2", file=sys.stderr)
     network = Network(2)
     try:
         for host in network.hosts:
             host.network = network
-        times = list(failovers(options, 20, True, network.hosts, lambda node: network.isolate(node.host)))
+        return list(failovers(options, rounds, True, network.hosts, lambda node: network.isolate(node.host)))
     finally:
         network.stop()
-    report.add_times("host vanished, until CONNACK with the session", 3500, times)
+
+
+def measure_vanish(options: argparse.Namespace, report: Any) -> None:
+    from network import namespaces_possible
+
+    if not namespaces_possible():
+        return print("vanish is not measured: it needs root and iproute2", file=sys.stderr)
+    report.add_times("host vanished, until CONNACK with the session", 3500, host_failovers(options, 20))
 
 
 def thread_seconds(process: int) -> dict[str, float]:
@@ -266,8 +272,7 @@ def leave_sessions(node: Any, count: int, together: int = 500) -> None:
             connection.close()
 
 
-def measure_sessions(options: argparse.Namespace, report: Any) -> None:
-    count = 100_000
+def measure_sessions(options: argparse.Namespace, report: Any, count: int = 100_000) -> dict[str, float]:
     with pair(options, data=True) as (nodes, _):
         first, other = nodes
         leave_sessions(first, count)
@@ -302,6 +307,7 @@ def measure_sessions(options: argparse.Namespace, report: Any) -> None:
         "none",
         True,
     )
+    return {"first_seconds": first_after, "hundred_more_seconds": all_after}
 
 
 def measure_heal(options: argparse.Namespace, report: Any) -> None:
@@ -334,7 +340,7 @@ def measure_heal(options: argparse.Namespace, report: Any) -> None:
     report.add_times(f"heal with {count:,} kept sessions, until tables and sessions agree", 2000, times, 1)
 
 
-MEASURES = {
+MEASURES: dict[str, Callable[[argparse.Namespace, Any], object]] = {
     "kill": measure_kill,
     "vanish": measure_vanish,
     "cost": measure_cost,

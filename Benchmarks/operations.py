@@ -127,7 +127,8 @@ def database(retained: int, size: int, queues: list[Queue]) -> Iterator[bytes]:
         yield chunk(RETAINED, struct.pack("<Q", number))
 
 
-def measure_import(options: argparse.Namespace) -> bool:
+def run_import(options: argparse.Namespace) -> dict[str, float]:
+    """Imports a generated database, and verifies every queued message at the other node."""
     count, size = options.queued // options.sessions, options.message_bytes
     queues = [Queue(f"device{number}", count, size, options.timeout) for number in range(options.sessions)]
     with cluster(options, count=2, data=True, flags=node_flags(options, count, size)) as (nodes, directory):
@@ -147,12 +148,24 @@ def measure_import(options: argparse.Namespace) -> bool:
         )
         for queue in queues:
             queue.verify(nodes[1])
-    is_met = result.seconds < IMPORT_TARGET_SECONDS
+    return {
+        "retained": options.retained,
+        "queued": count * len(queues),
+        "file_mib": file_bytes / MIB,
+        "seconds": result.seconds,
+        "node_extra_mib": (result.node_peak - before) / MIB,
+        "command_mib": result.command_peak / MIB,
+    }
+
+
+def measure_import(options: argparse.Namespace) -> bool:
+    result = run_import(options)
+    is_met = result["seconds"] < IMPORT_TARGET_SECONDS
     print("| retained | queued | file, MiB | seconds | node's extra memory, MiB | command's memory, MiB | target |")
     print("|---|---|---|---|---|---|---|")
     print(
-        f"| {options.retained:,} | {count * len(queues):,} | {file_bytes / MIB:.1f} | {result.seconds:.1f} "
-        f"| {(result.node_peak - before) / MIB:.1f} | {result.command_peak / MIB:.1f} "
+        f"| {result['retained']:,} | {result['queued']:,} | {result['file_mib']:.1f} | {result['seconds']:.1f} "
+        f"| {result['node_extra_mib']:.1f} | {result['command_mib']:.1f} "
         f"| under {IMPORT_TARGET_SECONDS} s: {verdict(is_met)} |"
     )
     print("\nAll queued messages arrived once and in order at the other node.")
@@ -200,7 +213,7 @@ def measure_queue(options: argparse.Namespace) -> bool:
     return are_met
 
 
-def parse_options() -> argparse.Namespace:
+def parse_options(arguments: list[str]) -> argparse.Namespace:
     common = argparse.ArgumentParser(add_help=False)
     common.add_argument("--sync", default="always", help="the nodes' --sync setting (always)")
     common.add_argument("--timeout", type=float, default=600, help="seconds to wait for each step (600)")
@@ -216,7 +229,7 @@ def parse_options() -> argparse.Namespace:
     queue = scenarios.add_parser("queue", parents=[common])
     queue.add_argument("--megabytes", type=int, default=1000, help="total payload of the queue (1000)")
     queue.add_argument("--message-bytes", type=int, default=1000, help="payload size (1000)")
-    options = parser.parse_args()
+    options = parser.parse_args(arguments)
     if options.message_bytes < NUMBER_BYTES:
         parser.error(f"--message-bytes must be at least {NUMBER_BYTES}")
     if options.scenario == "import" and not (1 <= options.sessions <= options.queued and options.retained >= 0):
@@ -227,7 +240,7 @@ def parse_options() -> argparse.Namespace:
 
 
 def main() -> None:
-    options = parse_options()
+    options = parse_options(sys.argv[1:])
     is_met = measure_import(options) if options.scenario == "import" else measure_queue(options)
     sys.exit(0 if is_met else 1)
 

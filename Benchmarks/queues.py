@@ -185,22 +185,36 @@ def running(options, sync):
         shutil.rmtree(directory)
 
 
-def measure_state(options):
+def restarts(options: argparse.Namespace) -> dict[str, dict[str, float]]:
+    """Adds sessions, retained messages and queued messages in turn, and kills and restarts the node after each step."""
     with running(options, "os") as node:
+
+        def restart() -> dict[str, float]:
+            before = node.resident_mebibytes()
+            node.kill()
+            return {"seconds": node.start(), "resident_mib": node.resident_mebibytes(), "before_mib": before}
+
+        steps = {"empty": restart()}
         make_sessions(node, options.sessions)
+        steps["sessions"] = restart()
+        Client(node, "publisher").publish((f"r/{index}" for index in range(options.retained)), 1000, retain=True)
+        steps["retained"] = restart()
         queues = options.queues or options.sessions
-        publisher = Client(node, "publisher")
-        publisher.publish((f"r/{index}" for index in range(options.retained)), 1000, retain=True)
-        node.kill()
-        print("| sessions | retained | messages | ready after, s | resident, MiB |\n|---|---|---|---|---|")
-        line = f"| {options.sessions:,} | {options.retained:,} |"
-        print(line, f"0 | {node.start():.1f} | {node.resident_mebibytes():.0f} |")
-        publisher = Client(node, "publisher")
-        publisher.publish((f"q/{index % queues}" for index in range(options.messages)), 1000)
-        before = node.resident_mebibytes()
-        node.kill()
-        print(line, f"{options.messages:,} for {queues:,} | {node.start():.1f} | {node.resident_mebibytes():.0f} |")
-        print(f"\nBefore it was killed the node had {before:.0f} MiB.")
+        Client(node, "publisher").publish((f"q/{index % queues}" for index in range(options.messages)), 1000)
+        steps["queued"] = restart()
+    return steps
+
+
+def measure_state(options):
+    added = {
+        "empty": "nothing",
+        "sessions": f"{options.sessions:,} sessions",
+        "retained": f"{options.retained:,} retained messages",
+        "queued": f"{options.messages:,} messages for {options.queues or options.sessions:,} sessions",
+    }
+    print("| added | ready after, s | resident, MiB | before the kill, MiB |\n|---|---|---|---|")
+    for name, step in restarts(options).items():
+        print(f"| {added[name]} | {step['seconds']:.1f} | {step['resident_mib']:.0f} | {step['before_mib']:.0f} |")
 
 
 def measure_amplification(options):

@@ -120,7 +120,7 @@ def measure_broadcast(options: argparse.Namespace, shards: int, report: Results)
         report.add(f"{what}: until the partner has all sessions", f"{seconds:.1f} s", "≤ 5 s", seconds <= 5)
 
 
-def measure_adopt(options: argparse.Namespace, shards: int, report: Results) -> None:
+def measure_adopt(options: argparse.Namespace, shards: int, report: Results) -> dict[str, float]:
     """Measures the partner's CPU time from the kill until it has adopted and stored all sessions."""
     with pair(options, shards) as (nodes, _):
         primary, partner = nodes
@@ -138,6 +138,7 @@ def measure_adopt(options: argparse.Namespace, shards: int, report: Results) -> 
     what = with_shards(f"adopting {options.sessions:,} sessions", shards)
     add_comparison(report, f"{what}: CPU time", seconds, restart, 5, is_finished)
     report.add_without_goal(f"{what}: elapsed time", f"{'' if is_finished else 'more than '}{elapsed:.1f} s")
+    return {"seconds": elapsed, "cpu_seconds": seconds, "is_finished": is_finished}
 
 
 def broken_links(node: Node, peer: Node, directory: Path) -> int:
@@ -183,7 +184,7 @@ def login_milliseconds(node: Node, users: list[str]) -> float:
     return 1000 * (cpu_seconds(node) - before) / len(users)
 
 
-def measure_logins(options: argparse.Namespace, shards: int, report: Results) -> None:
+def measure_logins(options: argparse.Namespace, shards: int, report: Results) -> dict[str, float]:
     """Users with default password hashes log in at one node of an encrypted pair, and at the partner after a kill."""
     users = [f"device-{number}" for number in range(options.devices)]
     with tempfile.TemporaryDirectory() as folder:
@@ -200,6 +201,7 @@ def measure_logins(options: argparse.Namespace, shards: int, report: Results) ->
     what = with_shards(f"password logins of {options.devices:,} devices", shards)
     report.add_without_goal(f"{what}: CPU time per first login", f"{first:.1f} ms")
     report.add(f"{what}: CPU time per login after a failover", f"{again:.1f} ms", "≤ 2 ms", again <= 2)
+    return {"first_ms": first, "after_failover_ms": again}
 
 
 def main() -> int:
