@@ -75,7 +75,7 @@ def test_a_healthy_node_has_no_alert_and_every_kind_is_documented(cluster, tmp_p
     until(lambda: found(node, "alerts") == {"items": [], "nodes": []}, "the node is healthy")
     assert check(node, "--strict").returncode == 0
     series = re.findall(r'^dunlin_alerts\{kind="(\w+)".* (\d+)$', ask(node, "/metrics")[1], re.MULTILINE)
-    assert set(series) == {(kind, "0") for kind in names(section("operations/monitoring.md", "Alerts"), "kind")}
+    assert set(series) == {(kind, "0") for kind in names(section("reference/metrics.md", "Alerts"), "kind")}
 
 
 def test_a_peers_alert_is_shown_but_fails_only_a_strict_check(cluster):

@@ -103,7 +103,7 @@ def test_each_metric_is_documented_and_each_documented_one_is_there(nodes, gatew
     with Client(nodes[0]) as client:
         client.publish(unique("topic"), "x", qos=1)
         until(lambda: 'dunlin_peer_round_trip_seconds{peer="n2"}' in metrics(nodes[0]), "a round trip")
-    documented = names(section("operations/monitoring.md", "Metrics"), "metric")
+    documented = names(section("reference/metrics.md", "Metrics"), "metric")
     with Client(gateway) as worker:
         worker.subscribe("$share/workers/jobs", qos=1)
         assert {series.partition("{")[0] for series in metrics(nodes[0]) | metrics(gateway)} == documented

@@ -1,4 +1,4 @@
-# Prometheus alerting rules. Add this file to rule_files. The metrics are described in docs/operations/monitoring.md.
+# Prometheus alerting rules. Add this file to rule_files. The metrics are described in docs/reference/metrics.md.
 # DunlinDown and DunlinFilesShort require the job label "dunlin", or "NAMESPACE/dunlin" as a PodMonitor sets by default.
 groups:
   - name: dunlin
