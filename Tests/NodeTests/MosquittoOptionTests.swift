@@ -9,7 +9,7 @@ struct MosquittoOptionTests {
     @Test("the manual has a row for each, but for those of plugins")
     func documented() throws {
         let root = "\(#filePath)".split(separator: "/").dropLast(3).reduce("") { "\($0)/\($1)" }
-        let page = try TextFile.read("\(root)/docs/guides/migrating-from-mosquitto.md", bytesMax: 1 << 20)
+        let page = try TextFile.read("\(root)/docs/reference/mosquitto-options.md", bytesMax: 1 << 20)
         let cells = page.split(separator: "\n").filter { $0.hasPrefix("| `") }.compactMap {
             $0.split(separator: "|").first
         }

@@ -2,7 +2,7 @@ import Cluster
 import DunlinControl
 import Gossip
 
-/// What a node says of itself to Prometheus. `docs/operations/monitoring.md` lists it, and a test compares the two.
+/// What a node says of itself to Prometheus. `docs/reference/metrics.md` lists it, and a test compares the two.
 struct NodeMetrics: Sendable {
     /// How many peers have series of their own, the first ones by name.
     static let peersMax = 64

@@ -1,6 +1,6 @@
 import Support
 
-/// A condition that needs an operator's attention. docs/operations/monitoring.md lists the kinds.
+/// A condition that needs an operator's attention. docs/reference/metrics.md lists the kinds.
 package struct Alert: Codable, Equatable, Sendable {
     /// Causes come before their consequences, which is the order in which alerts are shown.
     package enum Kind: String, CaseIterable, Sendable {
