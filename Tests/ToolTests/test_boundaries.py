@@ -78,6 +78,35 @@ def test_bridges_import_no_higher_module(folder: str, modules: str) -> None:
     assert uses(pattern, folder) == []
 
 
+BROKER_LAYERS = ["Utilities", "Message", "Routing", "Retained", "Queue", "Access"]
+
+
+@pytest.mark.parametrize("layer", BROKER_LAYERS)
+def test_broker_layer_names_no_type_of_a_higher_one(layer: str) -> None:
+    """Only the public configuration and its error, whose names are released, may be used from above."""
+    allowed = BROKER_LAYERS[: BROKER_LAYERS.index(layer) + 1]
+    higher = [folder for folder in (SOURCES / "LocalBroker").iterdir() if any(folder.glob("*.swift"))]
+    names = declared_in(*(folder for folder in higher if folder.name not in allowed))
+    pattern = rf"(?<![.\"])(?!BrokerConfiguration\b|BrokerError\b)(?:{names})"
+    assert uses(pattern, "LocalBroker/Delivery"), "the search misses known uses"
+    assert uses(pattern, f"LocalBroker/{layer}") == []
+
+
+@pytest.mark.parametrize(
+    ("owner", "parts"),
+    [
+        ("Connection", "Login ClientAuthorization Suspension PendingAcknowledgements SendBuffer ReceiveBuffer"),
+        ("Shard", "SessionTable WillStore FlushQueue BufferPool ShardClock RetainedPublishers"),
+    ],
+)
+def test_parts_do_not_reach_back_into_their_owner(owner: str, parts: str) -> None:
+    files = tuple(f"/{part}.swift:" for part in parts.split())
+    assert all(any((SOURCES / "LocalBroker").rglob(f"{part}.swift")) for part in parts.split())
+    places = uses(f"{owner}|{owner.lower()}", "LocalBroker")
+    assert places, "the search misses known uses"
+    assert [place for place in places if any(file in place for file in files)] == []
+
+
 def test_module_diagram_matches_the_package() -> None:
     manifest = (SOURCES.parent / "Package.swift").read_text()
     targets = dict(re.findall(r'\.(?:target|executableTarget)\(\s*name: "(\w+)",\s*dependencies: \[([^]]*)', manifest))

@@ -1,6 +1,6 @@
 import Support
 
-/// What is known of an option of mosquitto 1.6 to 2.1. `docs/guides/migrating-from-mosquitto.md` has a row for each; a test compares the two.
+/// What is known of an option of mosquitto 1.6 to 2.1. `docs/reference/mosquitto-options.md` has a row for each; a test compares the two.
 enum MosquittoOption {
     /// What a line is about.
     enum Scope {

@@ -136,14 +136,12 @@ struct ClientListTests {
         try await shard.eventLoop.submit {
             for id in ids {
                 let slot = shard.value.sessions.slots.count
-                let session = Session(
-                    clientID: ClientID(text: id),
-                    slot: UInt32(slot),
+                let session = shard.value.sessions.create(
+                    ClientID(text: id),
                     owner: SessionDirectory.Owner(shard: 0, token: UInt64(slot) + 1),
                     phase: .present
                 )
                 change(session)
-                shard.value.sessions.slots.append(session)
             }
         }.get()
     }

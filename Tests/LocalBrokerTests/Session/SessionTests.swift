@@ -290,7 +290,7 @@ struct SessionTests {
                     try await eventually {
                         try await shard.eventLoop.submit {
                             let shard = shard.value
-                            return shard.sessions.isEmpty && shard.leavingSessions.isEmpty
+                            return shard.sessions.isEmpty
                                 && shard.connections.isEmpty && shard.sessions.slots.allSatisfy { $0 == nil }
                         }.get()
                     }

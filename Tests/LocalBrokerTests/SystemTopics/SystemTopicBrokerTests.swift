@@ -142,9 +142,8 @@ struct SystemTopicBrokerTests {
             try await shard.eventLoop.submit {
                 for index in 0..<count {
                     let owner = SessionDirectory.Owner(shard: 0, token: UInt64(index))
-                    let session = Session(
-                        clientID: ClientID(text: "\(index)"),
-                        slot: UInt32(index),
+                    let session = shard.value.sessions.create(
+                        ClientID(text: "\(index)"),
                         owner: owner,
                         phase: .present
                     )
@@ -154,7 +153,6 @@ struct SystemTopicBrokerTests {
                         options: SubscriptionOptions(qos: 0),
                         identifier: 0
                     )
-                    shard.value.sessions.slots.append(session)
                 }
             }.get()
             let status = try await broker.broker.status()

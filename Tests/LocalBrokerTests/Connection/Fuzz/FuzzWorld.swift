@@ -245,7 +245,9 @@ final class FuzzWorld {
         self.settle()
         for shard in self.broker.shards {
             if !shard.connections.isEmpty { self.breaks("\(shard.connections.count) connections are left") }
-            if !shard.sessions.isEmpty { self.breaks("sessions are left: \(shard.sessions.keys.map(\.text))") }
+            if !shard.sessions.isEmpty {
+                self.breaks("sessions are left: \(shard.sessions.values.map(\.clientID.text))")
+            }
         }
         if self.broker.shared.directory.count != 0 {
             self.breaks("\(self.broker.shared.directory.count) sessions are in the directory")
