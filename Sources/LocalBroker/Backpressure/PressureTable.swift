@@ -49,5 +49,13 @@ final class PressureTable: Sendable {
         return filters.contains(PressuredFilter(.busyGroup, filter: filter)) || filters.contains(.allGroupsBusy)
     }
 
-    private static func bit(_ condition: PressuredFilter.Condition) -> UInt8 { 1 << condition.rawValue }
+    /// Avoids `rawValue`, which would be a call into another module for every message.
+    private static func bit(_ condition: PressuredFilter.Condition) -> UInt8 {
+        switch condition {
+        case .slow: 1
+        case .full: 2
+        case .fullOfflineMember: 4
+        case .busyGroup: 8
+        }
+    }
 }

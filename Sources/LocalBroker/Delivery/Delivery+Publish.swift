@@ -74,9 +74,8 @@ extension Delivery {
     @inline(__always)
     func describePublisher(_ source: Connection?, _ publisher: Session?, in context: inout PublishContext) {
         if let source { context.connection = source.id }
-        guard let publisher else { return }
-        context.publisher = ObjectIdentifier(publisher)
-        if self.shareChooser.strategy == .hashClient { context.clientKey = publisher.clientID.withBytes(Self.shareKey) }
+        context.publisher = publisher.map { ObjectIdentifier($0) }
+        if self.shareChooser.strategy == .hashClient { context.clientKey = Self.shareKey(of: publisher) }
     }
 
     @inline(__always)

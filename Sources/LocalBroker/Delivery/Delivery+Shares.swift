@@ -66,7 +66,10 @@ extension Delivery {
         return question
     }
 
-    static func shareKey(_ bytes: UnsafeRawBufferPointer) -> UInt32 {
+    @inline(never)
+    static func shareKey(of publisher: Session?) -> UInt32? { publisher?.clientID.withBytes(Self.shareKey(_:)) }
+
+    private static func shareKey(_ bytes: UnsafeRawBufferPointer) -> UInt32 {
         UInt32(truncatingIfNeeded: StableHash.hash(bytes))
     }
 

@@ -51,8 +51,12 @@ final class FlushQueue {
     /// Must not be called during a publish.
     @inline(__always)
     func flushOverdue() {
-        guard !self.overdue.isEmpty else { return }
-        for connection in exchange(&self.overdue, with: []) { connection.flush() }
+        if !self.overdue.isEmpty { Self.flush(exchange(&self.overdue, with: [])) }
+    }
+
+    @inline(never)
+    private static func flush(_ connections: [Connection]) {
+        for connection in connections { connection.flush() }
     }
 
     /// Flushes this tick's connections, but not too many at once: a write takes ten microseconds, a message may have a

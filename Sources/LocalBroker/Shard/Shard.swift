@@ -149,6 +149,7 @@ final class Shard {
     }
 
     /// Enters the routing table for the rest of the tick.
+    @inline(__always)
     func enterTable() {
         guard !self.isInTable else { return }
         self.isInTable = true

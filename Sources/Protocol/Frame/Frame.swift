@@ -49,6 +49,7 @@ package enum FrameScanner {
     ///
     /// Looks at the fixed header only, so a packet that is too large is refused before its body arrives.
     /// - Parameter maximumPacketSize: in bytes, the fixed header included [MQTT-3.2.2-15].
+    @inline(__always)
     package static func next(
         in bytes: RawSpan,
         from offset: Int,
