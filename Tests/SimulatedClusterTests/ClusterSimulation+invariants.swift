@@ -3,31 +3,64 @@ import NIOCore
 @testable import Cluster
 @testable import DunlinClusterCore
 
+#if canImport(Glibc)
+import Glibc
+#elseif canImport(Darwin)
+import Darwin
+#endif
+
 extension ClusterSimulation {
     /// Checks the cores of a node or promoted replica after every event on its link loop, which owns them.
     func checkInvariants(of links: ClusterService.Links, on loop: VirtualLoop) {
+        let checker = InvariantChecker()
         loop.afterEvent = { [unowned self, weak links] in
-            guard let links, let violation = links.violatedInvariant else { return }
+            guard let links, let violation = checker.violation(in: links) else { return }
             self.breaks("\(links.hub.configuration.name) violates an invariant: \(violation)")
         }
     }
 }
 
-extension ClusterService.Links {
-    fileprivate var violatedInvariant: String? {
-        for peer in self.hub.peers.values {
+private final class InvariantChecker {
+    private let bytes = UnsafeMutableRawPointer.allocate(byteCount: MemoryLayout<TakeoverCore>.size, alignment: 8)
+    /// The core that `bytes` was copied from. It shares its collections, so changing one changes the original's bytes.
+    private var checked: TakeoverCore?
+    private var recheckAt: UInt64 = 0
+
+    deinit { self.bytes.deallocate() }
+
+    func violation(in links: ClusterService.Links) -> String? {
+        for peer in links.hub.peers.values {
             if let violation = peer.outgoing.sender.violatedInvariant { return violation }
         }
-        for peer in self.hub.gone.values {
-            if let violation = peer.sender?.violatedInvariant { return violation }
+        if !links.hub.gone.isEmpty {
+            for peer in links.hub.gone.values {
+                if let violation = peer.sender?.violatedInvariant { return violation }
+            }
         }
-        if let violation = self.takeover?.core.violatedInvariant(now: self.hub.loop.now) { return violation }
-        if let violation = self.takeover?.batcher.violatedInvariant { return violation }
-        if let violation = self.backups?.violatedInvariant { return violation }
+        if let shell = links.takeover {
+            if let violation = self.violation(in: shell) { return violation }
+            if let violation = shell.batcher.violatedInvariant { return violation }
+        }
+        if let violation = links.backups?.violatedInvariant { return violation }
         // A stopping node no longer calls `decide`.
-        if let succession = self.failover.succession, !succession.isStopping {
+        if let succession = links.failover.succession, !succession.isStopping {
             if let violation = succession.core.violatedInvariant { return violation }
         }
-        return self.failover.core.violatedInvariant ?? self.hub.subscriptionBarrier.violatedInvariant
+        return links.failover.core.violatedInvariant ?? links.hub.subscriptionBarrier.violatedInvariant
+    }
+
+    /// This is the slowest check, so it is skipped while the core is unchanged and none of its deadlines is due.
+    private func violation(in shell: TakeoverShell) -> String? {
+        let now = shell.loop.now
+        let size = MemoryLayout<TakeoverCore>.size
+        let isUnchanged = withUnsafePointer(to: &shell.core) { core in
+            if now.uptimeNanoseconds < self.recheckAt, memcmp(core, self.bytes, size) == 0 { return true }
+            self.bytes.copyMemory(from: core, byteCount: size)
+            return false
+        }
+        if isUnchanged { return nil }
+        self.checked = shell.core
+        self.recheckAt = shell.core.nextDeadline?.uptimeNanoseconds ?? .max
+        return shell.core.violatedInvariant(now: now)
     }
 }
