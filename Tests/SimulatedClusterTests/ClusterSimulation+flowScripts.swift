@@ -43,7 +43,7 @@ extension ClusterSimulation {
         self.wait("other topics flow", milliseconds: 1_000) { self.ledger.received(by: other.index).count == 3 }
         let start = self.time.now
         burst(3 * Self.smallQueueLimit, on: "w/b/x", by: publisher)
-        if self.time.now - start < Int64(2 * Self.smallQueueLimit) * Connection.stallTime.nanoseconds {
+        if self.time.now - start < Int64(2 * Self.smallQueueLimit) * StallBackoff.stallTime.nanoseconds {
             self.breaks("the publisher was not slowed down")
         }
         self.wait("all messages arrive", milliseconds: 60_000) {

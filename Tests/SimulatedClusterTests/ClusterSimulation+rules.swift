@@ -119,7 +119,7 @@ extension ClusterSimulation {
             if process.hub.ownTable.count > 0 {
                 self.breaks("\(node.name) still has \(process.hub.ownTable.count) routes")
             }
-            let sessions = process.shards.flatMap { $0.sessions.keys.map(\.text) }
+            let sessions = process.shards.flatMap { $0.sessions.values.map(\.clientID.text) }
             if !sessions.isEmpty { self.breaks("\(node.name) still has sessions of \(sessions)") }
             for shard in process.shards where !shard.connections.isEmpty {
                 self.breaks("\(node.name) still has \(shard.connections.count) connections")

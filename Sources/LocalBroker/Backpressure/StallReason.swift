@@ -21,7 +21,7 @@ enum StallReason {
 struct StallBackoff {
     /// The first stall for a slow receiver. Each consecutive one is twice as long, up to 80 ms: with many publishers, each
     /// adds a message whenever it is read from.
-    private static let stallTime: TimeAmount = .milliseconds(5)
+    static let stallTime: TimeAmount = .milliseconds(5)
     private static let doublingsMax: Int = 4
     /// Not zero: a loop reads its sockets only when no task is ready.
     private static let turnTime: TimeAmount = .microseconds(50)

@@ -11,7 +11,7 @@ final class SessionTable {
     /// The sessions of bridges.
     private(set) var bridges: [Session] = []
     /// Listings of clients that are in progress, and must learn of new sessions.
-    private var listings: [ClientListing] = []
+    private(set) var listings: [ClientListing] = []
 
     /// The current session of each client.
     var values: Dictionary<ClientID, Session>.Values { self.byClient.values }

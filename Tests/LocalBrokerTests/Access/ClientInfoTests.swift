@@ -71,23 +71,7 @@ struct ClientInfoTests {
             let isTaken = try await shard.eventLoop.submit {
                 shard.value.beginTick()
                 guard let connection = shard.value.connections.values.first else { return false }
-                connection.version = connect.version
-                connection.core.onConnectTaken()
-                let clientID = connect.clientIdentifier
-                let login = Login(
-                    request: AuthenticationRequest(
-                        clientID: clientID,
-                        remoteAddress: connection.remoteAddress,
-                        connect: connect
-                    ),
-                    session: Shard.SessionRequest(
-                        clientID: ClientID(text: clientID),
-                        isCleanStart: true,
-                        expirySeconds: 0
-                    ),
-                    will: nil
-                )
-                connection.authenticate(login, method: nil, data: nil)
+                try connection.onConnect(connect)
                 return true
             }.get()
             if isTaken { return true }

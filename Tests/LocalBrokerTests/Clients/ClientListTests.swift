@@ -163,7 +163,7 @@ struct ClientListTests {
             #expect(part.count < Shard.listingStep && part.next != nil)
             #expect(try await Self.all(broker, countMax: 5000).map(\.id) == ids)
             let shard = try #require(broker.broker.shards.first)
-            #expect(try await shard.eventLoop.submit { shard.value.listings.isEmpty }.get())
+            #expect(try await shard.eventLoop.submit { shard.value.sessions.listings.isEmpty }.get())
         }
     }
 
