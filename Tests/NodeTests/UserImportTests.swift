@@ -3,7 +3,7 @@ import DunlinControl
 import TestSupport
 import Testing
 
-@testable import node
+@testable import DunlinAdminCommands
 
 private let importHash = "$7$101$c2FsdHNhbHRzYWx0$" + String(repeating: "A", count: 86) + "=="
 
