@@ -51,8 +51,8 @@ extension TakeoverShell {
             case .later:
                 guard tries > 0 else { return }
                 let awaitsPages: Bool = bound.value.core.isPaging || bound.value.core.wasHeldByPaging(session.clientID)
-                bound.eventLoop.scheduleTask(in: .milliseconds(10)) {
-                    bound.value.compare(session, peer, tries: awaitsPages ? tries : tries - 1)
+                bound.value.mergeRetries.add { [weak shell = bound.value] in
+                    shell?.compare(session, peer, tries: awaitsPages ? tries : tries - 1)
                 }
             }
         }

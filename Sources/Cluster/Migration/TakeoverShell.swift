@@ -14,7 +14,6 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     private static let timerDistance = TimeAmount.milliseconds(100)
     /// More than can be waiting for one session.
     private static let restBytesMax = 256 << 20
-    private static let retryDelay = TimeAmount.milliseconds(2)
 
     var core: TakeoverCore
     let broker: Broker
@@ -32,6 +31,8 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     var claims: [UInt64: SessionClaim] = [:]
     var queue: ClaimQueue<PendingClaim>
     private(set) lazy var batcher: ClaimBatcher = ClaimBatcher(self)
+    private lazy var claimRetries = RetryQueue(loop: self.loop, pause: .milliseconds(2), stepsPerRound: 8)
+    private(set) lazy var mergeRetries = RetryQueue(loop: self.loop, pause: .milliseconds(10), stepsPerRound: 32)
     var pagingLog: PagingLog
     private(set) var departing: [ClaimKey: DepartingSession] = [:]
     private var arriving: [MoveKey: ArrivingSession] = [:]
@@ -311,9 +312,9 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     }
 
     private func retry(_ claim: TakeoverMessage.Claim, _ peer: String) {
-        let bound = NIOLoopBound(self, eventLoop: self.loop)
-        self.loop.scheduleTask(in: Self.retryDelay) {
-            bound.value.carryOut(bound.value.core.onRetry(claim, from: peer, now: bound.eventLoop.now))
+        self.claimRetries.add { [weak self] in
+            guard let self else { return }
+            self.carryOut(self.core.onRetry(claim, from: peer, now: self.loop.now))
         }
     }
 

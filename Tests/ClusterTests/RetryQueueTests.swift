@@ -1,0 +1,49 @@
+import NIOCore
+import NIOEmbedded
+import NIOPosix
+import Testing
+
+@testable import Cluster
+
+@Suite("Retries on an event loop")
+struct RetryQueueTests {
+    @Test("steps run in order, a round at a time")
+    func rounds() {
+        let loop = EmbeddedEventLoop()
+        let queue = RetryQueue(loop: loop, pause: .milliseconds(2), stepsPerRound: 2)
+        var done: [Int] = []
+        for number in 0..<5 { queue.add { done.append(number) } }
+        for expected in [2, 4, 5, 5] {
+            loop.advanceTime(by: .milliseconds(2))
+            #expect(done == Array(0..<expected))
+        }
+    }
+
+    @Test("a socket is served while a thousand slow steps wait for it")
+    func sockets() async throws {
+        let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+        let loop = group.next()
+        let isAccepted = NIOLoopBoundBox.makeBoxSendingValue(false, eventLoop: loop)
+        let server = try await ServerBootstrap(group: loop).childChannelInitializer { channel in
+            isAccepted.value = true
+            return channel.close()
+        }.bind(host: "127.0.0.1", port: 0).get()
+        let address = try #require(server.localAddress)
+        let servedInTime = loop.makePromise(of: Bool.self)
+        loop.execute {
+            let queue = RetryQueue(loop: loop, pause: .milliseconds(2), stepsPerRound: 8)
+            var steps = 0
+            func step() {
+                steps += 1
+                if steps == 1 { _ = ClientBootstrap(group: loop).connect(to: address) }
+                guard !isAccepted.value, steps < 20_000 else { return servedInTime.succeed(isAccepted.value) }
+                let end = loop.now + .microseconds(100)
+                while loop.now < end {}
+                queue.add(step)
+            }
+            for _ in 0..<1_000 { queue.add(step) }
+        }
+        #expect(try await servedInTime.futureResult.get())
+        try await group.shutdownGracefully()
+    }
+}
