@@ -26,8 +26,9 @@ struct NonceWindow: Sendable {
 
     mutating func insert(_ nonce: ArraySlice<UInt8>) {
         if self.younger.count >= self.generationMax {
-            self.older = self.younger
-            self.younger = []
+            // Reusing the table keeps the memory level.
+            swap(&self.older, &self.younger)
+            self.younger.removeAll(keepingCapacity: true)
         }
         self.younger.insert(Self.packed(nonce))
     }

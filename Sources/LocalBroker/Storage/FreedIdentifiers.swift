@@ -46,7 +46,7 @@ package struct FreedIdentifiers: Sendable {
             let written: UInt64 = self.batches[receipt.session]?[Shard.confirmationID] ?? 0
             let since: UInt64 = max(freed, written, self.unknownThrough)
             self.receipts[receipt.session, default: [:]][receipt.packetID] = Receipt(batch: batch, since: since)
-        case .delete(.session(let session)):
+        case .delete(.session(let session)), .deleteSession(let session):
             self.receipts[session] = nil
             self.batches[session] = nil
         case .delete(.receipt(let session, let packetID)):

@@ -125,13 +125,13 @@ struct MessageOriginTests {
         #expect(unknown.messageSentAgain(4) == nil)
     }
 
-    @Test("ended sessions do not displace what is known about the others")
-    func endedSessions() {
+    @Test("ended sessions do not displace what is known about the others", arguments: [false, true])
+    func endedSessions(removesAllRows: Bool) {
         var freed = FreedIdentifiers(after: 0)
         freed.note(.delete(.receipt(session: 1, packetID: 5)), in: 2)
         for number in 2...UInt64(FreedIdentifiers.countMax + 10) {
             freed.note(.delete(.receipt(session: number, packetID: 1)), in: number)
-            freed.note(.delete(.session(number)), in: number)
+            freed.note(removesAllRows ? .deleteSession(number) : .delete(.session(number)), in: number)
         }
         var former = freed.formerNodes(7).former(of: 1, copied: [])
         #expect(former.messageSentAgain(5)?.batch == 2)
