@@ -8,14 +8,14 @@ extension Broker {
             let passwordPath: String? = passwords.resolved(access.configuration.passwordFile)
             let aclPath: String? = acl.resolved(access.configuration.aclFile)
             if let known: AccessFileDigests = computed[[passwordPath, aclPath]] { return known }
-            let result: AccessFileDigests = AccessFileDigests(
+            let result = AccessFileDigests(
                 passwords: passwordPath.flatMap { files.passwords[$0] },
                 rules: aclPath.flatMap { files.rules[$0] }
             )
             computed[[passwordPath, aclPath]] = result
             return result
         }
-        var report: AccessFileReport = AccessFileReport(brokerWide: digests(.inherited, .inherited), listeners: [:])
+        var report = AccessFileReport(brokerWide: digests(.inherited, .inherited), listeners: [:])
         for listener in self.shared.configuration.listeners {
             report.listeners[listener.name] = digests(listener.passwordFile, listener.aclFile)
         }

@@ -60,7 +60,7 @@ struct StoredWill: Sendable {
         self.topic.withUnsafeBytes { topic in
             self.properties.withUnsafeReadableBytes { properties in
                 self.payload.withUnsafeBytes { (payload: UnsafeRawBufferPointer) -> Result in
-                    var message: MessageView = MessageView(
+                    var message = MessageView(
                         topic: topic,
                         properties: properties,
                         payload: payload,
