@@ -24,6 +24,11 @@ def slow_link(cluster, network, tmp_path):
         near, far = network.hosts
         shaping = ["tc", "qdisc", "add", "dev", "eth0", "root", "tbf", "rate", rate, "burst", "2000", "limit", buffer]
         subprocess.run([*near.prefix, *shaping], check=True)
+        # ARP would wait in this buffer too, unlike in a modem's, and the hosts would lose each other when it is full.
+        for host, other in ((near, far), (far, near)):
+            command = [*other.prefix, "cat", "/sys/class/net/eth0/address"]
+            ethernet = subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
+            host.ip("neigh", "replace", other.address, "lladdr", ethernet, "dev", "eth0", "nud", "permanent")
         remote = cluster.node("hq", address=far.address, prefix=far.prefix, ports=STANDALONE)
         flags = configure(tmp_path / "dunlin.yaml", hq=settings(f"mqtt://{remote.host}", **values))
         node = cluster.node("gateway", address=near.address, prefix=near.prefix, flags=flags, ports=STANDALONE)
