@@ -6,7 +6,7 @@ import NIOCore
 struct PacketWriter {
     /// `ByteBuffer` traps beyond 4 GiB. The margin covers the offset of a slice in its storage, which is below 16 MiB,
     /// and the fixed-size fields that are written between two calls of `requireRoom`.
-    private static let maximumWriterIndex: Int = Int(UInt32.max) - (32 << 20)
+    private static let maximumWriterIndex = Int(UInt32.max) - (32 << 20)
 
     var buffer: ByteBuffer
     private let start: Int
