@@ -20,20 +20,26 @@ import Testing
                 }
             }
             let whole = try self.busyRig(version)
-            whole.fromRemote(bytes: bytes)
+            whole.fromRemote(reads: [bytes[...]])
             let split = try self.busyRig(version)
-            var rest = bytes[...]
+            var (reads, rest) = ([ArraySlice<UInt8>](), bytes[...])
             while !rest.isEmpty {
                 let length = Int.random(in: 1...24, using: &random)
-                split.fromRemote(bytes: rest.prefix(length))
+                reads.append(rest.prefix(length))
                 rest = rest.dropFirst(length)
             }
-            #expect(whole.ending == split.ending, "seed \(seed)")
+            split.fromRemote(reads: reads)
+            // The shell resends refused messages after each read, so they can pass acknowledgements of later reads.
+            let interleaved = try self.busyRig(version)
+            for read in reads { interleaved.fromRemote(bytes: read) }
+            #expect(whole.ending == split.ending && whole.ending == interleaved.ending, "seed \(seed)")
             #expect(seed % 4 != 0 || whole.ending == nil, "seed \(seed)")
             let local = whole.toLocal()
             if whole.ending == nil {
-                #expect(local == split.toLocal(), "seed \(seed)")
-                #expect(whole.toRemote() == split.toRemote(), "seed \(seed)")
+                let remote = whole.toRemote()
+                #expect(local == split.toLocal() && local == interleaved.toLocal(), "seed \(seed)")
+                #expect(remote == split.toRemote(), "seed \(seed)")
+                #expect(self.byKind(remote) == self.byKind(interleaved.toRemote()), "seed \(seed)")
             }
             var unacknowledged = Set<UInt16>(1...6)
             for case .ack(let ack) in local where ack.kind == .pubAck || ack.kind == .pubRec {
@@ -50,6 +56,11 @@ import Testing
             whole.advance(.seconds(1))
             #expect(whole.ending != nil, "seed \(seed)")
         }
+    }
+
+    /// The PUBLISH packets and the other packets, each in their order.
+    private func byKind(_ packets: [Packet]) -> [Bool: [Packet]] {
+        Dictionary(grouping: packets) { if case .publish = $0 { true } else { false } }
     }
 
     private func busyRig(_ version: ProtocolVersion) throws -> SpliceRig {

@@ -20,6 +20,8 @@ final class SpliceRig {
     var deadLetters: [UInt16] = []
     var socket: SocketState?
     private var inFlight: [UInt16: Publish] = [:]
+    private var defersRetries = false
+    private var deferredRetries: [[UInt16]] = []
     private var localPackets: [Packet] = []
     private var remotePackets: [Packet] = []
 
@@ -72,6 +74,15 @@ final class SpliceRig {
 
     func fromRemote(bytes: some Sequence<UInt8>) {
         self.splice.onRemoteBytes(ByteBuffer(bytes: bytes), now: self.now)
+        self.collect()
+    }
+
+    /// Delivers several reads before the local broker answers any request for a retry that they cause.
+    func fromRemote(reads: [ArraySlice<UInt8>]) {
+        self.defersRetries = true
+        for bytes in reads { self.fromRemote(bytes: bytes) }
+        self.defersRetries = false
+        for ids in exchange(&self.deferredRetries, with: []) { self.retry(ids) }
         self.collect()
     }
 
@@ -133,15 +144,19 @@ final class SpliceRig {
                 self.deadLetters.append(ack.packetID)
                 self.localPackets.append(.ack(ack))
             case .retry(let ids):
-                let packets = ids.compactMap { self.inFlight[$0].map(Packet.publish) }
-                self.splice.onRetry(ByteBuffer(bytes: Self.encode(packets, .v5)), now: self.now)
-                self.handleNotices()
+                if self.defersRetries { self.deferredRetries.append(ids) } else { self.retry(ids) }
             case .retainedRequested, .retainedReceived, .retainedConfirmed:
                 self.retainedNotices.append(notice)
             default:
                 self.notices.append(notice)
             }
         }
+    }
+
+    private func retry(_ ids: [UInt16]) {
+        let packets = ids.compactMap { self.inFlight[$0].map(Packet.publish) }
+        self.splice.onRetry(ByteBuffer(bytes: Self.encode(packets, .v5)), now: self.now)
+        self.handleNotices()
     }
 
     private func collect() {
