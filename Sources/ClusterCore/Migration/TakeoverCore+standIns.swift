@@ -88,8 +88,7 @@ extension TakeoverCore {
         let moved = self.moves.sessions(from: owner).filter { !leaving.contains($0.clientID) }
         var actions: [Action] = TakeoverMessage.moved(all: moved).map { .send($0, to: name) }
         for number in self.claims.sortedNumbers {
-            self.claims[number]?.copies[owner] = nil
-            actions += self.ask(name, for: number, until: now + self.settings.standInTimeout)
+            actions += self.ask(name, replacing: owner, for: number, timeout: self.settings.standInTimeout, now: now)
         }
         return actions
     }
@@ -101,10 +100,25 @@ extension TakeoverCore {
             guard self.claims[number]?.copies.keys.contains(where: { $0.name == peer }) == true else { continue }
             // The same process will say whether it has the session. A later one may have begun with nothing.
             let node: NodeID = self.peers.presumedID(of: peer)
-            self.claims[number]?.copies[node] = nil
-            actions += self.ask(peer, for: number, until: now + self.settings.ownerTimeout)
+            actions += self.ask(peer, replacing: node, for: number, timeout: self.settings.ownerTimeout, now: now)
         }
         return actions + self.askStandIn(peer, now: now)
+    }
+
+    /// Waits for the peer's answer instead of a replica of `owner`.
+    private mutating func ask(
+        _ peer: String,
+        replacing owner: NodeID,
+        for number: UInt64,
+        timeout: TimeAmount,
+        now: NIODeadline
+    ) -> [Action] {
+        let awaitedReplica: Bool = self.claims[number]?.copies.removeValue(forKey: owner) != nil
+        let question: [Action] = self.ask(peer, for: number, until: now + timeout)
+        guard awaitedReplica, question.isEmpty, let claim: Claim = self.claims[number] else { return question }
+        // The peer was asked earlier, and the wait for the replica may have been the claim's last deadline.
+        if claim.awaited.contains(peer), claim.owners[peer] == nil { self.claims[number]?.owners[peer] = now + timeout }
+        return self.finishIfDone(number, now: now)
     }
 
     private mutating func ask(_ peer: String, for number: UInt64, until deadline: NIODeadline) -> [Action] {

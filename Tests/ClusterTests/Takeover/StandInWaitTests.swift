@@ -49,6 +49,29 @@ struct StandInWaitTests {
         )
     }
 
+    @Test("a claim keeps a deadline when the link returns to a node that was asked before")
+    func lateLink() {
+        var core = self.core()
+        _ = core.onMessage(.owned([HeldSession(clientID: "s", epoch: 3)]), from: "a", now: self.now)
+        core.onLinkDown("a", now: self.now)
+        let start = self.now + .seconds(5)
+        let (number, _) = core.onConnect(
+            clientID: "s",
+            userName: nil,
+            discards: false,
+            epoch: 9,
+            copies: [self.owner],
+            now: start
+        )
+        _ = core.onMessage(.answer(claim: number, .none, epoch: 0), from: "b", now: start)
+        // The wait for the node has ended, and only the wait for its replica remains.
+        let later = self.now + core.settings.ownerTimeout
+        #expect(!self.finishes(core.onTime(later), number))
+        #expect(!self.finishes(core.onLinkUp("a", now: later), number))
+        #expect(core.violatedInvariant(now: later) == nil)
+        #expect(self.finishes(core.onTime(later + core.settings.ownerTimeout), number))
+    }
+
     @Test("only a bridge waits for as long as a promotion takes", arguments: ["$bridge/hq", "s"], [false, true])
     func slowPromotion(client: String, isLinked: Bool) {
         var core = self.cutOff()
