@@ -66,13 +66,16 @@ extension TakeoverCore {
             return taken
         }
         return taken
-            + sessions.filter { !self.isClaimed($0.clientID, from: peer) }.map { .compare($0, peer: peer) }
+            + sessions.filter { !self.isClaimed($0, from: peer) }.map { .compare($0, peer: peer) }
     }
 
     /// Whether the peer has been asked for the session already and will say what it has. A peer that was declared dead
     /// meanwhile will not: it keeps the session.
-    private func isClaimed(_ clientID: String, from peer: String) -> Bool {
-        guard let claim = self.claims.connection(of: clientID) else { return false }
+    private func isClaimed(_ session: HeldSession, from peer: String) -> Bool {
+        guard let claim = self.claims.connection(of: session.clientID) else { return false }
+        // The peer may refuse an older claim, which still keeps a session that arrives from a third node. The peer's
+        // own claim does not fetch that session if the peer has declared this node dead in the meantime.
+        if (session.epoch, peer) > (claim.message.epoch, self.name) { return false }
         // The peer has taken its paged session back, and a claim for a merge does not start again.
         if !claim.isNew, claim.paging.involves(peer) { return false }
         // A peer that has sent the whole session says nothing more about the claim, even if it takes the session back.

@@ -98,6 +98,17 @@ struct TakeoverCoreTests {
         #expect(actions == [.takeBack(self.key), .send(owned, to: "b"), .send(owned, to: "c")])
     }
 
+    @Test("a session that a peer announces is compared if the peer may refuse the claim", arguments: [7, 9] as [UInt64])
+    func announcedDuringClaim(epoch: UInt64) {
+        var core = TakeoverCore(name: "a", epoch: 0)
+        _ = core.onLinkUp("b", now: self.now)
+        _ = core.onConnect(clientID: "s", userName: nil, discards: false, epoch: 8, now: self.now)
+        let session = HeldSession(clientID: "s", epoch: epoch)
+        let expected: [TakeoverCore.Action] = epoch > 8 ? [.compare(session, peer: "b")] : []
+        let actions: [TakeoverCore.Action] = core.onMessage(.owned([session]), from: "b", now: self.now)
+        #expect(actions == expected)
+    }
+
     @Test("a node that was taken for dead while it gave a session is told when it is back that nobody waits for it")
     func cancelsWhatWasForsaken() {
         var core = TakeoverCore(name: "a", epoch: 0)
