@@ -153,8 +153,9 @@ final class RetainedCatchUp {
         let name = [UInt8](message.topic)
         let stored: UInt64 = self.shard.shared.retained.stamp(topic: message.topic)?.rawValue ?? 0
         let known: Progress? = self.topics[name]?.subscribers[client]
-        let isWinner: Bool =
-            message.stamp >= max(stored, self.topics[name]?.winner ?? 0) || self.shard.isRetained(payloadOf: message)
+        // Two nodes can give different values the same timestamp. The winner is then the one that the store has kept.
+        let isAheadOfStore: Bool = message.stamp > stored && message.stamp >= (self.topics[name]?.winner ?? 0)
+        let isWinner: Bool = isAheadOfStore || self.shard.isRetained(payloadOf: message)
         guard isCertain || isWinner && known != .olderValue, known != nil || self.deliveryCount < Self.deliveriesMax
         else { return }
         self.update(name, winner: max(message.stamp, stored)) {
