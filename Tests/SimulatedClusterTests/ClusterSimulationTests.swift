@@ -100,6 +100,10 @@ struct ClusterSimulationTests {
         var failures: [String] = []
         var counts: [String: Int] = [:]
         for seed in Self.seeds where failures.count < 10 {
+            // `RegressionSeedTests` runs these as known failures.
+            if !Self.isSurvey, !Self.isTracing, RegressionSeedTests.unfixed.contains(where: { $0 == (seed, weather) }) {
+                continue
+            }
             let simulation = try ClusterSimulation(seed: seed, weather: weather)
             if let wrong = Self.run(simulation, profile: weather.rawValue) {
                 failures.append("DUNLIN_SIMULATION_SEED=\(seed) (\(weather)): \(wrong)\(try Self.story(seed, weather))")

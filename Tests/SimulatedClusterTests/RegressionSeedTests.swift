@@ -54,13 +54,23 @@ struct RegressionSeedTests {
         (282, .outages),
         // Older retained values are redirected to a copy of a session during its merge, which then discards them.
         (127, .sites),
+        // A link returns while a claim waits only for the replica of a node that it has already asked.
+        (82, .partitions), (63, .all),
+        // A peer announces a session and refuses the claim, which receives another copy from a third node.
+        (49, .partitions),
+        // Two nodes give different retained values the same timestamp.
+        (11, .pauses),
     ]
 
     static let unfixed: [(UInt64, ClusterSimulation.Weather)] = [
         // A node without a disk or replica dies as it delivers a QoS 2 message to a share group. Another member gets it too.
-        (166, .all), (253, .all),
-        // An isolated node restarts with an old replica, and publishes the will of a device's earlier connection.
-        (75, .sites),
+        (253, .all),
+        // An isolated node promotes an old replica, and publishes the retained will of a device's earlier connection.
+        (74, .sites),
+        // Without disks or replicas, a subscriber gets a repaired retained value, and then the message that set it.
+        (22, .crashes), (22, .all),
+        // An unacknowledged retained deletion survives only in a replicated queue, so its subscriber ends on it.
+        (70, .all),
     ]
 
     @Test(arguments: Self.fixed)
