@@ -12,9 +12,14 @@ extension Delivery {
     @inline(__always)
     func refusal(of message: MessageView) -> Refusal? {
         if self.lacksDiskSpace(for: message) { return .diskFull }
+        return self.pressure.hasFullQueue ? self.queueRefusal(of: message) : nil
+    }
+
+    @inline(never)
+    private func queueRefusal(of message: MessageView) -> Refusal? {
         guard
-            self.shared.pressure.has(.full, for: message)
-                || self.shared.pressure.has(.fullOfflineMember, for: message) && self.matchesOfflineGroup(message)
+            self.pressure.has(.full, for: message)
+                || self.pressure.has(.fullOfflineMember, for: message) && self.matchesOfflineGroup(message)
         else { return nil }
         self.shard.note(.queueRejected, ["topic": "\(String(decoding: message.topic, as: UTF8.self).logged)"])
         return .queueFull

@@ -36,6 +36,12 @@ final class PressureTable: Sendable {
         }
     }
 
+    /// Whether any filter's messages may be refused.
+    @inline(__always)
+    var hasFullQueue: Bool {
+        self.conditions.load(ordering: .relaxed) & (Self.bit(.full) | Self.bit(.fullOfflineMember)) != 0
+    }
+
     @inline(__always)
     func has(_ condition: PressuredFilter.Condition, for message: MessageView) -> Bool {
         guard self.conditions.load(ordering: .relaxed) & Self.bit(condition) != 0 else { return false }

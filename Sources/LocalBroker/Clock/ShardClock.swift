@@ -24,6 +24,7 @@ struct ShardClock {
     }
 
     /// The system clock at the start of the tick. Calls `read` at most once a second.
+    @inline(__always)
     mutating func wallMilliseconds(read: () -> (now: NIODeadline, wall: UInt64)) -> UInt64 {
         if self.now >= self.wallLead.until {
             let (now, wall): (NIODeadline, UInt64) = read()

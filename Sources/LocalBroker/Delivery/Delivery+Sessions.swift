@@ -150,14 +150,13 @@ extension Delivery {
             return
         }
         // Whether an arriving session has had a repeated message is known only when the session is here.
-        guard !message.hasOnlyTime, session.phase != .arriving || share != 0 || !message.isSentAgain else {
-            return self.append(message, to: session, qos, retain, subscriptionIdentifier, share, &context)
-        }
-        PublicationTime.with(self.shard.wallMilliseconds, asOriginOf: message) {
+        let keepsOrigin: Bool = message.hasOnlyTime || session.phase == .arriving && share == 0 && message.isSentAgain
+        PublicationTime.with(keepsOrigin ? nil : self.shard.wallMilliseconds, asOriginOf: message) {
             self.append($0, to: session, qos, retain, subscriptionIdentifier, share, &context)
         }
     }
 
+    @inline(__always)
     private func append(
         _ message: MessageView,
         to session: Session,

@@ -9,6 +9,8 @@ import Synchronization
 final class Delivery {
     let shard: Shard
     let shared: BrokerShared
+    /// The same as `shared.pressure`, which would be retained and released for every message.
+    let pressure: PressureTable
     let reader: RoutingReader
     let sessions: SessionTable
 
@@ -75,6 +77,7 @@ final class Delivery {
     init(_ shard: Shard) {
         self.shard = shard
         self.shared = shard.shared
+        self.pressure = shard.shared.pressure
         self.reader = shard.reader
         self.sessions = shard.sessions
         self.lastID = MessageID(stream: shard.shared.firstStream + UInt64(shard.index), sequence: 0)

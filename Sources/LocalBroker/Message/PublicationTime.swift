@@ -12,12 +12,12 @@ enum PublicationTime {
         Self.with(milliseconds, asOriginOf: will, body)
     }
 
-    /// Calls `body` with a view that is valid only during the call.
+    /// Calls `body` with a view that is valid only during the call. Without a time, the message keeps its origin.
     @inline(__always)
-    static func with(_ milliseconds: UInt64, asOriginOf message: MessageView, _ body: (MessageView) -> Void) {
-        withUnsafeBytes(of: milliseconds.bigEndian) { (bytes: UnsafeRawBufferPointer) -> Void in
+    static func with(_ milliseconds: UInt64?, asOriginOf message: MessageView, _ body: (MessageView) -> Void) {
+        withUnsafeBytes(of: (milliseconds ?? 0).bigEndian) { (bytes: UnsafeRawBufferPointer) -> Void in
             var message: MessageView = message
-            message.origin = bytes
+            if milliseconds != nil { message.origin = bytes }
             body(message)
         }
     }

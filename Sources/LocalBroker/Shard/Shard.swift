@@ -198,6 +198,7 @@ final class Shard {
 
     var now: NIODeadline { self.clock.now }
     var nowMilliseconds: UInt64 { self.clock.milliseconds }
+    @inline(__always)
     var wallMilliseconds: UInt64 { self.clock.wallMilliseconds { (self.eventLoop.now, self.shared.wallClock()) } }
 
     /// When a turn that begins now should end.
