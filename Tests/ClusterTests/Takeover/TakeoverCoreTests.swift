@@ -98,7 +98,7 @@ struct TakeoverCoreTests {
         #expect(actions == [.takeBack(self.key), .send(owned, to: "b"), .send(owned, to: "c")])
     }
 
-    @Test("a session that a peer announces is compared if the peer may refuse the claim", arguments: [7, 9] as [UInt64])
+    @Test("an announced session is compared if the peer may refuse the claim", arguments: [7, 9] as [UInt64])
     func announcedDuringClaim(epoch: UInt64) {
         var core = TakeoverCore(name: "a", epoch: 0)
         _ = core.onLinkUp("b", now: self.now)
