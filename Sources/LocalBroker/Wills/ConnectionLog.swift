@@ -158,18 +158,15 @@ struct ConnectionLog: Sendable {
         return low
     }
 
+    /// Works in place, because it runs every minute and new arrays of this size would fragment the heap.
     private mutating func compact(to count: Int) {
-        var kept: [Item] = []
-        for item in self.order {
-            guard let entry = self.entries[item.client], entry.serial == item.serial else { continue }
-            if self.entries.count > count, !entry.isLocal {
-                self.entries[item.client] = nil
-                self.evictedEpoch = max(self.evictedEpoch, entry.epoch)
-            } else {
-                kept.append(item)
-            }
+        for item in self.order where self.entries.count > count {
+            guard let entry = self.entries[item.client], entry.serial == item.serial, !entry.isLocal else { continue }
+            self.entries[item.client] = nil
+            self.evictedEpoch = max(self.evictedEpoch, entry.epoch)
         }
-        self.order = kept
-        self.directOrder = kept.filter { $0.source == nil }
+        let entries: [UInt64: Entry] = self.entries
+        self.order.removeAll { entries[$0.client]?.serial != $0.serial }
+        self.directOrder.removeAll { entries[$0.client]?.serial != $0.serial }
     }
 }
