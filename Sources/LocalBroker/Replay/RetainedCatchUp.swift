@@ -322,7 +322,7 @@ final class RetainedCatchUp {
             if self.shard.reconciler.isEnabled {
                 session.state.updateLedger { ledger in
                     guard ledger.unidentified.weight < Self.restatedMax else { return }
-                    ledger.unidentified.insert(MessageID(restating: value.topic, topic.winner))
+                    ledger.unidentified.insert(MessageID(restating: value))
                 }
             }
             delivery.join(Outbox.Receiver(route, message: value), session: session)
@@ -349,17 +349,17 @@ extension Shard {
 }
 
 extension MessageID {
-    /// A retained value has no identity of its own, but its topic and timestamp are unique.
-    fileprivate init(restating topic: UnsafeRawBufferPointer, _ stamp: UInt64) {
-        self.init(stream: UInt64.max - 2, sequence: StableHash.combine(StableHash.hash(topic), stamp))
+    /// A retained value has no identity of its own. The payload counts because two nodes can assign the same timestamp.
+    init(restating value: MessageView) {
+        let content: UInt64 = StableHash.combine(StableHash.hash(value.topic), StableHash.hash(value.payload))
+        self.init(stream: UInt64.max - 2, sequence: StableHash.combine(content, value.stamp))
     }
 }
 
 extension SessionState {
     /// Whether the session has got this message from `RetainedCatchUp`, ahead of the backlog or queue that contains it.
     func hasRestated(_ message: MessageView) -> Bool {
-        message.stamp != 0
-            && self.ledger?.unidentified.contains(MessageID(restating: message.topic, message.stamp)) == true
+        message.stamp != 0 && self.ledger?.unidentified.contains(MessageID(restating: message)) == true
     }
 }
 
