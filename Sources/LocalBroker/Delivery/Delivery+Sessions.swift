@@ -34,8 +34,12 @@ extension Delivery {
             if self.hasHad(message, session) { return }
         }
         if let hook, !hook.allows(message, to: session, nowMilliseconds: self.shard.nowMilliseconds) { return }
-        if message.stamp != 0, receiver.share == 0, receiver.qos == .atMostOnce, !session.hasBeenSent(message.id) {
-            self.shard.retainedCatchUp.onDelivery(message, to: session, qos: receiver.qos)
+        if message.stamp != 0, receiver.share == 0 {
+            if receiver.qos != .atMostOnce {
+                if self.shard.retainedCatchUp.skipsOriginal(message, for: session) { return }
+            } else if !session.hasBeenSent(message.id) {
+                self.shard.retainedCatchUp.onDelivery(message, to: session, qos: receiver.qos)
+            }
         }
         let retain = receiver.retainAsPublished && message.retain
         if let queue = BridgeQueue(session, shard: self.shard) {

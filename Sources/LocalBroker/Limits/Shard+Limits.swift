@@ -92,6 +92,8 @@ extension Shard {
 
     private func dropOldest(of session: Session, while isFull: () -> Bool) {
         while isFull(), session.state.log.dropOldestWaiting() {
+            // The dropped message may be a restated value, whose original must then be delivered.
+            session.state.restated = RestatedValues()
             self.statistics.droppedQueueFull += 1
             self.storeChanges(of: session)
             self.noteDroppedFromQueue(of: session)

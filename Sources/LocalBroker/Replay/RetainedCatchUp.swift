@@ -45,8 +45,6 @@ final class RetainedCatchUp {
     /// How long a peer's outbox may delay it. The peer may be keeping those messages for another node.
     private static let backlogTimeMax: TimeAmount = .seconds(3)
     private static let deliveriesMax: Int = 100_000
-    /// How many values a session's ledger records, so that their messages are skipped if they still arrive.
-    private static let restatedMax: Int = 4_096
     private static let topicsPerTurn: Int = 1_000
 
     private unowned let shard: Shard
@@ -58,6 +56,8 @@ final class RetainedCatchUp {
     private var ready: [[UInt8]] = []
     private var matches = RouteMatches()
     private var isScheduled: Bool = false
+    /// The value that is being sent right now.
+    private var restating: MessageID?
 
     init(_ shard: Shard) {
         self.shard = shard
@@ -110,9 +110,25 @@ final class RetainedCatchUp {
         }
     }
 
+    /// Whether to skip a QoS 1 or 2 message with a timestamp, because its value was already queued for the session.
+    @inline(never)
+    func skipsOriginal(_ message: MessageView, for session: Session) -> Bool {
+        // An older value may have preceded the message. If that could not be recorded, the winner would not follow.
+        guard !session.state.restated.isEmpty, self.restating == nil, self.deliveryCount < Self.deliveriesMax else {
+            return false
+        }
+        return session.state.restated.remove(MessageID(restating: message), now: self.shard.now)
+    }
+
     /// A message with a timestamp is about to reach a session.
     @inline(never)
     func onDelivery(_ message: MessageView, to session: Session, qos: QoS) {
+        // Only now is it certain that the queue accepts the value. A bridge's queue has its own rules for dropping it.
+        if let value: MessageID = self.restating, !self.shard.reconciler.isEnabled, qos != .atMostOnce,
+            !session.isBridge, value == MessageID(restating: message)
+        {
+            session.state.restated.insert(value, now: self.shard.now)
+        }
         let watchedUntil: UInt64 = self.shard.shared.retainedConflicts.watchedUntil.load(ordering: .relaxed)
         if self.shard.nowMilliseconds >= watchedUntil, !message.isRedirected {
             guard !self.topics.isEmpty else { return }
@@ -321,14 +337,16 @@ final class RetainedCatchUp {
             guard clients.contains(session.clientID), !route.options.noLocal || topic.isRepaired else { return }
             if self.shard.reconciler.isEnabled {
                 session.state.updateLedger { ledger in
-                    guard ledger.unidentified.weight < Self.restatedMax else { return }
+                    guard ledger.unidentified.weight < RestatedValues.countMax else { return }
                     ledger.unidentified.insert(MessageID(restating: value))
                 }
             }
             delivery.join(Outbox.Receiver(route, message: value), session: session)
         }
         var context = PublishContext()
+        self.restating = MessageID(restating: value)
         delivery.deliverJoined(value, &context)
+        self.restating = nil
     }
 }
 

@@ -69,6 +69,8 @@ struct SessionState: Sendable {
     var mergeEpoch: UInt64 = 0
     /// Nil unless the session belongs to a bridge.
     var fingerprints: ReceiptFingerprints?
+    /// Neither stored nor sent to other nodes.
+    var restated: RestatedValues = RestatedValues()
 }
 
 /// A client's session. Owned by the event loop of the shard that holds it.

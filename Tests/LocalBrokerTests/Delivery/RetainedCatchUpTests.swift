@@ -1,0 +1,141 @@
+import NIOCore
+import Protocol
+import Testing
+
+@testable import LocalBroker
+
+@Suite("Subscribers end on the retained value")
+struct RetainedCatchUpTests {
+    /// A broker with one subscriber of the topic `t`. Timestamps are given as counters within one millisecond.
+    private struct Bench {
+        let broker: VirtualBroker
+        let client: FuzzClient
+        let session: Session
+        let firstStamp: UInt64
+
+        var shard: Shard { self.broker.shards[0] }
+
+        init(_ configuration: BrokerConfiguration = .test()) throws {
+            let broker: VirtualBroker = try VirtualBroker(configuration, shardCount: 1)
+            let subscription: Subscription = Subscription(filter: "t", maximumQoS: .atLeastOnce)
+            let subscribe: Packet = .subscribe(Subscribe(packetID: 1, subscriptions: [subscription]))
+            let client: FuzzClient = try broker.connect("c", subscribe)
+            broker.pass(.milliseconds(100))
+            let found: Session? = broker.shards[0].sessions[ClientID(text: "c")]
+            let session: Session = try #require(found)
+            self.broker = broker
+            self.client = client
+            self.session = session
+            self.firstStamp = HybridTimestamp(milliseconds: broker.wallMilliseconds).rawValue
+        }
+
+        private func withValue(_ payload: String, _ counter: UInt64, _ body: (MessageView) -> Void) {
+            self.shard.beginTick()
+            withMessage(topic: "t", payload: payload, retain: true, stamp: self.firstStamp + counter, body)
+            self.broker.settle()
+        }
+
+        /// A retained message arrives from a peer.
+        func publish(_ payload: String, counter: UInt64) {
+            self.withValue(payload, counter) { (message: MessageView) -> Void in
+                _ = self.shard.delivery.publish(message, PublishContext(scope: .clients))
+            }
+        }
+
+        /// A peer repairs the retained store.
+        func repair(_ payload: String, counter: UInt64) {
+            self.withValue(payload, counter) { (message: MessageView) -> Void in
+                var record: ByteBuffer = ByteBuffer()
+                MessageRecord.append(message, qos: .atLeastOnce, to: &record)
+                _ = record.withUnsafeReadableBytes { self.shard.storeFromPeer($0) }
+            }
+        }
+
+        /// Lets time pass, and returns the payloads that the subscriber has received since the last call.
+        func received(afterSeconds seconds: Int64) throws -> [String] {
+            self.broker.pass(.seconds(seconds))
+            let bytes: [UInt8] = self.client.transport.written
+            self.client.transport.written = []
+            var payloads: [String] = []
+            try bytes.withUnsafeBytes { (raw: UnsafeRawBufferPointer) throws -> Void in
+                let span = raw.bytes
+                var offset: Int = 0
+                while let frame = try FrameScanner.next(in: span, from: offset, maximumPacketSize: .max) {
+                    let packet: Packet = try PacketDecoder.decode(frame, in: span, version: .v5, from: .server)
+                    if case .publish(let publish) = packet { payloads.append(String(buffer: publish.payload)) }
+                    offset = frame.end
+                }
+            }
+            return payloads
+        }
+
+        func expect(
+            _ expected: [String],
+            afterSeconds seconds: Int64,
+            sourceLocation: SourceLocation = #_sourceLocation
+        ) throws {
+            let payloads: [String] = try self.received(afterSeconds: seconds)
+            #expect(payloads == expected, sourceLocation: sourceLocation)
+        }
+    }
+
+    @Test("a late message is skipped if its value was restated", arguments: [Int64(0), Int64(60)])
+    func lateOriginal(delay: Int64) throws {
+        let bench: Bench = try Bench()
+        bench.repair("a", counter: 2)
+        try bench.expect(["a"], afterSeconds: 2 + delay)
+        bench.publish("a", counter: 2)
+        try bench.expect([], afterSeconds: 3)
+        bench.publish("a", counter: 4)
+        try bench.expect(["a"], afterSeconds: 3)
+    }
+
+    @Test("the winner follows an older value although its own message is skipped")
+    func olderValueInBetween() throws {
+        let bench: Bench = try Bench()
+        bench.repair("new", counter: 4)
+        try bench.expect(["new"], afterSeconds: 2)
+        bench.publish("old", counter: 2)
+        bench.publish("new", counter: 4)
+        try bench.expect(["old", "new"], afterSeconds: 3)
+    }
+
+    @Test("a restated value does not suppress another payload with the same topic and timestamp")
+    func equalTimestamps() throws {
+        let bench: Bench = try Bench()
+        bench.repair("b", counter: 2)
+        try bench.expect(["b"], afterSeconds: 2)
+        bench.publish("a", counter: 2)
+        try bench.expect(["a", "b"], afterSeconds: 3)
+    }
+
+    @Test("a ledger tells apart payloads with the same topic and timestamp")
+    func equalTimestampsInLedger() {
+        let value: MessageID = withMessage(payload: "b", stamp: 2) { MessageID(restating: $0) }
+        var state: SessionState = SessionState()
+        state.updateLedger { (ledger: inout SessionLedger) -> Void in ledger.unidentified.insert(value) }
+        let hasSame: Bool = withMessage(payload: "b", stamp: 2) { state.hasRestated($0) }
+        let hasOther: Bool = withMessage(payload: "a", stamp: 2) { state.hasRestated($0) }
+        #expect(hasSame)
+        #expect(!hasOther)
+    }
+
+    @Test("a late message is delivered if a full queue dropped its restated value")
+    func droppedValue() throws {
+        let configuration: BrokerConfiguration = .test {
+            $0.maximumQueuedMessages = 1
+            $0.queueFullPolicy = .dropOldest
+        }
+        let bench: Bench = try Bench(configuration)
+        bench.session.window = 0
+        bench.repair("a", counter: 2)
+        try bench.expect([], afterSeconds: 2)
+        let wasRecorded: Bool = !bench.session.state.restated.isEmpty
+        #expect(wasRecorded)
+        bench.shard.beginTick()
+        _ = bench.shard.makeRoom(for: 1, in: bench.session)
+        bench.session.window = 10
+        bench.publish("a", counter: 2)
+        try bench.expect(["a"], afterSeconds: 3)
+    }
+}
