@@ -15,6 +15,8 @@ final class RetainedConflicts: Sendable {
 /// After a network partition, values arrive in any order: in backlogs, in merged queues, and as repairs of the retained
 /// store. All of those messages are delivered as usual, and the value that won follows once the topic is quiet.
 ///
+/// A queue can also outlive every store that had one of its values. The stored value then wins despite its lower timestamp.
+///
 /// Owned by the shard's event loop.
 final class RetainedCatchUp {
     /// What a subscriber has of a topic.
@@ -23,12 +25,12 @@ final class RetainedCatchUp {
         /// The winner came as a repair of the store while the subscriber was connected, and it has had no message since.
         /// An offline session gets the message itself, from a backlog or a merge.
         case missedRepair
-        /// Its last message had an older value. The winner may follow in its queue.
+        /// Its last message had an older value, or one that the store never got. The winner may follow in its queue.
         case olderValue
     }
 
     private struct Topic {
-        /// The highest timestamp seen.
+        /// The highest timestamp seen, or the store's if it has not caught up with that.
         var winner: UInt64 = 0
         var isRepaired: Bool = false
         var subscribers: [ClientID: Progress] = [:]
@@ -44,6 +46,8 @@ final class RetainedCatchUp {
     private static let queueTimeMax: TimeAmount = .seconds(60)
     /// How long a peer's outbox may delay it. The peer may be keeping those messages for another node.
     private static let backlogTimeMax: TimeAmount = .seconds(3)
+    /// How long the store may take to catch up with a delivered value. Peers repair it after three heartbeats.
+    private static let storeTimeMax: TimeAmount = .seconds(4)
     private static let deliveriesMax: Int = 100_000
     private static let topicsPerTurn: Int = 1_000
 
@@ -261,6 +265,7 @@ final class RetainedCatchUp {
         for _ in 0..<Self.topicsPerTurn {
             guard let name: [UInt8] = self.ready.popLast() else { break }
             guard let topic: Topic = self.topics[name], topic.due <= now else { continue }
+            guard !self.awaitsStore(for: topic, named: name) else { continue }
             let owed: Set<ClientID> = self.owedClients(of: topic)
             // The pointer does not leave the closure.
             if topic.isRepaired || !owed.isEmpty, name.withUnsafeBytes({ self.send($0, topic, to: owed) }),
@@ -281,6 +286,36 @@ final class RetainedCatchUp {
         self.shard.flushes.flushOverdue()
         if !wills.isEmpty { self.shard.wills.disconnectOwners(ofRetained: wills) }
         if !self.topics.isEmpty { self.schedule(in: self.ready.isEmpty ? .milliseconds(500) : .milliseconds(20)) }
+    }
+
+    /// Postpones a topic whose winner is ahead of the store, and makes the stored value the winner if no repair comes.
+    ///
+    /// The store cannot adopt the message instead. A queue keeps neither its publisher nor its original QoS, and may be
+    /// older than a deletion that the cluster has forgotten.
+    ///
+    /// - Returns: whether the topic must wait for a later turn.
+    private func awaitsStore(for topic: Topic, named name: [UInt8]) -> Bool {
+        let shared: BrokerShared = self.shard.shared
+        // The pointer does not leave the closure.
+        let stamp: HybridTimestamp? = name.withUnsafeBytes { shared.retained.stamp(topic: $0) }
+        guard let stored: UInt64 = stamp?.rawValue, stored < topic.winner,
+            topic.lastPayloads.keys.contains(where: { self.shard.sessions[$0] != nil })
+        else { return false }
+        // An unreachable member or a peer's outbox may still have the value.
+        if shared.reconciliation.hasUnreachableMembers.load(ordering: .relaxed)
+            || shared.retainedConflicts.expectsBacklog.load(ordering: .relaxed)
+        {
+            self.topics[name]?.due = self.shard.now + Self.quietTime
+        } else if topic.due + Self.storeTimeMax <= self.shard.now {
+            self.forget(name)
+            // Sending leaves out the subscribers whose last payload is the stored one.
+            self.update(name, winner: stored) { (replacement: inout Topic) -> Void in
+                replacement.lastPayloads = topic.lastPayloads
+                replacement.subscribers = topic.lastPayloads.mapValues { (_: UInt64) -> Progress in .olderValue }
+            }
+            for client in topic.lastPayloads.keys { self.outdated[client, default: []].insert(name) }
+        }
+        return true
     }
 
     private func owedClients(of topic: Topic) -> Set<ClientID> {

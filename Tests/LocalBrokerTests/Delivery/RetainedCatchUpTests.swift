@@ -1,5 +1,6 @@
 import NIOCore
 import Protocol
+import Synchronization
 import Testing
 
 @testable import LocalBroker
@@ -48,6 +49,23 @@ struct RetainedCatchUpTests {
                 var record: ByteBuffer = ByteBuffer()
                 MessageRecord.append(message, qos: .atLeastOnce, to: &record)
                 _ = record.withUnsafeReadableBytes { self.shard.storeFromPeer($0) }
+            }
+        }
+
+        /// The session sends a message that the retained store lacks, as after a failover.
+        func recover(_ payload: String, counter: UInt64) {
+            self.session.state.ledger = SessionLedger()
+            self.withValue(payload, counter) { (message: MessageView) -> Void in
+                var context: PublishContext = PublishContext()
+                self.shard.delivery.beginMessage()
+                self.shard.delivery.enqueue(
+                    message,
+                    for: self.session,
+                    qos: .atLeastOnce,
+                    retain: false,
+                    subscriptionIdentifier: 0,
+                    &context
+                )
             }
         }
 
@@ -137,5 +155,37 @@ struct RetainedCatchUpTests {
         bench.session.window = 10
         bench.publish("a", counter: 2)
         try bench.expect(["a"], afterSeconds: 3)
+    }
+
+    @Test("the stored value follows a message that survives only in a queue", arguments: ["", "lost"])
+    func lostValue(payload: String) throws {
+        let bench: Bench = try Bench()
+        bench.publish("stored", counter: 2)
+        bench.recover(payload, counter: payload.isEmpty ? 5 : 4)
+        try bench.expect(["stored", payload], afterSeconds: 4)
+        try bench.expect(["stored"], afterSeconds: 4)
+        try bench.expect([], afterSeconds: 20)
+    }
+
+    @Test("nothing follows a queued message if the store catches up")
+    func lateStore() throws {
+        let bench: Bench = try Bench()
+        bench.publish("old", counter: 2)
+        bench.recover("new", counter: 4)
+        try bench.expect(["old", "new"], afterSeconds: 3)
+        bench.repair("new", counter: 4)
+        try bench.expect([], afterSeconds: 20)
+    }
+
+    @Test("the stored value waits while an unreachable member may have a newer one")
+    func unreachableMember() throws {
+        let bench: Bench = try Bench()
+        bench.shard.shared.reconciliation.hasUnreachableMembers.store(true, ordering: .relaxed)
+        bench.publish("old", counter: 2)
+        bench.recover("new", counter: 4)
+        try bench.expect(["old", "new"], afterSeconds: 30)
+        bench.shard.shared.reconciliation.hasUnreachableMembers.store(false, ordering: .relaxed)
+        try bench.expect([], afterSeconds: 3)
+        try bench.expect(["old"], afterSeconds: 5)
     }
 }
