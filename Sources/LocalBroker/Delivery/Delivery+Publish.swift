@@ -28,7 +28,16 @@ extension Delivery {
             context.awaits.storage = self.shared.storage != nil
             self.shard.retainedPublishers.add(publisher, to: &message)
             let isOwn: Bool = scope == .everyone && (message.id.isWill || publisher?.isApplication == true)
-            outcome.isTaken = self.shard.storeRetained(&message, isOwn: isOwn, isFromStraggler: context.isFromStraggler)
+            var writer: AcceptedConnection? = isOwn && message.id.isWill ? message.id.connection : nil
+            if let source, let publisher, source.epoch != 0 {
+                writer = AcceptedConnection(publisher.clientID, epoch: source.epoch)
+            }
+            outcome.isTaken = self.shard.storeRetained(
+                &message,
+                isOwn: isOwn,
+                writer: writer,
+                isFromStraggler: context.isFromStraggler
+            )
             // A bridge would retry a refused message forever, so it is delivered without being retained.
             if publisher?.isBridge == true { outcome.isTaken = true }
             // MQTT 5 can tell the publisher that the message was refused, and so can the application be. Then nobody gets it.

@@ -7,14 +7,21 @@ extension Shard {
     ///
     /// A client's message gets its stamp here, by which every node orders it.
     ///
-    /// - Parameter isOwn: the message is published here, but `WillOrdering` has chosen its stamp.
+    /// - Parameters:
+    ///   - isOwn: the message is published here, but `WillOrdering` has chosen its stamp.
+    ///   - writer: the connection to this node that the message comes from.
     /// - Returns: false if the store is full.
-    func storeRetained(_ message: inout MessageView, isOwn: Bool, isFromStraggler: Bool) -> Bool {
+    func storeRetained(
+        _ message: inout MessageView,
+        isOwn: Bool,
+        writer: AcceptedConnection?,
+        isFromStraggler: Bool
+    ) -> Bool {
         let isFromPeer: Bool = message.stamp != 0 && !isOwn
         let outcome =
             message.stamp == 0
-            ? self.storeOwn(&message, in: self.shared.retained)
-            : self.store(message, in: self.shared.retained, origin: isOwn ? .client : .peer)
+            ? self.storeOwn(&message, in: self.shared.retained, writer: writer)
+            : self.store(message, in: self.shared.retained, origin: isOwn ? .client : .peer, writer: writer)
         switch outcome {
         case .stored:
             // Some subscribers get such a message only through another node, and none at QoS 0.
@@ -30,21 +37,25 @@ extension Shard {
     }
 
     /// How often to try again with a new stamp if another message was faster.
-    private static let stampsMax = 8
+    static let stampsMax = 8
 
     /// Retains a message that is published here, with a stamp above the topic's last value. This node's clock alone may
     /// not reach that, if another node's clock was ahead.
     @discardableResult
-    func storeOwn(_ message: inout MessageView, in store: RetainedStore) -> RetainedOutcome {
+    func storeOwn(
+        _ message: inout MessageView,
+        in store: RetainedStore,
+        writer: AcceptedConnection? = nil
+    ) -> RetainedOutcome {
         let isDeletion = message.payload.isEmpty
         message.stamp = self.shared.makeStamp().next(isDeletion: isDeletion).rawValue
-        var outcome = self.store(message, in: store, origin: .client)
+        var outcome = self.store(message, in: store, origin: .client, writer: writer)
         for _ in 0..<Self.stampsMax {
             guard outcome == .superseded, let last = store.stamp(topic: message.topic), last.rawValue < .max - 1
             else { break }
             let above: HybridTimestamp = HybridTimestamp(rawValue: last.skippingWills.rawValue + 1)
             message.stamp = above.next(isDeletion: isDeletion).rawValue
-            outcome = self.store(message, in: store, origin: .client)
+            outcome = self.store(message, in: store, origin: .client, writer: writer)
         }
         return outcome
     }
@@ -55,6 +66,10 @@ extension Shard {
     func storeFromPeer(_ record: UnsafeRawBufferPointer) -> Bool {
         guard let message = MessageRecord.read(record), message.stamp != 0 else { return false }
         self.beginTick()
+        if message.id.isWill, self.shared.wills.isSuperseded(message.id, asOf: UInt64.max) {
+            self.storeSupersededWill(message)
+            return true
+        }
         // A tombstone without an expiry must not stay forever.
         let end = message.expiry == 0 ? self.tombstoneEnd(HybridTimestamp(rawValue: message.stamp)) : message.expiry
         let isChange: Bool = !self.isRetained(payloadOf: message)
@@ -64,13 +79,17 @@ extension Shard {
         return true
     }
 
-    /// - Parameter tombstoneEnd: when to forget the tombstone, if the message clears its topic; nil if it does so just
-    ///   now.
+    /// - Parameters:
+    ///   - writer: the connection to this node that the message comes from.
+    ///   - expected: if given, the message counts as superseded unless this is still the topic's entry.
+    ///   - tombstoneEnd: when to forget the tombstone, if the message clears its topic; nil if it does so just now.
     @discardableResult
     func store(
         _ message: MessageView,
         in store: RetainedStore,
         origin: RetainedOrigin,
+        writer: AcceptedConnection? = nil,
+        replacing expected: RetainedEntry? = nil,
         tombstoneEnd: UInt64? = nil
     ) -> RetainedOutcome {
         let stamp = HybridTimestamp(rawValue: message.stamp)
@@ -78,13 +97,16 @@ extension Shard {
             self.shared.observe(stamp)
             // Each node has its own figures.
             if message.isSystemTopic, !ConnectionState.isTopic(message.topic) { return .superseded }
+            if message.id.isWill { self.raiseLaterValue(above: message) }
         }
         var record = self.buffers.take()
         defer { self.buffers.recycle(record) }
         var message = message
         if PublicationTime.of(message) == nil { message.origin = RetainedPublisher.split(message.origin).publisher }
-        // Each new subscription receives it again.
-        message.id = .absent
+        // Only a will needs its identity here, and only if it may win against a later connection's value.
+        if !message.id.isWill || !Self.mayOvertake(message, replacing: store.entry(topic: message.topic)) {
+            message.id = .absent
+        }
         var undated = message
         undated.expiry = 0
         MessageRecord.append(undated, qos: message.qos, to: &record, keepsOrigin: true)
@@ -97,6 +119,8 @@ extension Shard {
                 expiryMilliseconds: message.payload.isEmpty ? tombstoneEnd : expiry,
                 isTombstone: message.payload.isEmpty,
                 origin: origin,
+                writer: writer,
+                replacing: expected,
                 nowMilliseconds: self.nowMilliseconds
             )
         }

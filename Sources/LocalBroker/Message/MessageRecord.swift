@@ -15,7 +15,7 @@ package import Protocol
 /// ```
 ///
 /// A record does not contain its own length. Of the origin, queues keep only the `PublicationTime` and `MessageID`, and
-/// retained messages only their `RetainedPublisher` and `PublicationTime`.
+/// retained messages only their `RetainedPublisher`, their `PublicationTime` and some wills' `MessageID`.
 /// `docs/internals/link-protocol.md` describes the format.
 package enum MessageRecord {
     private static var retainFlag: UInt8 { RecordFlags.retain }

@@ -244,8 +244,7 @@ extension Shard {
             if message.qos == .exactlyOnce { intake.isExact = true }
             if message.id.isWill, !self.wills.admit(message.id, isOwn: false) {
                 guard message.retain, message.stamp != 0, message.groups.isEmpty else { return }
-                // Timestamps alone order retained messages, so that all stores converge.
-                self.store(message, in: self.shared.retained, origin: .peer)
+                self.storeSupersededWill(message)
                 if self.shared.storage != nil, message.qos != .atMostOnce { intake.areStored = false }
                 return
             }

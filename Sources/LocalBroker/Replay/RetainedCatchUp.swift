@@ -76,7 +76,9 @@ final class RetainedCatchUp {
     }
 
     /// A topic has got its value by a repair, or by a message that not all of its subscribers receive.
-    func onRepaired(_ value: MessageView) {
+    ///
+    /// - Parameter kept: if the value is a superseded will, a hash of the previous payload, which subscribers keep.
+    func onRepaired(_ value: MessageView, kept: UInt64? = nil) {
         // A will concerns its client, even without subscribers.
         var shards: Set<Int> = PublicationTime.of(value) == nil ? [] : Set(0..<self.shard.shared.shardCount)
         self.forEachRoute(to: value.topic) { shards.insert(Int($0.subscriber.shard)) }
@@ -84,13 +86,15 @@ final class RetainedCatchUp {
         self.onLateMessage()
         let (topic, stamp): ([UInt8], UInt64) = ([UInt8](value.topic), value.stamp)
         for index in shards.sorted() {
-            self.shard.shared.mailboxes[index].post(.command { $0.retainedCatchUp.recordRepair(of: topic, stamp) })
+            self.shard.shared.mailboxes[index].post(
+                .command { $0.retainedCatchUp.recordRepair(of: topic, stamp, kept: kept) }
+            )
         }
     }
 
     // MARK: Recording
 
-    private func recordRepair(of name: [UInt8], _ stamp: UInt64) {
+    private func recordRepair(of name: [UInt8], _ stamp: UInt64, kept: UInt64?) {
         self.shard.beginTick()
         var clients: [ClientID] = []
         // The pointer does not leave the closure.
@@ -107,7 +111,9 @@ final class RetainedCatchUp {
             guard isWill else { return }
             clients = []
         }
+        let unrecorded: [ClientID] = kept == nil ? [] : clients.filter { self.topics[name]?.subscribers[$0] == nil }
         self.update(name, winner: stamp) { topic in
+            for client in unrecorded { topic.lastPayloads[client] = kept }
             guard topic.winner == stamp else { return }
             topic.isRepaired = true
             for client in clients where topic.subscribers[client] == nil { topic.subscribers[client] = .missedRepair }
@@ -351,6 +357,8 @@ final class RetainedCatchUp {
                 return false
             }
             let isWill: Bool = PublicationTime.of(value) != nil
+            if value.id.isWill, self.shard.shared.wills.isSuperseded(value.id, asOf: UInt64.max) { return isWill }
+            value.id = .absent
             value.expiry = entry.expiryMilliseconds ?? 0
             value.origin = UnsafeRawBufferPointer(start: nil, count: 0)
             self.send(value, topic, to: clients)

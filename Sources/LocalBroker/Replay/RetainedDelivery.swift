@@ -125,6 +125,8 @@ extension Shard {
             }
             guard self.mayRead(message.topic, session), self.retainedPublishers.mayPublish(message) else { return }
             message.expiry = entry.expiryMilliseconds ?? 0
+            // Each new subscription receives a retained will again.
+            message.id = .absent
             guard let gate = session.connection?.retainedGate else { return body(message) }
             gate.withOldestValue(of: message, body)
         }

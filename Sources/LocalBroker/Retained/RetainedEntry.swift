@@ -15,6 +15,8 @@ package final class RetainedEntry: Sendable {
     let digest: UInt64
     /// The topic was cleared, or its message has expired. Then the record is empty.
     package let isTombstone: Bool
+    /// The connection that published the value, if it was to this process. It is neither stored nor sent to peers.
+    let writer: AcceptedConnection?
 
     /// The digest bucket of its topic.
     package var bucket: Int { Int(self.topicHash >> 56) }
@@ -28,7 +30,8 @@ package final class RetainedEntry: Sendable {
         record: UnsafeRawBufferPointer,
         stamp: HybridTimestamp,
         expiryMilliseconds: UInt64?,
-        isTombstone: Bool
+        isTombstone: Bool,
+        writer: AcceptedConnection? = nil
     ) {
         let count = topic.count + (isTombstone ? 0 : record.count)
         self.storage = [UInt8](unsafeUninitializedCapacity: count) { buffer, initializedCount in
@@ -48,6 +51,7 @@ package final class RetainedEntry: Sendable {
         let version = StableHash.combine(topicHash, stamp.rawValue)
         self.digest = StableHash.combine(version, content)
         self.isTombstone = isTombstone
+        self.writer = writer
     }
 
     /// Makes the tombstone that replaces the entry when it expires.

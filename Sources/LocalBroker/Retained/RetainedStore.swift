@@ -46,6 +46,8 @@ package final class RetainedStore: Sendable {
     ///     to forget it, if that is before its normal time.
     ///   - isTombstone: the message has an empty payload. It clears the topic [MQTT-3.3.1-6] and is not kept
     ///     [MQTT-3.3.1-7].
+    ///   - writer: the connection to this node that published the message.
+    ///   - expected: if given, the message counts as superseded unless this is still the topic's entry.
     ///   - nowMilliseconds: by the broker's clock.
     @discardableResult
     package func apply(
@@ -55,6 +57,8 @@ package final class RetainedStore: Sendable {
         expiryMilliseconds: UInt64?,
         isTombstone: Bool,
         origin: RetainedOrigin,
+        writer: AcceptedConnection? = nil,
+        replacing expected: RetainedEntry? = nil,
         nowMilliseconds: UInt64
     ) -> RetainedOutcome {
         let isExpired = !isTombstone && (expiryMilliseconds ?? .max) <= nowMilliseconds
@@ -70,9 +74,13 @@ package final class RetainedStore: Sendable {
             record: record,
             stamp: stamp,
             expiryMilliseconds: end,
-            isTombstone: isTombstone || isExpired
+            isTombstone: isTombstone || isExpired,
+            writer: writer
         )
-        return self.state.withLock { $0.apply(entry, origin: origin, nowMilliseconds: nowMilliseconds) }
+        return self.state.withLock { (state) -> RetainedOutcome in
+            if let expected, state.entry(topic) !== expected { return .superseded }
+            return state.apply(entry, origin: origin, nowMilliseconds: nowMilliseconds)
+        }
     }
 
     /// When to forget a tombstone of which only the stamp is known.

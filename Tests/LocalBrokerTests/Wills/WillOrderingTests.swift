@@ -89,4 +89,67 @@ struct WillOrderingTests {
             #expect(values == ["offline", "tie", "online", ""])
         }
     }
+
+    /// A retained will of the client "a" arrives on the topic "t", as a repair of the store or as a message.
+    private static func receiveRetainedWill(
+        epoch: UInt64,
+        stamp: UInt64,
+        isRepair: Bool,
+        from peer: TestPeer
+    ) async throws {
+        try await peer.broker.linkLoop.submit { () -> Void in
+            var buffer: ByteBuffer = ByteBuffer()
+            withMessage(topic: "t", payload: "offline", retain: true, stamp: stamp) { (message: MessageView) -> Void in
+                var will: MessageView = message
+                will.id = MessageID(willOf: AcceptedConnection(ClientID(text: "a"), epoch: epoch))
+                if isRepair {
+                    MessageRecord.append(will, qos: .atLeastOnce, to: &buffer)
+                } else {
+                    MessageRecord.appendWithLength(will, qos: .atLeastOnce, to: &buffer)
+                }
+            }
+            buffer.withUnsafeReadableBytes { (bytes: UnsafeRawBufferPointer) -> Void in
+                if isRepair {
+                    _ = peer.broker.storeFromPeer(bytes)
+                } else {
+                    _ = peer.broker.publishFromPeer(peer.slot, bytes, stored: {})
+                }
+            }
+        }.get()
+    }
+
+    private static func entry(at peer: TestPeer) -> RetainedEntry? {
+        let topic: [UInt8] = Array("t".utf8)
+        return topic.withUnsafeBytes { peer.broker.shared.retained.entry(topic: $0) }
+    }
+
+    @Test(
+        "a later connection's retained value or deletion wins against a will with a higher timestamp",
+        arguments: ["online", ""],
+        [false, true]
+    )
+    func laterValue(payload: String, isRepair: Bool) async throws {
+        try await TestBroker.run { broker in
+            let peer: TestPeer = try await broker.attachPeer("b")
+            try await peer.broker.linkLoop.submit { () -> Void in peer.broker.enableWillOrdering() }.get()
+            let will: Will = Will(topic: "t", payload: Array("offline".utf8), retain: true)
+            let device: TestClient = try await broker.connect("a", will: will)
+            try await device.publish("t", payload, retain: true)
+            // The will's node has a clock that is an hour ahead.
+            let stamp: UInt64 = HybridTimestamp(milliseconds: BrokerShared.wallClock() + 3_600_000).rawValue
+            try await Self.receiveRetainedWill(epoch: 1, stamp: stamp, isRepair: isRepair, from: peer)
+            let value: String = await peer.broker.retainedMessage("t")?.text ?? ""
+            let raised: UInt64 = Self.entry(at: peer)?.stamp.rawValue ?? 0
+            #expect(value == payload)
+            #expect(raised > stamp)
+
+            // The will of an even later connection wins, and keeps its identity for other nodes.
+            let epoch: UInt64 = UInt64.max / 2
+            try await Self.receiveRetainedWill(epoch: epoch, stamp: stamp + 100, isRepair: isRepair, from: peer)
+            let entry: RetainedEntry = try #require(Self.entry(at: peer))
+            let id: MessageID = entry.withRecord { MessageRecord.identity(of: $0) }
+            #expect(id.sequence == epoch)
+            try await device.disconnect()
+        }
+    }
 }
