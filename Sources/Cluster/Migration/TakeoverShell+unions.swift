@@ -29,7 +29,7 @@ extension TakeoverShell {
     }
 
     /// Has the newer one of two sessions of a client claim the older one.
-    func compare(_ session: HeldSession, _ peer: String, tries: Int = 1_500) {
+    func compare(_ session: HeldSession, _ peer: String) {
         guard self.queue[session.clientID]?.asks(peer) != true else { return }
         let name = self.hub.configuration.name
         let bound = NIOLoopBound(self, eventLoop: self.loop)
@@ -49,11 +49,9 @@ extension TakeoverShell {
                 bound.value.unite(claim, peer)
             case .older(let own): bound.value.hub.send(control: TakeoverMessage.owned([own]).encode(), to: peer)
             case .later:
-                guard tries > 0 else { return }
-                let awaitsPages: Bool = bound.value.core.isPaging || bound.value.core.wasHeldByPaging(session.clientID)
-                bound.value.mergeRetries.add { [weak shell = bound.value] in
-                    shell?.compare(session, peer, tries: awaitsPages ? tries : tries - 1)
-                }
+                // A peer that returns announces its sessions again.
+                guard bound.value.hub.peers[peer] != nil else { return }
+                bound.value.mergeRetries.add { [weak shell = bound.value] in shell?.compare(session, peer) }
             }
         }
     }
