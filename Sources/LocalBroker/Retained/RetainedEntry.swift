@@ -6,17 +6,21 @@
 package final class RetainedEntry: Sendable {
     /// The topic and the record in one allocation.
     private let storage: [UInt8]
-    private let topicCount: Int
     package let stamp: HybridTimestamp
     private let expiry: UInt64
     /// Hash of the topic, equal on all nodes.
     let topicHash: UInt64
     /// What the entry adds to the digest of its bucket.
     let digest: UInt64
+    /// The connection that published the value; 0 unless it was to this process. It is neither stored nor sent to peers.
+    private let writerEpoch: UInt64
+    // The remaining properties share one word, so that an entry fits an allocation of 80 bytes.
+    private let writerClient: UInt32
+    private let topicLength: UInt16
     /// The topic was cleared, or its message has expired. Then the record is empty.
     package let isTombstone: Bool
-    /// The connection that published the value, if it was to this process. It is neither stored nor sent to peers.
-    let writer: AcceptedConnection?
+
+    private var topicCount: Int { Int(self.topicLength) }
 
     /// The digest bucket of its topic.
     package var bucket: Int { Int(self.topicHash >> 56) }
@@ -42,7 +46,7 @@ package final class RetainedEntry: Sendable {
             }
             initializedCount = count
         }
-        self.topicCount = topic.count
+        self.topicLength = UInt16(clamping: topic.count)
         self.stamp = stamp
         self.expiry = expiryMilliseconds ?? .max
         self.topicHash = topicHash
@@ -51,7 +55,15 @@ package final class RetainedEntry: Sendable {
         let version = StableHash.combine(topicHash, stamp.rawValue)
         self.digest = StableHash.combine(version, content)
         self.isTombstone = isTombstone
-        self.writer = writer
+        self.writerEpoch = writer?.epoch ?? 0
+        self.writerClient = UInt32(truncatingIfNeeded: writer?.client ?? 0)
+    }
+
+    /// The connection that published the value, if it belongs to the same client as `connection` and began later.
+    func writer(after connection: AcceptedConnection) -> AcceptedConnection? {
+        guard self.writerEpoch > connection.epoch, self.writerClient == UInt32(truncatingIfNeeded: connection.client)
+        else { return nil }
+        return AcceptedConnection(client: connection.client, epoch: self.writerEpoch)
     }
 
     /// Makes the tombstone that replaces the entry when it expires.

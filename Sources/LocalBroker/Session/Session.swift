@@ -70,7 +70,7 @@ struct SessionState: Sendable {
     /// Nil unless the session belongs to a bridge.
     var fingerprints: ReceiptFingerprints?
     /// Neither stored nor sent to other nodes.
-    var restated: RestatedValues = RestatedValues()
+    var restated = RestatedValues()
 }
 
 /// A client's session. Owned by the event loop of the shard that holds it.

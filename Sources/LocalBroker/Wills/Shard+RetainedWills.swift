@@ -19,16 +19,15 @@ extension Shard {
         let retained: RetainedStore = self.shared.retained
         let ended: AcceptedConnection = will.id.connection
         // The lowest timestamp that wins, so that it loses to anything a client publishes on top of the will.
-        let above: HybridTimestamp = HybridTimestamp(rawValue: will.stamp + 1)
+        let above = HybridTimestamp(rawValue: will.stamp + 1)
         // Another shard may replace the value meanwhile.
         for _ in 0..<Self.stampsMax {
             guard let entry: RetainedEntry = retained.entry(topic: will.topic), entry.stamp.rawValue <= will.stamp,
-                let writer: AcceptedConnection = entry.writer, writer.client == ended.client,
-                writer.epoch > ended.epoch, !self.isRetained(payloadOf: will)
+                let writer: AcceptedConnection = entry.writer(after: ended), !self.isRetained(payloadOf: will)
             else { return }
             // The record of a tombstone is empty.
-            let empty: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0)
-            let deletion: MessageView = MessageView(
+            let empty = UnsafeRawBufferPointer(start: nil, count: 0)
+            let deletion = MessageView(
                 topic: will.topic,
                 properties: empty,
                 payload: empty,

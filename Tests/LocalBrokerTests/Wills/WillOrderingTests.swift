@@ -98,7 +98,7 @@ struct WillOrderingTests {
         from peer: TestPeer
     ) async throws {
         try await peer.broker.linkLoop.submit { () -> Void in
-            var buffer: ByteBuffer = ByteBuffer()
+            var buffer = ByteBuffer()
             withMessage(topic: "t", payload: "offline", retain: true, stamp: stamp) { (message: MessageView) -> Void in
                 var will: MessageView = message
                 will.id = MessageID(willOf: AcceptedConnection(ClientID(text: "a"), epoch: epoch))
@@ -132,7 +132,7 @@ struct WillOrderingTests {
         try await TestBroker.run { broker in
             let peer: TestPeer = try await broker.attachPeer("b")
             try await peer.broker.linkLoop.submit { () -> Void in peer.broker.enableWillOrdering() }.get()
-            let will: Will = Will(topic: "t", payload: Array("offline".utf8), retain: true)
+            let will = Will(topic: "t", payload: Array("offline".utf8), retain: true)
             let device: TestClient = try await broker.connect("a", will: will)
             try await device.publish("t", payload, retain: true)
             // The will's node has a clock that is an hour ahead.
