@@ -60,17 +60,17 @@ struct RegressionSeedTests {
         (49, .partitions),
         // Two nodes give different retained values the same timestamp.
         (11, .pauses),
+        // An isolated node promotes an old replica, and publishes the retained will of a device's earlier connection.
+        (74, .sites),
+        // Without disks or replicas, the message that set a retained value arrives after a repair has sent that value.
+        (22, .crashes), (22, .all),
+        // An unacknowledged retained deletion survives only in a replicated queue.
+        (70, .all),
     ]
 
     static let unfixed: [(UInt64, ClusterSimulation.Weather)] = [
         // A node without a disk or replica dies as it delivers a QoS 2 message to a share group. Another member gets it too.
-        (253, .all),
-        // An isolated node promotes an old replica, and publishes the retained will of a device's earlier connection.
-        (74, .sites),
-        // Without disks or replicas, a subscriber gets a repaired retained value, and then the message that set it.
-        (22, .crashes), (22, .all),
-        // An unacknowledged retained deletion survives only in a replicated queue, so its subscriber ends on it.
-        (70, .all),
+        (253, .all)
     ]
 
     @Test(arguments: Self.fixed)

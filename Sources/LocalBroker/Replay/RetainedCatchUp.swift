@@ -15,7 +15,7 @@ final class RetainedConflicts: Sendable {
 /// After a network partition, values arrive in any order: in backlogs, in merged queues, and as repairs of the retained
 /// store. All of those messages are delivered as usual, and the value that won follows once the topic is quiet.
 ///
-/// A queue can also outlive every store that had one of its values. The stored value then wins despite its lower timestamp.
+/// A queue can also outlive every store that had one of its values. The store then adopts that value.
 ///
 /// Owned by the shard's event loop.
 final class RetainedCatchUp {
@@ -25,17 +25,19 @@ final class RetainedCatchUp {
         /// The winner came as a repair of the store while the subscriber was connected, and it has had no message since.
         /// An offline session gets the message itself, from a backlog or a merge.
         case missedRepair
-        /// Its last message had an older value, or one that the store never got. The winner may follow in its queue.
+        /// Its last message had an older value. The winner may follow in its queue.
         case olderValue
     }
 
     private struct Topic {
-        /// The highest timestamp seen, or the store's if it has not caught up with that.
+        /// The highest timestamp seen.
         var winner: UInt64 = 0
         var isRepaired: Bool = false
         var subscribers: [ClientID: Progress] = [:]
         /// A hash of each subscriber's last payload. A will can be published twice, with different timestamps.
         var lastPayloads: [ClientID: UInt64] = [:]
+        /// The winner's record, if it was delivered before the store had it.
+        var unstored: [UInt8] = []
         var due: NIODeadline = .distantPast
     }
 
@@ -49,11 +51,13 @@ final class RetainedCatchUp {
     /// How long the store may take to catch up with a delivered value. Peers repair it after three heartbeats.
     private static let storeTimeMax: TimeAmount = .seconds(4)
     private static let deliveriesMax: Int = 100_000
+    private static let unstoredBytesMax: Int = 4 << 20
     private static let topicsPerTurn: Int = 1_000
 
     private unowned let shard: Shard
     private var topics: [[UInt8]: Topic] = [:]
     private var deliveryCount: Int = 0
+    private var unstoredBytes: Int = 0
     /// The topics for which each subscriber has `Progress.olderValue`.
     private var outdated: [ClientID: Set<[UInt8]>] = [:]
     /// The topics that were due at the last search.
@@ -187,8 +191,26 @@ final class RetainedCatchUp {
         self.update(name, winner: max(message.stamp, stored)) {
             $0.subscribers[client] = isWinner ? .winner : .olderValue
             if isCertain { $0.lastPayloads[client] = StableHash.hash(message.payload) }
+            // Without an older entry, the message may precede a deletion that the cluster has forgotten.
+            if isAheadOfStore, stored != 0, $0.unstored.isEmpty { $0.unstored = self.recordToAdopt(message) }
         }
         if isWinner { self.removeOutdated(name, of: client) } else { self.outdated[client, default: []].insert(name) }
+    }
+
+    /// Returns the record that the store would keep for a delivered message, or nothing if it must not adopt it.
+    private func recordToAdopt(_ message: MessageView) -> [UInt8] {
+        // A queue does not keep the publisher, whose permission could then never be checked.
+        guard message.payload.isEmpty || !self.shard.shared.access.configuration.checksRetainedSource,
+            self.unstoredBytes + MessageRecord.size(of: message) <= Self.unstoredBytesMax
+        else { return [] }
+        var value: MessageView = message
+        value.retain = true
+        value.groups = UnsafeRawBufferPointer(start: nil, count: 0)
+        // In the store, a publication time marks a will.
+        if !value.id.isWill { value.origin = UnsafeRawBufferPointer(start: nil, count: 0) }
+        var record = ByteBuffer()
+        MessageRecord.append(value, qos: value.qos, to: &record)
+        return [UInt8](record.readableBytesView)
     }
 
     private func removeOutdated(_ name: [UInt8], of client: ClientID) {
@@ -202,6 +224,7 @@ final class RetainedCatchUp {
 
     private func forgetSubscribers(of topic: Topic, named name: [UInt8]) {
         self.deliveryCount -= topic.subscribers.count
+        self.unstoredBytes -= topic.unstored.count
         for (client, progress) in topic.subscribers where progress == .olderValue {
             self.removeOutdated(name, of: client)
         }
@@ -232,8 +255,10 @@ final class RetainedCatchUp {
             self.forgetSubscribers(of: old, named: name)
         }
         self.deliveryCount -= topic.subscribers.count
+        let unstoredBefore: Int = topic.unstored.count
         body(&topic)
         self.deliveryCount += topic.subscribers.count
+        self.unstoredBytes += topic.unstored.count - unstoredBefore
         topic.due = self.shard.now + Self.quietTime
         self.topics[name] = topic
         self.schedule(in: Self.quietTime)
@@ -294,18 +319,17 @@ final class RetainedCatchUp {
         if !self.topics.isEmpty { self.schedule(in: self.ready.isEmpty ? .milliseconds(500) : .milliseconds(20)) }
     }
 
-    /// Postpones a topic whose winner is ahead of the store, and makes the stored value the winner if no repair comes.
+    /// Postpones a topic whose winner is ahead of the store, and stores the winner if no repair comes.
     ///
-    /// The store cannot adopt the message instead. A queue keeps neither its publisher nor its original QoS, and may be
-    /// older than a deletion that the cluster has forgotten.
+    /// A repair is preferred because a queue keeps neither the message's publisher nor its original QoS.
     ///
     /// - Returns: whether the topic must wait for a later turn.
     private func awaitsStore(for topic: Topic, named name: [UInt8]) -> Bool {
         let shared: BrokerShared = self.shard.shared
-        // The pointer does not leave the closure.
-        let stamp: HybridTimestamp? = name.withUnsafeBytes { shared.retained.stamp(topic: $0) }
-        guard let stored: UInt64 = stamp?.rawValue, stored < topic.winner,
-            topic.lastPayloads.keys.contains(where: { self.shard.sessions[$0] != nil })
+        // The pointers do not leave the closures.
+        guard !topic.unstored.isEmpty,
+            let stored: HybridTimestamp = name.withUnsafeBytes({ shared.retained.stamp(topic: $0) }),
+            stored.rawValue < topic.winner
         else { return false }
         // An unreachable member or a peer's outbox may still have the value.
         if shared.reconciliation.hasUnreachableMembers.load(ordering: .relaxed)
@@ -313,13 +337,8 @@ final class RetainedCatchUp {
         {
             self.topics[name]?.due = self.shard.now + Self.quietTime
         } else if topic.due + Self.storeTimeMax <= self.shard.now {
-            self.forget(name)
-            // Sending leaves out the subscribers whose last payload is the stored one.
-            self.update(name, winner: stored) { (replacement: inout Topic) -> Void in
-                replacement.lastPayloads = topic.lastPayloads
-                replacement.subscribers = topic.lastPayloads.mapValues { (_: UInt64) -> Progress in .olderValue }
-            }
-            for client in topic.lastPayloads.keys { self.outdated[client, default: []].insert(name) }
+            self.update(name, winner: topic.winner) { $0.unstored = [] }
+            _ = topic.unstored.withUnsafeBytes { self.shard.storeFromPeer($0) }
         }
         return true
     }

@@ -16,9 +16,17 @@ struct RetainedCatchUpTests {
 
         var shard: Shard { self.broker.shards[0] }
 
+        var retained: String? {
+            let now = self.shard.nowMilliseconds
+            let entry = Array("t".utf8).withUnsafeBytes {
+                self.shard.shared.retained.message(topic: $0, nowMilliseconds: now)
+            }
+            return entry?.withRecord { MessageRecord.read($0).map { String(decoding: $0.payload, as: UTF8.self) } }
+        }
+
         init(_ configuration: BrokerConfiguration = .test()) throws {
-            let broker: VirtualBroker = try VirtualBroker(configuration, shardCount: 1)
-            let subscription: Subscription = Subscription(filter: "t", maximumQoS: .atLeastOnce)
+            let broker = try VirtualBroker(configuration, shardCount: 1)
+            let subscription = Subscription(filter: "t", maximumQoS: .atLeastOnce)
             let subscribe: Packet = .subscribe(Subscribe(packetID: 1, subscriptions: [subscription]))
             let client: FuzzClient = try broker.connect("c", subscribe)
             broker.pass(.milliseconds(100))
@@ -46,7 +54,7 @@ struct RetainedCatchUpTests {
         /// A peer repairs the retained store.
         func repair(_ payload: String, counter: UInt64) {
             self.withValue(payload, counter) { (message: MessageView) -> Void in
-                var record: ByteBuffer = ByteBuffer()
+                var record = ByteBuffer()
                 MessageRecord.append(message, qos: .atLeastOnce, to: &record)
                 _ = record.withUnsafeReadableBytes { self.shard.storeFromPeer($0) }
             }
@@ -56,7 +64,7 @@ struct RetainedCatchUpTests {
         func recover(_ payload: String, counter: UInt64) {
             self.session.state.ledger = SessionLedger()
             self.withValue(payload, counter) { (message: MessageView) -> Void in
-                var context: PublishContext = PublishContext()
+                var context = PublishContext()
                 self.shard.delivery.beginMessage()
                 self.shard.delivery.enqueue(
                     message,
@@ -99,7 +107,7 @@ struct RetainedCatchUpTests {
 
     @Test("a late message is skipped if its value was restated", arguments: [Int64(0), Int64(60)])
     func lateOriginal(delay: Int64) throws {
-        let bench: Bench = try Bench()
+        let bench = try Bench()
         bench.repair("a", counter: 2)
         try bench.expect(["a"], afterSeconds: 2 + delay)
         bench.publish("a", counter: 2)
@@ -110,7 +118,7 @@ struct RetainedCatchUpTests {
 
     @Test("the winner follows an older value although its own message is skipped")
     func olderValueInBetween() throws {
-        let bench: Bench = try Bench()
+        let bench = try Bench()
         bench.repair("new", counter: 4)
         try bench.expect(["new"], afterSeconds: 2)
         bench.publish("old", counter: 2)
@@ -120,7 +128,7 @@ struct RetainedCatchUpTests {
 
     @Test("a restated value does not suppress another payload with the same topic and timestamp")
     func equalTimestamps() throws {
-        let bench: Bench = try Bench()
+        let bench = try Bench()
         bench.repair("b", counter: 2)
         try bench.expect(["b"], afterSeconds: 2)
         bench.publish("a", counter: 2)
@@ -130,7 +138,7 @@ struct RetainedCatchUpTests {
     @Test("a ledger tells apart payloads with the same topic and timestamp")
     func equalTimestampsInLedger() {
         let value: MessageID = withMessage(payload: "b", stamp: 2) { MessageID(restating: $0) }
-        var state: SessionState = SessionState()
+        var state = SessionState()
         state.updateLedger { (ledger: inout SessionLedger) -> Void in ledger.unidentified.insert(value) }
         let hasSame: Bool = withMessage(payload: "b", stamp: 2) { state.hasRestated($0) }
         let hasOther: Bool = withMessage(payload: "a", stamp: 2) { state.hasRestated($0) }
@@ -144,7 +152,7 @@ struct RetainedCatchUpTests {
             $0.maximumQueuedMessages = 1
             $0.queueFullPolicy = .dropOldest
         }
-        let bench: Bench = try Bench(configuration)
+        let bench = try Bench(configuration)
         bench.session.window = 0
         bench.repair("a", counter: 2)
         try bench.expect([], afterSeconds: 2)
@@ -157,19 +165,28 @@ struct RetainedCatchUpTests {
         try bench.expect(["a"], afterSeconds: 3)
     }
 
-    @Test("the stored value follows a message that survives only in a queue", arguments: ["", "lost"])
+    @Test("the store adopts a message that survives only in a queue", arguments: ["", "lost"])
     func lostValue(payload: String) throws {
-        let bench: Bench = try Bench()
+        let bench = try Bench()
         bench.publish("stored", counter: 2)
         bench.recover(payload, counter: payload.isEmpty ? 5 : 4)
         try bench.expect(["stored", payload], afterSeconds: 4)
-        try bench.expect(["stored"], afterSeconds: 4)
+        #expect(bench.retained == "stored")
         try bench.expect([], afterSeconds: 20)
+        #expect(bench.retained == (payload.isEmpty ? nil : payload))
+    }
+
+    @Test("a queued message does not restore a topic whose deletion may have been forgotten")
+    func forgottenTopic() throws {
+        let bench = try Bench()
+        bench.recover("old", counter: 2)
+        try bench.expect(["old"], afterSeconds: 20)
+        #expect(bench.retained == nil)
     }
 
     @Test("nothing follows a queued message if the store catches up")
     func lateStore() throws {
-        let bench: Bench = try Bench()
+        let bench = try Bench()
         bench.publish("old", counter: 2)
         bench.recover("new", counter: 4)
         try bench.expect(["old", "new"], afterSeconds: 3)
@@ -177,15 +194,16 @@ struct RetainedCatchUpTests {
         try bench.expect([], afterSeconds: 20)
     }
 
-    @Test("the stored value waits while an unreachable member may have a newer one")
+    @Test("the store waits while an unreachable member may have the original message")
     func unreachableMember() throws {
-        let bench: Bench = try Bench()
+        let bench = try Bench()
         bench.shard.shared.reconciliation.hasUnreachableMembers.store(true, ordering: .relaxed)
         bench.publish("old", counter: 2)
         bench.recover("new", counter: 4)
         try bench.expect(["old", "new"], afterSeconds: 30)
+        #expect(bench.retained == "old")
         bench.shard.shared.reconciliation.hasUnreachableMembers.store(false, ordering: .relaxed)
-        try bench.expect([], afterSeconds: 3)
-        try bench.expect(["old"], afterSeconds: 5)
+        try bench.expect([], afterSeconds: 8)
+        #expect(bench.retained == "new")
     }
 }
