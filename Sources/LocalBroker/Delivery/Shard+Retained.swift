@@ -72,7 +72,7 @@ extension Shard {
         }
         // A tombstone without an expiry must not stay forever.
         let end = message.expiry == 0 ? self.tombstoneEnd(HybridTimestamp(rawValue: message.stamp)) : message.expiry
-        let isChange: Bool = !self.isRetained(payloadOf: message)
+        let isChange: Bool = !self.isRetained(payloadOf: message) || self.retainsSupersededWill(on: message.topic)
         if self.store(message, in: self.shared.retained, origin: .peer, tombstoneEnd: end) == .stored, isChange {
             self.retainedCatchUp.onRepaired(message)
         }

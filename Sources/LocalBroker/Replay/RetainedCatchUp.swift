@@ -52,6 +52,7 @@ final class RetainedCatchUp {
     private static let storeTimeMax: TimeAmount = .seconds(4)
     private static let deliveriesMax: Int = 100_000
     private static let unstoredBytesMax: Int = 4 << 20
+    private static let subscriptionIdentifierProperty: UInt8 = 0x0B
     private static let topicsPerTurn: Int = 1_000
 
     private unowned let shard: Shard
@@ -192,7 +193,9 @@ final class RetainedCatchUp {
             $0.subscribers[client] = isWinner ? .winner : .olderValue
             if isCertain { $0.lastPayloads[client] = StableHash.hash(message.payload) }
             // Without an older entry, the message may precede a deletion that the cluster has forgotten.
-            if isAheadOfStore, stored != 0, $0.unstored.isEmpty { $0.unstored = self.recordToAdopt(message) }
+            // A bridge's queue has its own timestamps and expiry.
+            guard isAheadOfStore, stored != 0, !client.isBridge, $0.unstored.isEmpty else { return }
+            $0.unstored = self.recordToAdopt(message)
         }
         if isWinner { self.removeOutdated(name, of: client) } else { self.outdated[client, default: []].insert(name) }
     }
@@ -206,6 +209,12 @@ final class RetainedCatchUp {
         var value: MessageView = message
         value.retain = true
         value.groups = UnsafeRawBufferPointer(start: nil, count: 0)
+        // The identifiers of overlapping subscriptions precede the publisher's properties.
+        while value.properties.first == Self.subscriptionIdentifierProperty,
+            let last: Int = value.properties.dropFirst().firstIndex(where: { $0 < 0x80 })
+        {
+            value.properties = UnsafeRawBufferPointer(rebasing: value.properties[(last + 1)...])
+        }
         // In the store, a publication time marks a will.
         if !value.id.isWill { value.origin = UnsafeRawBufferPointer(start: nil, count: 0) }
         var record = ByteBuffer()

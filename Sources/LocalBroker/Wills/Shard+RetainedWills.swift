@@ -23,7 +23,7 @@ extension Shard {
         // Another shard may replace the value meanwhile.
         for _ in 0..<Self.stampsMax {
             guard let entry: RetainedEntry = retained.entry(topic: will.topic), entry.stamp.rawValue <= will.stamp,
-                let writer: AcceptedConnection = entry.writer(after: ended), !self.isRetained(payloadOf: will)
+                let writer: AcceptedConnection = entry.writer(after: ended)
             else { return }
             // The record of a tombstone is empty.
             let empty = UnsafeRawBufferPointer(start: nil, count: 0)
@@ -41,6 +41,14 @@ extension Shard {
                 _ = self.store(value, in: retained, origin: .client, writer: writer, replacing: entry)
             }
         }
+    }
+
+    /// Whether the topic's value is a will of a client that has reconnected since, which subscribers may lack.
+    func retainsSupersededWill(on topic: UnsafeRawBufferPointer) -> Bool {
+        let id: MessageID? = self.shared.retained.entry(topic: topic).flatMap { (entry: RetainedEntry) -> MessageID? in
+            entry.isTombstone ? nil : entry.withRecord { MessageRecord.identity(of: $0) }
+        }
+        return id.map { $0.isWill && self.shared.wills.isSuperseded($0, asOf: UInt64.max) } == true
     }
 
     /// Retains a peer's will that subscribers must not receive, because its client has reconnected.

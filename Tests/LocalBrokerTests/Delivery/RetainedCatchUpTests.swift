@@ -61,19 +61,34 @@ struct RetainedCatchUpTests {
         }
 
         /// The session sends a message that the retained store lacks, as after a failover.
-        func recover(_ payload: String, counter: UInt64) {
+        func recover(_ payload: String, counter: UInt64, properties: [UInt8] = []) {
             self.session.state.ledger = SessionLedger()
             self.withValue(payload, counter) { (message: MessageView) -> Void in
                 var context = PublishContext()
                 self.shard.delivery.beginMessage()
-                self.shard.delivery.enqueue(
-                    message,
-                    for: self.session,
-                    qos: .atLeastOnce,
-                    retain: false,
-                    subscriptionIdentifier: 0,
-                    &context
-                )
+                properties.withUnsafeBytes { properties in
+                    var message = message
+                    message.properties = properties
+                    self.shard.delivery.enqueue(
+                        message,
+                        for: self.session,
+                        qos: .atLeastOnce,
+                        retain: false,
+                        subscriptionIdentifier: 0,
+                        &context
+                    )
+                }
+            }
+        }
+
+        /// A peer repairs the retained store with the will of one connection of the client "device".
+        func repairWill(epoch: UInt64, counter: UInt64) {
+            self.withValue("offline", counter) { message in
+                var will = message
+                will.id = MessageID(willOf: AcceptedConnection(ClientID(text: "device"), epoch: epoch))
+                var record = ByteBuffer()
+                MessageRecord.append(will, qos: .atLeastOnce, to: &record)
+                _ = record.withUnsafeReadableBytes { self.shard.storeFromPeer($0) }
             }
         }
 
@@ -174,6 +189,39 @@ struct RetainedCatchUpTests {
         #expect(bench.retained == "stored")
         try bench.expect([], afterSeconds: 20)
         #expect(bench.retained == (payload.isEmpty ? nil : payload))
+    }
+
+    @Test("an adopted message loses its subscriber's subscription identifiers")
+    func subscriptionIdentifiers() throws {
+        let bench = try Bench()
+        bench.publish("stored", counter: 2)
+        bench.recover("lost", counter: 4, properties: [0x0B, 0x81, 0x01, 0x0B, 0x0B, 0x01, 0x01])
+        try bench.expect(["stored", "lost"], afterSeconds: 20)
+        let entry = Array("t".utf8).withUnsafeBytes { bench.shard.shared.retained.entry(topic: $0) }
+        #expect(entry?.withRecord { MessageRecord.read($0).map { Array($0.properties) } } == [0x01, 0x01])
+    }
+
+    @Test("the store adopts nothing from a bridge's queue")
+    func bridgeQueue() throws {
+        let bench = try Bench()
+        bench.publish("stored", counter: 2)
+        bench.shard.beginTick()
+        withMessage(topic: "t", payload: "", retain: true, stamp: bench.firstStamp + 5) {
+            bench.shard.retainedCatchUp.onSent($0, to: ClientID(text: "$bridge/uplink"), hasLedger: true)
+        }
+        try bench.expect(["stored"], afterSeconds: 20)
+        #expect(bench.retained == "stored")
+    }
+
+    @Test("a superseded will is not sent, and does not hide the next will with the same payload")
+    func supersededWill() throws {
+        let bench = try Bench()
+        bench.publish("online", counter: 2)
+        bench.shard.shared.wills.note([AcceptedConnection(ClientID(text: "device"), epoch: 2)], nowSeconds: 0)
+        bench.repairWill(epoch: 1, counter: 100)
+        try bench.expect(["online"], afterSeconds: 30)
+        bench.repairWill(epoch: 2, counter: 200)
+        try bench.expect(["offline"], afterSeconds: 3)
     }
 
     @Test("a queued message does not restore a topic whose deletion may have been forgotten")
