@@ -70,7 +70,11 @@ struct RegressionSeedTests {
 
     static let unfixed: [(UInt64, ClusterSimulation.Weather)] = [
         // A node without a disk or replica dies as it delivers a QoS 2 message to a share group. Another member gets it too.
-        (253, .all)
+        (253, .all),
+        // A node delivers a retained message and dies before it has stored it. The subscriber ends on that value.
+        (508_839_576, .all),
+        // A merge releases a packet identifier that both sessions used, and that the client has just completed.
+        (508_839_595, .all),
     ]
 
     @Test(arguments: Self.fixed)
