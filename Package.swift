@@ -50,7 +50,8 @@ let httpClient: Target.Dependency = .product(name: "AsyncHTTPClient", package: "
 
 let package = Package(
     name: "dunlin",
-    platforms: [.macOS(.v15)],
+    // iOS is for the products Client and Protocol only.
+    platforms: [.macOS(.v15), .iOS(.v18)],
     products: [
         .library(name: "Dunlin", targets: ["Dunlin"]),
         .library(name: "Client", targets: ["DunlinClient"]),

@@ -1,7 +1,7 @@
+import Dunlin
 import Support
 
 #if canImport(Glibc)
-import Dunlin
 import Glibc
 #elseif canImport(Darwin)
 import Darwin

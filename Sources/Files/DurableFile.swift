@@ -52,6 +52,11 @@ package enum DurableFile {
 
     /// Waits until an open file or directory is on the disk.
     package static func sync(_ descriptor: CInt) throws(SystemCallError) {
+        #if canImport(Darwin)
+        // Here, `fsync` leaves data in the drive's cache. It remains the fallback for file systems that offer no more.
+        if fcntl(descriptor, F_FULLFSYNC) != -1 { return }
+        guard errno == ENOTSUP || errno == ENOTTY || errno == EINVAL else { throw SystemCallError.last }
+        #endif
         guard fsync(descriptor) == 0 else { throw SystemCallError.last }
     }
 

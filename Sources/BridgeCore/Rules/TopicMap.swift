@@ -51,7 +51,9 @@ package struct TopicMap: Sendable {
     /// The destination topic; nil if the topic is not forwarded.
     func map(_ topic: [UInt8]) -> [UInt8]? {
         var result: [UInt8] = []
-        return self.map(topic.span.bytes, into: &result) == nil || result.isEmpty ? nil : result
+        // `Array.span` needs macOS 26. The pointer does not leave the closure.
+        let qos: QoS? = topic.withUnsafeBytes { self.map($0.bytes, into: &result) }
+        return qos == nil || result.isEmpty ? nil : result
     }
 
     /// Replaces the contents of `result` with the destination topic of the first matching rule.

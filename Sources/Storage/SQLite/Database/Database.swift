@@ -46,6 +46,8 @@ final class Database {
         sqlite3_extended_result_codes(self.handle, 1)
         sqlite3_busy_timeout(self.handle, Self.busyMilliseconds)
         try self.check(RowChecksum.register(with: self.handle))
+        // Selects F_FULLFSYNC on Apple's systems, for commits and checkpoints. It has no effect elsewhere.
+        try self.execute(sql: "PRAGMA fullfsync = ON")
     }
 
     deinit {
