@@ -100,18 +100,19 @@ precompile_headers() {
     fi
 }
 
-# Debug information would take a quarter of the time, and a table of all symbols 4 MB.
-production_options=(--configuration release --product node --static-swift-stdlib -debug-info-format none
-    -Xlinker --no-export-dynamic)
-
-# The verifiers check the compiler, not the program.
-no_verifiers=(-Xswiftc -Xfrontend -Xswiftc -disable-llvm-verify -Xswiftc -Xfrontend -Xswiftc -sil-verify-none
+# Swift 6.4 defaults to another build system, which names its products differently and fails to link Foundation
+# statically. Debug information would take a quarter of the time. The verifiers check the compiler, not the program.
+common_options=(--build-system native --configuration release -debug-info-format none
+    -Xswiftc -Xfrontend -Xswiftc -disable-llvm-verify -Xswiftc -Xfrontend -Xswiftc -sil-verify-none
     -Xswiftc -Xfrontend -Xswiftc -disable-ast-verifier)
 
-# build_program PACKAGE OPTION...: builds PACKAGE/.build/release/node for production.
+# A table of all symbols would take 4 MB.
+production_options=("${common_options[@]}" --product node --static-swift-stdlib -Xlinker --no-export-dynamic)
+
+# build_program OPTION...: builds .build/release/node for production.
 build_program() {
-    precompile_headers "$1/.build" -O2
-    swift build --package-path "$1" "${production_options[@]}" "${header_options[@]}" "${@:2}"
+    precompile_headers .build -O2
+    swift build "${production_options[@]}" "${header_options[@]}" "$@"
 }
 
 # require_static_runtime BINARY: fails unless the binary runs on a host without Swift.
@@ -129,10 +130,20 @@ require_static_runtime() {
 use_unoptimized_build() {
     local flag
     precompile_headers "$1" -O0
-    build_options=(--configuration release -debug-info-format none -Xswiftc -enable-testing --scratch-path "$1" -Xcc -O0
-        "${header_options[@]}")
+    build_options=(-Xswiftc -enable-testing --scratch-path "$1" -Xcc -O0 "${header_options[@]}")
     for flag in -Onone -no-whole-module-optimization -incremental -enable-batch-mode -num-threads 0; do
         build_options+=(-Xswiftc "$flag")
     done
-    build_options+=("${no_verifiers[@]}")
+    build_options+=("${common_options[@]}")
+}
+
+# use_optimized_build: sets `build_options` for the build of `scripts/test --full`, whose products are in
+# .build/full/release. It is optimized, but has assertions and shows internal declarations to tests.
+#
+# The last release and the examples are built in the same directory, to reuse what is compiled there. A cached build plan
+# could therefore be that of another package.
+use_optimized_build() {
+    precompile_headers .build/full -O2
+    build_options=("${common_options[@]}" -Xswiftc -enable-testing --scratch-path "$PWD/.build/full"
+        --disable-build-manifest-caching -Xswiftc -assert-config -Xswiftc Debug "${header_options[@]}")
 }

@@ -44,6 +44,7 @@ jobs:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: scripts/test
+      - run: scripts/examples
       - run: scripts/package
       - run: scripts/test-package .build/package/*.deb
       - uses: actions/upload-artifact@v4

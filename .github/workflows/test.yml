@@ -17,8 +17,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # The oldest supported version, and the one that builds releases.
-        swift: ["6.2", "6.3"]
+        # The oldest supported version, the one that builds releases, and the newest.
+        swift: ["6.2", "6.3", "6.4"]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
@@ -37,3 +37,27 @@ jobs:
           name: logs-swift-${{ matrix.swift }}
           path: .build/logs
           include-hidden-files: true
+
+  # The scripts select the native build system, but applications get the default of their toolchain.
+  swiftbuild:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container: swift:6.4-bookworm
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: bash -c '. scripts/common.sh && require_packages "${build_packages[@]}"'
+      - run: swift run --build-system swiftbuild node --version
+      - run: swift build --build-system swiftbuild --package-path Examples
+
+  apple:
+    runs-on: macos-26
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: brew install libyaml pkgconf zstd
+      - run: swift build
+      - run: xcodebuild build -scheme Client -destination generic/platform=iOS

@@ -24,13 +24,11 @@ from paho.mqtt.properties import Properties
 
 from network import within_namespace
 from node_process import NodeProcess
-from releases import allow_unsolicited
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 BINARY = os.environ.get("DUNLIN_NODE", str(ROOT / ".build/test/release/node"))
 # The last release, which `scripts/test --full` builds. In the default tier, upgrade tests restart the same build.
 OLD_BINARY: str = os.path.abspath(os.environ.get("DUNLIN_OLD_NODE", BINARY))
-_HAS_OLD_BINARY: bool = OLD_BINARY != os.path.abspath(BINARY)
 IN_CI = bool(os.environ.get("CI"))
 
 # What nodes are started with: to them DUNLIN_ variables are settings, and those that are there are the tests' own.
@@ -133,8 +131,6 @@ class Node:
 
     def start(self):
         assert self.process is None or self.process.poll() is not None, f"{self.name} runs already"
-        if _HAS_OLD_BINARY and BINARY == OLD_BINARY:
-            allow_unsolicited()
         lines = queue.Queue()
         # Two shards, as on a four-core gateway. `--shards` overrides this, and a value of None removes a variable.
         variables = ENVIRONMENT | {"DUNLIN_CONTROL_SOCKET": f"{self.control}/", "DUNLIN_SHARDS": "2"} | self.environment

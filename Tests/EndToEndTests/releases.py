@@ -11,7 +11,6 @@ _PUBREL = 0x62
 _QOS_2_PUBLISH, _TYPE_AND_QOS = 0x34, 0xF6
 
 _received: dict[str | bytes, set[int]] = {}
-_is_strict: bool = True
 
 
 class Releases:
@@ -29,19 +28,11 @@ class Releases:
         if kind & _TYPE_AND_QOS == _QOS_2_PUBLISH:
             start = 2 + int.from_bytes(body[:2], "big")
             self._identifiers.add(int.from_bytes(body[start : start + 2], "big"))
-        elif kind == _PUBREL and _is_strict:
+        elif kind == _PUBREL:
             identifier = int.from_bytes(body[:2], "big")
             assert identifier in self._identifiers, f"{self._client_id!r} got an unsolicited PUBREL for {identifier}"
 
 
-def allow_unsolicited() -> None:
-    """Lasts until `forget_sessions`. Release 0.3.0 may send a PUBREL before each new QoS 2 message."""
-    global _is_strict
-    _is_strict = False
-
-
 def forget_sessions() -> None:
     """Tests reuse client IDs in different clusters."""
-    global _is_strict
-    _is_strict = True
     _received.clear()

@@ -10,7 +10,7 @@ from network import within_namespace
 
 pytestmark = pytest.mark.full
 
-PROGRAMS = ROOT / ".build/examples/release"
+PROGRAMS = ROOT / ".build/example-programs"
 # Where they listen.
 BROKER = SimpleNamespace(name="the example", mqtt=("127.0.0.1", 1883))
 

@@ -51,6 +51,7 @@ class Shell:
         self.host = host
         (folder / ".build/release").mkdir(parents=True)
         (folder / ".build/release/node").symlink_to(os.path.abspath(BINARY))
+        (folder / ".build/node").symlink_to("release/node")
 
     def run(self, script: str, status: int = 0, **variables: str) -> str:
         """Stops at the first failing command, and checks that the script leaves no process behind."""

@@ -1,5 +1,8 @@
 """How scripts/test reports its stages and rejects wrong arguments."""
 
+import contextlib
+import os
+import pty
 import subprocess
 from pathlib import Path
 
@@ -10,9 +13,13 @@ PASSING = """echo '✔ Test "quiet" passed after 0.1 seconds.
 ✔ Test run with 1 test in 1 suite passed after 0.1 seconds.'"""
 
 
-def run_stages(folder, stages):
+def command(folder, stages):
     script = f'set -euo pipefail; . "$0/common.sh"; . "$0/stages.sh"; cd "$1"; {stages}; summarize'
-    return subprocess.run(["bash", "-c", script, SCRIPTS, folder], capture_output=True, text=True)
+    return ["bash", "-c", script, SCRIPTS, folder]
+
+
+def run_stages(folder, stages):
+    return subprocess.run(command(folder, stages), capture_output=True, text=True)
 
 
 def test_the_output_of_passing_tests_goes_to_a_file(tmp_path):
@@ -48,6 +55,77 @@ def test_a_crash_without_a_summary_fails_the_run(tmp_path):
 def test_a_run_without_tests_fails(tmp_path):
     done = run_stages(tmp_path, "stage unit true")
     assert done.returncode == 1 and "no test matched" in done.stderr
+
+
+def resume(folder, prelude="is_resuming=1", argument=""):
+    """Runs a stage that passes and one that fails. Returns those that were executed."""
+    stages = f"""{prelude}; sources=$(fingerprint -true)
+        good() {{ echo good >>.build/ran; {PASSING}; }}
+        bad() {{ echo bad >>.build/ran; false; }}
+        rm -f .build/ran; resumable "$sources" good good {argument}; resumable "$sources" bad bad"""
+    done = run_stages(folder, stages)
+    assert (done.returncode, done.stdout.splitlines()[-1]) == (1, "1 passed, 0 failed"), done.stderr
+    return (folder / ".build/ran").read_text().split()
+
+
+def test_a_resumed_run_repeats_only_what_has_not_passed(tmp_path):
+    assert resume(tmp_path) == ["good", "bad"]
+    assert resume(tmp_path) == ["bad"]
+    assert resume(tmp_path, argument="-k wills") == ["good", "bad"]
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        "is_resuming=0",
+        "echo edited >a.swift",
+        "touch b.swift",
+        "rm a.swift",
+        "export DUNLIN_KILLS=1234",
+        """echo '"revision" : "1"' >Package.resolved""",
+        "swift() { echo Swift version 9; }",
+        "stage good true",
+    ],
+)
+def test_a_stage_runs_again_after_a_change(tmp_path, change):
+    (tmp_path / "a.swift").touch()
+    resume(tmp_path)
+    assert resume(tmp_path, f"is_resuming=1; {change}") == ["good", "bad"]
+
+
+@pytest.mark.parametrize(
+    "ci, path, status, is_shown",
+    [
+        ("", "Sources/a.swift", 0, True),
+        ("true", "Sources/a.swift", 1, True),
+        ("true", "Tests/a.swift", 1, True),
+        ("true", ".build/checkouts/nio/Sources/a.swift", 0, False),
+    ],
+)
+def test_our_own_warnings_fail_only_ci(tmp_path, ci, path, status, is_shown):
+    (tmp_path / "output").write_text(f"{tmp_path}/{path}:1:2: \x1b[1;33mwarning: \x1b[0munused\n")
+    done = run_stages(tmp_path, f"CI={ci}; stage build check_warnings output; stage unit {PASSING}")
+    assert (done.returncode, "unused" in done.stdout) == (status, is_shown)
+
+
+@pytest.mark.parametrize(
+    "output, progress",
+    [("echo '[3/8] Compiling A'", b"step 3/8"), ("echo '[gw1] [ 42%] PASSED a'", b"42 %"), (PASSING, b"tests: 1")],
+    ids=["build", "pytest", "swift"],
+)
+def test_a_terminal_shows_progress_while_a_stage_runs(tmp_path, output, progress):
+    screen, terminal = pty.openpty()
+    stages = f"TERM=xterm; slow() {{ {output}; cat; }}; stage slow slow; stage unit {PASSING}"
+    with subprocess.Popen(command(tmp_path, stages), stdin=subprocess.PIPE, stdout=terminal) as process:
+        os.close(terminal)
+        shown = b""
+        while progress not in shown:
+            shown += os.read(screen, 4096)
+        process.stdin.close()
+        # Reading fails once every process has closed the terminal.
+        with contextlib.suppress(OSError), open(screen, "rb") as rest:
+            rest.read()
+    assert process.returncode == 0
 
 
 @pytest.mark.parametrize(

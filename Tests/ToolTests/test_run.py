@@ -1,0 +1,55 @@
+"""`scripts/run` with a stand-in for the compiler, because a real build takes many minutes."""
+
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).resolve().parents[2]
+SWIFT = """#!/bin/sh
+[ "$1" = build ] || exec echo "Swift version 6.4"
+echo "$@" | tee -a builds
+"""
+
+
+@pytest.fixture
+def checkout(tmp_path):
+    shutil.copytree(ROOT / "scripts", tmp_path / "scripts")
+    shutil.copy(ROOT / "Package.swift", tmp_path)
+    for name, text in [
+        ("bin/swift", SWIFT),
+        (".build/release/node", '#!/bin/sh\necho optimized "$@"\n'),
+        (".build/test/release/node", '#!/bin/sh\necho unoptimized "$@"\n'),
+    ]:
+        (tmp_path / name).parent.mkdir(parents=True)
+        (tmp_path / name).write_text(text)
+        (tmp_path / name).chmod(0o755)
+    return tmp_path
+
+
+def run(checkout, *command):
+    environment = os.environ | {"PATH": f"{checkout}/bin:{os.environ['PATH']}"}
+    return subprocess.run(command, cwd=checkout, env=environment, capture_output=True, text=True)
+
+
+def test_each_form_runs_and_links_its_own_binary(checkout):
+    for flags, kind in [(["--quick"], "unoptimized"), ([], "optimized")]:
+        done = run(checkout, "scripts/run", *flags, "--name", "a")
+        assert (done.stdout, "is unoptimized" in done.stderr) == (f"{kind} --name a\n", bool(flags))
+        assert "--build-system native" in done.stderr
+        assert run(checkout, ".build/node").stdout == f"{kind}\n"
+
+
+def test_the_quick_form_shares_the_build_of_the_tests(checkout):
+    run(checkout, "scripts/run", "--quick")
+    run(checkout, "scripts/test", "build")
+    quick, tests = (checkout / "builds").read_text().splitlines()
+    assert quick.removesuffix("--product node") == tests.removesuffix("--build-tests")
+
+
+def test_a_misplaced_quick_is_rejected_before_building(checkout):
+    done = run(checkout, "scripts/run", "--name", "a", "--quick")
+    assert done.returncode == 1 and "first argument" in done.stderr
+    assert not (checkout / "builds").exists()
