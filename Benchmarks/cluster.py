@@ -271,7 +271,7 @@ def measure_join(options, report):
 
 def measure_heal(options, report):
     sys.path.insert(0, str(ROOT / "Tests/EndToEndTests"))
-    from network import Network, namespaces_possible, within_namespace
+    from support.network import Network, namespaces_possible, within_namespace
 
     if not namespaces_possible():
         return print("heal is not measured: it needs root and iproute2", file=sys.stderr)

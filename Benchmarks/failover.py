@@ -58,7 +58,7 @@ def failovers(
     options: argparse.Namespace, rounds: int, data: bool, hosts: list[Any] | None, end: Any
 ) -> Iterator[float]:
     """Seconds from the end of a node until its client has its session at the other one."""
-    from network import within_namespace
+    from support.network import within_namespace
 
     def place_of(node: Any) -> Any:
         return lambda: within_namespace(node.host.prefix if node.host else [])
@@ -90,7 +90,7 @@ def measure_kill(options: argparse.Namespace, report: Any) -> None:
 
 def host_failovers(options: argparse.Namespace, rounds: int) -> list[float]:
     """Like `failovers`, for a host that is disconnected from the network."""
-    from network import Network
+    from support.network import Network
 
     network = Network(2)
     try:
@@ -102,7 +102,7 @@ def host_failovers(options: argparse.Namespace, rounds: int) -> list[float]:
 
 
 def measure_vanish(options: argparse.Namespace, report: Any) -> None:
-    from network import namespaces_possible
+    from support.network import namespaces_possible
 
     if not namespaces_possible():
         return print("vanish is not measured: it needs root and iproute2", file=sys.stderr)
@@ -312,7 +312,7 @@ def measure_sessions(options: argparse.Namespace, report: Any, count: int = 100_
 
 def measure_heal(options: argparse.Namespace, report: Any) -> None:
     """A client changes sides, so the copy of 10,000 sessions is open when the network heals."""
-    from network import Network, namespaces_possible, within_namespace
+    from support.network import Network, namespaces_possible, within_namespace
 
     if not namespaces_possible():
         return print("heal is not measured: it needs root and iproute2", file=sys.stderr)

@@ -98,7 +98,7 @@ def write_pages(blocks: dict[str, str], destination: Path) -> None:
 
 def prepare_for_network_failures() -> None:
     sys.path.append(str(ROOT / "Tests/EndToEndTests"))
-    from network import namespaces_possible
+    from support.network import namespaces_possible
 
     if not namespaces_possible():
         sys.exit("the part 'failover' disconnects a host, which needs root and iproute2")

@@ -4,11 +4,14 @@ import subprocess
 
 import pytest
 
-from dunlin import BINARY, FULL, ROOT, Load, Node, require
-from network import Network, enter_own_namespace, namespaces_possible
-from node_process import take_failures
-from releases import forget_sessions
-from tiers import default_tier
+# Failed assertions in shared code then show their values.
+pytest.register_assert_rewrite("support")
+
+from support.cluster import Cluster
+from support.dunlin import BINARY, FULL, ROOT, Load, require
+from support.network import Network, enter_own_namespace, namespaces_possible
+from support.node_process import take_failures
+from support.tiers import default_tier
 
 
 def pytest_configure(config):
@@ -54,32 +57,6 @@ def pytest_runtest_call():
 
 
 pytest_runtest_teardown = pytest_runtest_call
-
-
-class Cluster:
-    """Starts nodes on 127.0.0.1, 127.0.0.2, … and stops them at the end."""
-
-    def __init__(self, directory, nodes):
-        self._directory = directory
-        self.nodes = nodes
-
-    def node(self, name=None, join=(), flags=(), address=None, ports=None, environment=None, prefix=()):
-        number = len(self.nodes) + 1
-        address = address or f"127.0.0.{number}"
-        node = Node(self._directory, name or f"n{number}", address, join, flags, ports, environment, prefix)
-        self.nodes.append(node)
-        return node.start()
-
-    def grow(self, count):
-        """Nodes that all join the first one."""
-        first = self.node()
-        return [first] + [self.node(join=[first]) for _ in range(count - 1)]
-
-    def stop(self):
-        for node in self.nodes:
-            node.stop()
-        self.nodes.clear()
-        forget_sessions()
 
 
 @pytest.fixture

@@ -14,9 +14,9 @@ from pathlib import Path
 
 from playwright.sync_api import Page, sync_playwright
 
-from directory_support import PASSWORD
-from dunlin import ROOT
-from plant import OPERATOR, running_plant
+from support.directory_support import PASSWORD
+from support.dunlin import ROOT
+from support.plant import OPERATOR, running_plant
 
 VIEWS = {
     "overview": "overview",

@@ -24,7 +24,7 @@ struct MosquittoDatabaseTests {
 
     private func sample(_ version: String) throws -> [UInt8] {
         let tests: URL = URL(fileURLWithPath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
-        let file: URL = tests.appendingPathComponent("EndToEndTests/mosquitto_databases/\(version).db")
+        let file: URL = tests.appendingPathComponent("EndToEndTests/samples/mosquitto_databases/\(version).db")
         return [UInt8](try Data(contentsOf: file))
     }
 

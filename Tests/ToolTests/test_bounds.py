@@ -38,7 +38,7 @@ def test_a_corrupt_line_is_reported(tmp_path):
 
 
 def test_the_table_matches_the_tests():
-    sources = {path.name: path.read_text() for path in TESTS.glob("*.py")}
+    sources = {str(path.relative_to(TESTS)): path.read_text() for path in TESTS.rglob("*.py")}
     assert set(re.findall(r'\brecord\(\s*"([^"]+)"', "".join(sources.values()))) == {bound.name for bound in BOUNDS}
     for bound in BOUNDS:
         file, _, function = bound.test.partition("::")

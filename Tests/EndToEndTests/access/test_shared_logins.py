@@ -1,0 +1,72 @@
+"""Nodes with encrypted links share their caches of verified passwords."""
+
+import collections
+import time
+
+import pytest
+
+from support.directory_support import (
+    ACCEPTED,
+    BAD_CREDENTIALS,
+    PASSWORD,
+    change,
+    login_code,
+    secured_cluster,
+    set_password,
+)
+from support.dunlin import until
+from support.node_status import wait_for_links
+from support.passwd import passwd
+
+ITERATIONS = "1000000"
+
+
+def cpu_seconds(node):
+    # The identifier of a process's CPU clock, as clock_getcpuclockid(3) computes it.
+    return time.clock_gettime(~node.process.pid << 3 | 2)
+
+
+def login_cost(node, user):
+    before = cpu_seconds(node)
+    assert login_code(node, user) == ACCEPTED
+    return cpu_seconds(node) - before
+
+
+def add_and_log_in(node, user):
+    change(node, "user", "add", user, "--iterations", ITERATIONS, text=f"{PASSWORD}\n")
+    return login_cost(node, user)
+
+
+def test_a_peer_does_not_repeat_the_check_and_revocations_still_apply(cluster, tmp_path):
+    first, second = secured_cluster(cluster, tmp_path, 2)
+    users, costs = collections.deque(), []
+
+    def shared_user():
+        # A login at the second node fills its own cache, so each attempt needs another user. Their age increases.
+        for _ in range(2):
+            users.append(f"device-{len(costs)}")
+            costs.append(add_and_log_in(first, users[-1]))
+        user = users.popleft()
+        return login_cost(second, user) < min(costs) / 3 and user
+
+    user = until(shared_user, "a login without a password check")
+    assert login_code(second, user, "wrong") == BAD_CREDENTIALS
+    change(first, "user", "disable", user)
+    assert login_code(second, user) == BAD_CREDENTIALS
+    change(first, "user", "enable", user)
+    set_password(first, user, "another-password")
+    assert login_code(second, user) == BAD_CREDENTIALS
+    assert login_code(second, user, "another-password") == ACCEPTED
+
+
+@pytest.mark.full
+def test_nothing_is_shared_without_encryption(cluster, tmp_path):
+    passwords = tmp_path / "passwords"
+    users = [f"device-{number}" for number in range(8)]
+    for user in users:
+        assert passwd(passwords, user, "--iterations", ITERATIONS, typed=f"{PASSWORD}\n").returncode == 0
+    first = cluster.node(flags=["--password-file", str(passwords)])
+    second = cluster.node(join=[first], flags=["--password-file", str(passwords)])
+    wait_for_links(first, second)
+    costs = [login_cost(first, user) for user in users]
+    assert login_cost(second, users[0]) > min(costs) / 3

@@ -1,0 +1,171 @@
+"""After an outage, both ends of a bridge hold the newest retained values, and subscribers see only the changes."""
+
+import contextlib
+
+import pytest
+
+from support.bridges import Uplink, remote_broker, send_numbers, wait_for_bridge
+from support.dunlin import Client, unique, until
+from support.durable import Flow
+from support.scripted_remote import rule, send, start_gateway
+from support.tiers import full_only
+
+REMOTES = [("dunlin", "5"), ("mosquitto", "3.1.1"), full_only("mosquitto", "5"), full_only("dunlin", "3.1.1")]
+
+
+def retained(broker):
+    """The retained values under `home`."""
+    marker = unique("marker")
+    with Flow(broker, unique("reader"), clean=True) as flow:
+        found = []
+        flow.subscribe("home/#", 0, found.append)
+        flow.subscribe(marker, 0, found.append)
+        send(broker, marker, b"", qos=0)
+        return {message.topic[5:]: message.payload.decode() for message in found + flow.messages_until(marker)}
+
+
+def retain(broker, qos=1, **values):
+    for name, value in values.items():
+        send(broker, f"home/{name}", value.encode(), qos=qos, retain=True)
+
+
+def wait_for_values(*brokers, **values):
+    for broker in brokers:
+        with contextlib.suppress(AssertionError):
+            until(lambda broker=broker: retained(broker) == values, f"{broker.name} has {values}")
+        assert retained(broker) == values, broker.name
+
+
+@contextlib.contextmanager
+def watching(broker):
+    """Yields a list that receives the messages which are published under `home` meanwhile."""
+    marker, seen = unique("marker"), []
+    with Client(broker) as client:
+        client.subscribe("home/#", 1)
+        client.subscribe(marker, 1)
+        yield seen
+        send(broker, marker, b"")
+        while (message := client.receive()).topic != marker:
+            if not message.retain:
+                seen.append(f"{message.topic[5:]}={message.payload.decode()}")
+
+
+@pytest.fixture
+def link(request, tmp_path):
+    with remote_broker(getattr(request, "param", "dunlin"), tmp_path) as remote, Uplink(remote) as uplink:
+        yield remote, uplink
+
+
+@contextlib.contextmanager
+def outage(node, uplink):
+    uplink.fail()
+    wait_for_bridge(node, state="connecting")
+    yield
+    uplink.restore()
+
+
+@pytest.mark.parametrize(("link", "version"), REMOTES, indirect=["link"])
+@pytest.mark.parametrize("restarts", [False, full_only(True)])
+def test_remote_changes_arrive_once_and_unchanged_values_do_not(cluster, tmp_path, link, version, restarts):
+    remote, uplink = link
+    retain(remote, same="1", missed="1", queued="1", zz="1")
+    node = start_gateway(cluster, tmp_path, uplink.url, version=version, in_=[rule("home/#", qos=2)])
+    wait_for_values(node, same="1", missed="1", queued="1", zz="1")
+    with outage(node, uplink):
+        retain(remote, qos=0, missed="2", zz="2")
+        # More than mosquitto sends at once.
+        send(remote, "home/queued", *(str(number).encode() for number in [1, *range(50)]), retain=True)
+        if restarts:
+            node.kill()
+            node.start()
+        stack = contextlib.ExitStack()
+        seen = stack.enter_context(watching(node))
+    with stack:
+        wait_for_values(node, same="1", missed="2", queued="49", zz="2")
+        retain(remote, same="1", last="1")
+        wait_for_values(node, same="1", missed="2", queued="49", zz="2", last="1")
+    queued = [f"queued={number}" for number in [1, *range(50)]]
+    assert sorted(seen) == sorted([*queued, "missed=2", "zz=2", "same=1", "last=1"])
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        {"queue_size": "20K"},
+        full_only({"queue_size": "20K", "queue_full": "drop-newest"}),
+        full_only({"queue_size": 0}),
+        {"upgrade_qos": False},
+        full_only({"out": [rule("home/#", qos=0), "bulk"]}),
+    ],
+    ids=str,
+)
+@pytest.mark.parametrize("restarts", [False, True])
+def test_changes_that_were_not_queued_reach_the_remote(cluster, tmp_path, link, values, restarts):
+    remote, uplink = link
+    node = start_gateway(cluster, tmp_path, uplink.url, **{"out": ["home/#", "bulk"]} | values)
+    wait_for_bridge(node, state="connected")
+    retain(node, same="1", valve="closed", gone="1")
+    wait_for_values(remote, same="1", valve="closed", gone="1")
+    wait_for_bridge(node, queued_messages=0)
+    with watching(remote) as seen:
+        with outage(node, uplink):
+            send_numbers(node, "bulk", range(3_000), 1)
+            retain(node, qos=0, valve="open", gone="")
+            send_numbers(node, "bulk", range(3_000), 1)
+            if restarts:
+                node.kill()
+                node.start()
+        wait_for_values(remote, same="1", valve="open")
+        wait_for_bridge(node, queued_messages=0)
+    # Without a queue, a value that was sent shortly before the outage or the crash may have been lost.
+    may_repeat = "out" in values or (restarts and not values.get("queue_size"))
+    assert sorted(item for item in seen if not (may_repeat and item == "same=1")) == ["gone=", "valve=open"]
+
+
+@pytest.mark.parametrize(("link", "version"), REMOTES, indirect=["link"])
+@pytest.mark.parametrize("origin", ["remote", "gateway"])
+def test_lost_session_neither_overwrites_nor_restores_remote_values(cluster, tmp_path, link, version, origin):
+    remote, uplink = link
+    node = start_gateway(cluster, tmp_path, uplink.url, version=version, session_expiry=0, both=["home/#"], out=["x"])
+    retain(remote if origin == "remote" else node, changed="1", deleted="1")
+    wait_for_values(node, remote, changed="1", deleted="1")
+    wait_for_bridge(node, queued_messages=0)
+    with outage(node, uplink):
+        retain(remote, changed="2", deleted="")
+        retain(node, local="1")
+    wait_for_values(node, changed="2", deleted="1", local="1")
+    # The one-way rule's values are sent again once the remote's have been read.
+    with Client(remote) as client:
+        client.subscribe("x")
+        send(node, "x", b"1", retain=True)
+        assert client.payloads(2) == ["1", "1"]
+    wait_for_bridge(node, queued_messages=0)
+    assert retained(remote) == {"changed": "2", "local": "1"}
+
+
+@pytest.mark.full
+def test_remote_that_lost_its_data_gets_the_local_values_again(cluster, tmp_path):
+    with remote_broker("mosquitto", tmp_path) as remote:
+        retain(remote, theirs="1")
+        node = start_gateway(cluster, tmp_path, f"mqtt://{remote.host}", both=["home/#"])
+        retain(node, ours="1")
+        wait_for_values(node, remote, theirs="1", ours="1")
+        remote.stop()
+        retain(remote.start(), theirs="2")
+        wait_for_values(node, remote, theirs="2", ours="1")
+
+
+@pytest.mark.parametrize("backlog", [0, full_only(30_000)])
+def test_unsent_local_change_is_not_replaced_by_the_old_remote_value(cluster, tmp_path, link, backlog):
+    remote, uplink = link
+    node = start_gateway(cluster, tmp_path, uplink.url, session_expiry=0, both=["home/#"], out=["bulk"])
+    retain(node, ours="1", theirs="1")
+    wait_for_values(remote, ours="1", theirs="1")
+    wait_for_bridge(node, queued_messages=0)
+    with watching(node) as seen:
+        with outage(node, uplink):
+            send_numbers(node, "bulk", range(backlog), 1, 200)
+            retain(node, ours="2")
+            retain(remote, theirs="2")
+        wait_for_values(remote, node, ours="2", theirs="2")
+    assert seen == ["ours=2", "theirs=2"]

@@ -1,0 +1,74 @@
+"""A cluster under load is restarted node by node, and then survives a death. `loaded.py` says what is checked.
+
+With `--full`, the nodes first run the last release.
+"""
+
+import os
+import subprocess
+
+import pytest
+
+from support import dunlin
+from support.crowd import Crowd
+from support.data_files import database_format
+from support.dunlin import OLD_BINARY
+from support.failover import told, wait_for_copies
+from support.storage import retained
+from support.tiers import full_only
+
+pytestmark = pytest.mark.alone
+
+
+@pytest.mark.parametrize("count", [2, full_only(3)])
+def test_nothing_is_lost_and_all_nodes_have_backups_afterwards(cluster, tmp_path, monkeypatch, seed, count):
+    nodes = []
+    with monkeypatch.context() as patch:
+        patch.setattr(dunlin, "BINARY", OLD_BINARY)
+        for number in range(count):
+            flags = ["--data", str(tmp_path / f"data{number}")]
+            nodes.append(cluster.node(f"n{number}", join=nodes[:1], flags=flags))
+    # Replicas must be in sync before the upgrade and in every mix of old and new nodes.
+    wait_for_copies(nodes)
+    crowd = Crowd(nodes, seed)
+    for node in nodes:
+        assert os.path.samefile(f"/proc/{node.process.pid}/exe", OLD_BINARY)
+        node.join = nodes
+        with told(f"restart of {node.name}", seed):
+            crowd.go_home()
+            crowd.go_on(1000)
+            crowd.open.remove(node)
+            crowd.during(node.terminate)
+            crowd.go_on(crowd.random.randrange(1, 1000))
+            crowd.start(node)
+            crowd.go_on(1000)
+            crowd.settle()
+            crowd.during(lambda: wait_for_copies(nodes))
+    with told("a death afterwards", seed):
+        crowd.during(lambda: wait_for_copies(nodes))
+        crowd.go_home()
+        crowd.go_on(1000)
+        crowd.kill(crowd.random.choice(nodes))
+        crowd.go_on(1000)
+        crowd.settle()
+    print(crowd.figures())
+
+
+@pytest.mark.full
+def test_a_downgrade_works_unless_the_format_is_newer(cluster, tmp_path, monkeypatch):
+    data = tmp_path / "data"
+    with monkeypatch.context() as patch:
+        patch.setattr(dunlin, "BINARY", OLD_BINARY)
+        node = cluster.node(flags=["--data", str(data)])
+        old_command = node.command()
+    assert node.terminate() == 0
+    old_format = database_format(data)
+    with dunlin.Client(node.start()) as client:
+        client.publish("kept", "value", 1, retain=True)
+    node.kill()
+    if (new_format := database_format(data)) == old_format:
+        monkeypatch.setattr(dunlin, "BINARY", OLD_BINARY)
+    else:
+        environment = dunlin.ENVIRONMENT | {"DUNLIN_CONTROL_SOCKET": "off"}
+        done = subprocess.run(old_command, capture_output=True, text=True, timeout=dunlin.PATIENCE, env=environment)
+        assert done.returncode == 1 and f"format {new_format}" in done.stderr, done.stderr
+    assert retained(node.start(), "kept", 1) == {"kept": "value"}

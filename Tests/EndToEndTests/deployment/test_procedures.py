@@ -1,0 +1,147 @@
+"""Runs the manual's procedures for restoring a cluster, replacing a host and migrating from mosquitto as written."""
+
+import re
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+import support.recipes
+import support.service
+from support.dunlin import ROOT, require, until
+from support.gateways import Service
+from support.recipes import blocks
+
+machine, servers = support.service.machine, support.recipes.servers
+pytestmark = pytest.mark.full
+
+BACKUP = blocks((ROOT / "docs/operations/backup.md").read_text())
+MAINTENANCE = (ROOT / "docs/operations/maintenance.md").read_text()
+SETTINGS = "DUNLIN_USERS=true\nDUNLIN_CLUSTER_SECRET=aaaabbbbccccddddeeee1234\nDUNLIN_JOIN=10.0.0.1,10.0.0.2\n"
+LOGIN = "-h 127.0.0.1 -u ann -P secret -q 1"
+
+
+def start_service(server, cluster, tmp_path):
+    node = Service(server, tmp_path)
+    node.ports = {}
+    cluster.nodes.append(node)
+    return node.start()
+
+
+def wait_for_check(servers):
+    until(lambda: all(server.is_whole() for server in servers), "every node has a replica")
+    until(lambda: servers[0].attempt("node check").returncode == 0, "node check passes")
+
+
+def expect_messages(server):
+    assert server.run(f"node sub {LOGIN} -i press-4 -c -t jobs -C 1 -W 30") == "queued\n"
+    assert server.run(f"node sub {LOGIN} -t plant/test -C 1 -W 30") == "retained\n"
+
+
+@pytest.fixture
+def nodes(servers, cluster, tmp_path):
+    """A pair with a user, a retained message, a queue on the second node, and a backup on each host."""
+    for server in servers:
+        subprocess.run([*server.prefix, "mount", "-t", "tmpfs", "tmpfs", "/var/backups"], check=True)
+        server.run("cat >/etc/dunlin/dunlin.env", SETTINGS)
+    started = [start_service(server, cluster, tmp_path) for server in servers]
+    wait_for_check(servers)
+    servers[1].run(f"""
+        node role set all --read '#' --write '#'
+        echo secret | node user add ann --role all --iterations 4096
+        node sub {LOGIN} -i press-4 -c -t jobs -E
+        node pub {LOGIN} -t jobs -m queued
+        node pub {LOGIN} -t plant/test -m retained -r
+    """)
+    for server in servers:
+        server.run(BACKUP[0].replace("$(date +%F)", "2026-11-25"))
+    return started
+
+
+@pytest.mark.parametrize("network", [3], indirect=True)
+def test_restoring_a_whole_cluster_undoes_deletions(servers, nodes):
+    servers[0].run("".join(block for block in blocks(MAINTENANCE) if "delete" in block.lower()))
+    assert "press-4" not in servers[1].run("node clients")
+    assert "plant/test" not in servers[1].run("node retained list")
+    servers[0].run("node user delete ann")
+    for node in nodes:
+        assert node.terminate() == 0
+    for server in servers:
+        server.run("".join(BACKUP[2:5]))
+    for node in nodes:
+        node.start()
+    wait_for_check(servers)
+    expect_messages(servers[1])
+
+
+@pytest.mark.parametrize("network", [3], indirect=True)
+def test_a_replaced_host_serves_the_sessions_of_the_old_one(servers, nodes, cluster, tmp_path):
+    failed = servers[1]
+    failed.host.ip("link", "set", "eth0", "down")
+    nodes[1].kill()
+    nodes[0].wait_for_log("member failed")
+    failed.run("rm -r /var/lib/dunlin/* /etc/dunlin/*; touch /etc/dunlin/dunlin.env")
+    failed.host.ip("link", "set", "eth0", "up")
+    # Installing the service starts it with the default settings.
+    fresh = start_service(failed, cluster, tmp_path)
+    failed.run(re.search(r"cp -a /var.*", MAINTENANCE)[0])
+    assert fresh.terminate() == 0
+    start_service(failed, cluster, tmp_path)
+    wait_for_check(servers)
+    expect_messages(failed)
+
+
+def test_sessions_and_retained_messages_are_imported_from_mosquitto(machine):
+    require(shutil.which("mosquitto_passwd"), "no mosquitto on this machine")
+    machine.run(support.service.documented_steps()[0].replace("systemctl enable --now dunlin", ""))
+    machine.run("""
+        cd /etc/mosquitto
+        mosquitto_passwd -c -b passwd ann secret
+        chown mosquitto passwd
+        printf 'listener 1883 127.0.0.1\\npassword_file /etc/mosquitto/passwd\\n' >conf.d/plant.conf
+        rm -f /var/lib/mosquitto/mosquitto.db
+        mount -t tmpfs -o mode=755 tmpfs /run
+        install -d -o mosquitto /run/mosquitto
+        install -d -o dunlin -m 700 /run/dunlin
+    """)
+    messages = "[(f'a/{n}', 'v', 1, True) for n in range(3000)]"
+    login = "{'username': 'ann', 'password': 'secret'}"
+    fill = f"import paho.mqtt.publish as p; p.multiple({messages}, '127.0.0.1', auth={login})"
+    *steps, last_step = blocks((ROOT / "docs/guides/migrating-from-mosquitto.md").read_text())
+
+    def serve(broker, script):
+        """Runs a script against a broker in their own network, and stops the broker."""
+        script = f"""
+            ip link set lo up
+            {broker} &
+            trap "kill $!; wait" EXIT
+            until node sub {LOGIN} -t test -E; do kill -0 $!; sleep 0.2; done
+            {script}
+        """
+        path = "PATH=/usr/local/bin:/usr/bin:/usr/sbin"
+        shell = ["unshare", "-n", "timeout", "200", "env", "-i", path, "bash", "-ec"]
+        done = subprocess.run([*machine.prefix, *shell, script], capture_output=True, text=True, cwd="/")
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    serve(
+        "mosquitto -c /etc/mosquitto/mosquitto.conf",
+        f"""
+            node sub {LOGIN} -i press-4 -c -t jobs -E
+            node pub {LOGIN} -t jobs -m queued
+            {sys.executable} -c "{fill}"
+        """,
+    )
+    for step in steps:
+        machine.run(step)
+    variables = " ".join(f"{name}={value}" for name, value in machine.variables().items())
+    output = serve(
+        f"{variables} setpriv --reuid=dunlin --regid=dunlin --init-groups node",
+        f"""
+            {last_step}
+            node sub {LOGIN} -i press-4 -c -t jobs -C 1 -W 30
+            node sub {LOGIN} -t 'a/#' -C 3000 -W 30 | wc -l
+        """,
+    )
+    assert output.endswith("queued\n3000\n"), output

@@ -1,0 +1,91 @@
+"""Messages for the persistent sessions of absent nodes are stored before they are acknowledged."""
+
+import os
+
+import pytest
+
+from support.console import FREE, metrics
+from support.dunlin import require, until
+from support.full_disk import SmallDisk
+from support.members import command
+from support.node_status import status
+from support.outage import Consumer, Hosts, create_sessions, expect_queued, send
+from support.outbox import outbox, start, survivor_without_replica
+from support.tiers import full_only
+from support.wire import PUBACK, Raw, publish
+
+QUOTA_EXCEEDED = 0x97
+
+
+def reason_code(node, topic, size=1):
+    with Raw(node.mqtt) as client:
+        client.connect("publisher")
+        client.send(publish(topic, b"0".ljust(size), 1, 1, version=5))
+        kind, body = client.packet()
+        assert kind == PUBACK
+        return body[2] if len(body) > 2 else 0
+
+
+@pytest.mark.parametrize("count", [3, full_only(2)])
+def test_a_cluster_restarts_in_the_order_in_which_it_stopped(cluster, tmp_path, count):
+    # Any duplicate in a queue would displace a message.
+    nodes = start(cluster, [tmp_path / str(number) for number in range(count)], ["--max-queued-messages", "50"])
+    for node in nodes:
+        create_sessions(node, [node.name], nodes)
+    for node in nodes:
+        assert node.terminate() == 0
+    send(nodes[0].start(), "parts", range(40))
+    for node in nodes[1:]:
+        node.start()
+    until(lambda: not any(map(outbox, nodes)), "the outboxes are empty")
+    for node in nodes:
+        expect_queued(nodes[0], node.name, nodes, parts=range(40))
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("network", [3], indirect=True)
+@pytest.mark.parametrize("how", ["sigterm", "power"])
+def test_an_isolated_node_restarts(cluster, network, tmp_path, seed, how):
+    hosts = Hosts(cluster, network, tmp_path)
+    owner, _, edge = nodes = hosts.start(3, can_lose_power=True)
+    with Consumer(owner, "store", is_new=True) as consumer:
+        hosts.isolate(edge)
+        send(edge, "parts", range(30))
+        hosts.restart(edge, how, seed)
+        send(edge, "parts", range(30, 60))
+        hosts.heal()
+        consumer.expect(nodes, parts=range(60))
+
+
+def test_without_replica_reject_applies_to_the_outbox(cluster, tmp_path):
+    holder, _ = survivor_without_replica(cluster, tmp_path, ["--replicas", "1", "--without-replica", "reject"])
+    assert reason_code(holder, "data/parts") == QUOTA_EXCEEDED
+    assert reason_code(holder, "other") < 0x80
+
+
+@pytest.mark.full
+def test_a_full_disk_refuses_messages_and_still_drains(cluster, tmp_path):
+    require(os.geteuid() == 0, "mounts need root")
+    disk = SmallDisk(tmp_path / "disk", "size=32m")
+    try:
+        holder, owner = survivor_without_replica(cluster, tmp_path, data=disk.data)
+        send(holder, "parts", range(20))
+        disk.fill()
+        until(lambda: status(holder)["storage"]["failing"], "the disk is full")
+        assert reason_code(holder, "data/refused", 500_000) == QUOTA_EXCEEDED
+        expect_queued(owner.start(), "store", [owner], parts=range(20))
+        until(lambda: not outbox(holder), "the outbox is empty")
+    finally:
+        disk.unmount()
+
+
+def test_forgetting_a_member_discards_and_counts_its_messages(cluster, tmp_path):
+    holder, owner = survivor_without_replica(cluster, tmp_path, ports=FREE)
+    send(holder, "parts", range(20))
+    assert outbox(holder) == {owner.name: 20}
+    assert command("forget", owner.name, "--node", holder.name, folder=holder.control).returncode == 0
+    until(lambda: not outbox(holder), "the outbox is empty")
+    assert metrics(holder)['dunlin_link_dropped_total{reason="lost"}'] == 20
+    assert holder.terminate() == 0
+    send(holder.start(), "parts", range(20))
+    assert not outbox(holder)

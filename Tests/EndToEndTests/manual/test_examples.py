@@ -1,0 +1,102 @@
+"""The programs in Examples do what their comments say."""
+
+import subprocess
+from types import SimpleNamespace
+
+import pytest
+
+from support.dunlin import PATIENCE, Client, Tool, until
+from support.examples import program
+from support.network import within_namespace
+
+pytestmark = pytest.mark.full
+
+# Where they listen.
+BROKER = SimpleNamespace(name="the example", mqtt=("127.0.0.1", 1883))
+
+
+def is_reached():
+    try:
+        Client(BROKER).close()
+    except OSError:
+        return False
+    return True
+
+
+def publish(*arguments):
+    return subprocess.run(["mosquitto_pub", *arguments], capture_output=True, text=True, timeout=PATIENCE)
+
+
+@pytest.fixture
+def example(tmp_path):
+    """Starts an example, and ends it with the test."""
+    running = []
+
+    def start(name):
+        tool = Tool(program(name), cwd=tmp_path)
+        running.append(tool)
+        until(is_reached, f"an answer of {name}")
+        return tool
+
+    yield start
+    for tool in running:
+        tool.__exit__()
+
+
+def test_gateway_prints_what_is_published(example):
+    gateway = example("Gateway")
+    publish("-t", "elsewhere", "-m", "1")
+    publish("-t", "plant/line1/temperature", "-m", "21.5")
+    assert gateway.line() == "plant/line1/temperature 21.5"
+
+
+def test_orders_are_judged_and_changed(example):
+    example("Orders")
+    with Client(BROKER) as customer:
+        customer.subscribe("orders/#")
+        order = ["-V", "5", "-q", "1", "-i", "press-4", "-t", "orders/bolts", "-m"]
+        assert "Payload format invalid" in publish(*order, "many").stderr
+        assert "Quota exceeded" in publish(*order, "1001").stderr
+        assert not publish(*order, "100").stderr
+        message = customer.receive()
+    assert (message.topic, message.payload) == ("orders/bolts", b"100")
+    assert message.properties.UserProperty == [("customer", "press-4"), ("left", "900")]
+
+
+def test_accounts_are_in_a_database(example, tmp_path):
+    subprocess.run(program("Accounts", "add", "press-4", "secret"), cwd=tmp_path, check=True, timeout=PATIENCE)
+    example("Accounts")
+    message = ["-V", "5", "-q", "1", "-u", "press-4", "-m", "on"]
+    assert publish(*message, "-P", "secret", "-t", "plant/press-4/state").returncode == 0
+    assert publish(*message, "-P", "wrong", "-t", "plant/press-4/state").returncode != 0
+    elsewhere = publish(*message, "-P", "secret", "-t", "plant/press-5/state")
+    assert "Not authorized" in elsewhere.stderr
+
+
+def test_packets_are_encoded_and_decoded():
+    done = subprocess.run(program("Packets"), capture_output=True, text=True, check=True, timeout=PATIENCE)
+    assert done.stdout == "plant/press-4 on\n"
+
+
+def test_press_takes_its_orders(cluster):
+    node = cluster.node()
+    with Client(node) as customer:
+        customer.subscribe("done/press-4")
+        for order in ["100 bolts", "5 nuts"]:
+            with Tool(program("Press", node.host)) as press:
+                assert press.line() == "ready"
+                customer.publish("orders/press-4", order, qos=2)
+                # The last order comes again if the program ended before the broker had its answer.
+                until(lambda order=order: press.line() == f"pressing {order}", f"{order} pressed")
+                until(lambda order=order: customer.receive().payload.decode() == order, f"{order} done")
+
+
+@pytest.mark.parametrize("network", [2], indirect=True)
+def test_member_joins_a_node(cluster, network):
+    first, second = network.hosts
+    node = cluster.node(address=first.address, prefix=first.prefix, ports={"gossip": 7946})
+    with Tool([*second.prefix, *program("Member", first.address)]) as member:
+        name = member.line().removeprefix("accepting clients as ").split(" ")[0]
+        with within_namespace(first.prefix), Client(node) as client:
+            client.subscribe(f"nodes/{name}")
+            until(lambda: sorted(client.receive().payload.decode().split()) == sorted([node.name, name]), "both nodes")

@@ -1,0 +1,212 @@
+"""`node backup`: a copy of a running node's data, with which another one starts."""
+
+import contextlib
+import random
+import sqlite3
+import stat
+import subprocess
+
+import pytest
+
+from support.backups import Publisher, backup, names, restart
+from support.dunlin import BINARY, ENVIRONMENT, PATIENCE, Client, until
+from support.durable import Flow
+from support.members import command
+from support.storage import retained, small_disk  # noqa: F401
+from support.wire import PUBCOMP, PUBREC, PUBREL, packet, publish, u16
+
+
+def refusal(*arguments, **options):
+    done = command("backup", *map(str, arguments), **options)
+    assert (done.returncode, done.stdout) == (1, "")
+    assert done.stderr.startswith("Error: ")
+    return done.stderr
+
+
+@pytest.fixture
+def node(cluster, tmp_path):
+    return cluster.node("n", flags=["--data", str(tmp_path / "data")])
+
+
+def test_a_node_starts_with_a_copy_that_was_made_under_load(node, tmp_path):
+    copy = tmp_path / "copy"
+    with Flow(node, "away") as flow:
+        flow.subscribe("load", 1)
+    with Client(node) as client:
+        client.publish("kept", "value", qos=1, retain=True)
+        # So much that it does not go in one step.
+        for index in range(50):
+            client.publish(f"large/{index}", random.Random(index).randbytes(500_000), qos=1, retain=True)
+    publisher = Publisher(node, "load")
+    publisher.start()
+    until(lambda: publisher.acknowledged > 20, "messages come")
+    before = publisher.acknowledged
+    made = backup(node, copy)
+    after = publisher.acknowledged
+    until(lambda: publisher.acknowledged > after, "the node goes on")
+    publisher.is_over.set()
+    publisher.join(PATIENCE)
+    assert (made["node"], made["path"]) == ("n", str(copy))
+    assert made["bytes"] > 25_000_000
+    assert names(copy) == ["dunlin.db"]
+    assert stat.S_IMODE(copy.stat().st_mode) == 0o700
+    assert stat.S_IMODE((copy / "dunlin.db").stat().st_mode) == 0o600
+    restart(node, copy)
+    assert "corrupt" not in node.log()
+    with Flow(node, "away") as flow:
+        assert flow.session_present
+        with Client(node) as client:
+            client.publish("load", "end", qos=1)
+        numbers = []
+        while (message := flow.message(*flow.packet())).payload != b"end":
+            flow.acknowledge(message)
+            numbers.append(int(message.payload))
+    # All that was acknowledged before, and nothing missing in between.
+    assert numbers == list(range(1, len(numbers) + 1))
+    assert len(numbers) >= before
+    assert retained(node, "kept", 1) == {"kept": "value"}
+
+
+def test_other_files_of_the_data_directory_come_along(node, tmp_path):
+    (tmp_path / "data" / "keys").write_text("secret\n")
+    backup(node, tmp_path / "copy")
+    assert names(tmp_path / "copy") == ["dunlin.db", "keys"]
+    assert (tmp_path / "copy" / "keys").read_text() == "secret\n"
+
+
+def test_the_directory_is_relative_to_who_gives_the_command(node, tmp_path):
+    here = tmp_path / "here"
+    here.mkdir()
+    done = subprocess.run(
+        [BINARY, "backup", "monday/"],
+        capture_output=True,
+        text=True,
+        timeout=PATIENCE,
+        cwd=here,
+        env=ENVIRONMENT | {"DUNLIN_CONTROL_SOCKET": f"{node.control}/"},
+    )
+    assert (done.returncode, done.stderr) == (0, "")
+    first, second, *_ = done.stdout.splitlines()
+    assert first.startswith(f"Backed up n to {here}/monday (")
+    assert second.endswith("copy these files there.")
+    assert names(here) == ["monday"]
+
+
+def test_of_a_node_that_does_not_run_the_copy_is_made_with_data(node, tmp_path):
+    with Client(node) as client:
+        client.publish("kept", "value", qos=1, retain=True)
+    node.kill()
+    data = tmp_path / "data"
+    assert "--data DIR" in refusal(tmp_path / "copy", folder=node.control)
+    done = command("backup", str(tmp_path / "copy"), "--data", str(data))
+    assert done.returncode == 0, done.stderr
+    restart(node, tmp_path / "copy")
+    assert retained(node, "kept", 1) == {"kept": "value"}
+
+
+def test_retained_messages_are_left_out_if_others_have_them(node, tmp_path):
+    with Client(node) as client:
+        client.publish("kept", "value", qos=1, retain=True)
+    backup(node, tmp_path / "copy", "--without-retained")
+    restart(node, tmp_path / "copy")
+    assert retained(node, "kept", 0) == {}
+
+
+def test_clients_that_were_connected_are_not_said_to_be_gone(node, tmp_path):
+    with Client(node, "watcher", clean=False, expiry=1000) as watcher:
+        watcher.subscribe("state/#", 1)
+    with Client(node, will={"topic": "state/press", "payload": "gone", "qos": 1}):
+        backup(node, tmp_path / "copy")
+        restart(node, tmp_path / "copy")
+    with Client(node, "watcher", clean=False, expiry=1000) as watcher:
+        assert watcher.session_present
+        watcher.publish("state/end", "end", qos=1)
+        assert watcher.payloads(1) == ["end"]
+
+
+def test_a_packet_identifier_that_was_in_use_then_loses_no_message_now(node, tmp_path):
+    with Client(node, "watcher", clean=False, expiry=1000) as watcher:
+        watcher.subscribe("t", 1)
+    with Flow(node, "press") as flow:
+        flow.send(publish("t", b"then", 2, 1, version=4))
+        flow.answer(PUBREC)
+        backup(node, tmp_path / "copy")
+        flow.send(packet(PUBREL, u16(1)))
+        flow.answer(PUBCOMP)
+    restart(node, tmp_path / "copy")
+    with Flow(node, "press") as flow:
+        flow.publish("t", b"now", 2)
+    with Client(node, "watcher", clean=False, expiry=1000) as watcher:
+        assert watcher.payloads(2) == ["then", "now"]
+
+
+def test_a_place_that_cannot_be_taken_is_named_and_nothing_is_left_there(node, tmp_path):
+    full = tmp_path / "full"
+    full.mkdir()
+    (full / "letter").write_text("mine")
+    at = {"folder": node.control}
+    assert f"{full} already exists" in refusal(full, **at)
+    assert "already exists" in refusal(tmp_path / "data", **at)
+    assert "is inside the data directory" in refusal(tmp_path / "data" / "copy", **at)
+    assert "No such file or directory" in refusal(tmp_path / "no" / "copy", **at)
+    assert names(full) == ["letter"]
+    assert not [name for name in names(tmp_path) + names(tmp_path / "data") if "part" in name or "copy" in name]
+    done = command("backup", "x", "--data", "y", "--node", "z")
+    assert done.returncode == 64 and "--data" in done.stderr
+
+
+def test_a_node_that_keeps_nothing_says_so(cluster, tmp_path):
+    node = cluster.node()
+    assert "has no data directory" in refusal(tmp_path / "copy", folder=node.control)
+    assert not (tmp_path / "copy").exists()
+
+
+def test_a_disk_that_is_full_before_the_copy_is_whole_is_told_and_left_empty(node, tmp_path, small_disk):  # noqa: F811
+    (tmp_path / "data" / "tokens").write_bytes(random.Random(0).randbytes(10_000_000))
+    assert "No space left on device" in refusal(small_disk / "copy", folder=node.control)
+    assert names(small_disk) == []
+
+
+def test_a_disk_without_room_is_told_before_it_is_full(node, small_disk):  # noqa: F811
+    with Client(node) as client:
+        for index in range(20):
+            client.publish(f"large/{index}", random.Random(index).randbytes(500_000), qos=1, retain=True)
+    assert "not enough disk space" in refusal(small_disk / "copy", folder=node.control)
+    assert names(small_disk) == []
+
+
+@pytest.mark.full
+def test_a_command_that_is_killed_leaves_nothing_that_looks_whole(node, tmp_path):
+    with Client(node) as client:
+        for index in range(100):
+            client.publish(f"large/{index}", random.Random(index).randbytes(500_000), qos=1, retain=True)
+    place = tmp_path / "backups"
+    place.mkdir()
+    process = subprocess.Popen(
+        [BINARY, "backup", str(place / "copy"), "--data", str(tmp_path / "data")], env=ENVIRONMENT
+    )
+    until(lambda: names(place), "the copy is begun")
+    process.kill()
+    process.wait(PATIENCE)
+    # On a fast disk it may have been done by then.
+    if "copy" in names(place):
+        with contextlib.closing(sqlite3.connect(place / "copy" / "dunlin.db")) as database:
+            assert database.execute("SELECT count(*) FROM retained").fetchone() == (100,)
+    backup(node, place / "again")
+    assert "again" in names(place)
+
+
+@pytest.mark.full
+def test_two_copies_at_once_are_both_whole(node, tmp_path):
+    with Client(node) as client:
+        client.publish("kept", "value", qos=1, retain=True)
+    flags = ["--node", node.name]
+    environment = ENVIRONMENT | {"DUNLIN_CONTROL_SOCKET": f"{node.control}/"}
+    processes = [
+        subprocess.Popen([BINARY, "backup", str(tmp_path / name), *flags], env=environment, stdout=subprocess.DEVNULL)
+        for name in ("first", "second")
+    ]
+    assert [process.wait(PATIENCE) for process in processes] == [0, 0]
+    for name in ("first", "second"):
+        restart(node, tmp_path / name)
+        assert retained(node, "kept", 1) == {"kept": "value"}

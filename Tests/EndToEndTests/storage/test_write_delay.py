@@ -1,0 +1,79 @@
+"""With `--write-delay` the disk is written to less often, and an acknowledgement means what it meant."""
+
+import time
+
+import pytest
+
+from support.dunlin import PUBLISH, Client, RawSession, until
+from support.power import WRITES, Disk
+from support.replicas import PINGREQ, PINGRESP, PUBACK, TOPIC, expect_messages, keep_session, publish
+
+DELAY_MS = 1000
+
+
+@pytest.fixture
+def disk(tmp_path):
+    return Disk(tmp_path / "card")
+
+
+@pytest.fixture(params=[1, 2], ids=["1 shard", "2 shards"])
+def node(request, cluster, disk):
+    flags = ["--data", disk.data, "--write-delay", str(DELAY_MS), "--shards", str(request.param)]
+    return cluster.node(flags=flags, environment=disk.environment)
+
+
+def may_have_written(began):
+    """Whether the write delay can have elapsed since `began`. Half of it leaves a margin for the broker's timer."""
+    return time.monotonic() - began >= DELAY_MS / 2000
+
+
+def send(publisher, count):
+    """Publishes one acknowledged message, then `count` more in separate reads. Returns the PUBACKs seen for those."""
+    # The subscriber's disconnect is written at once, and takes the messages with it that are there by then.
+    publish(publisher, 1)
+    began, acknowledgements = time.monotonic(), []
+    for number in range(2, count + 2):
+        publisher.send(PUBLISH | 2, TOPIC + number.to_bytes(2, "big") + str(number).encode())
+        publisher.send(PINGREQ, b"")
+        while (reply := publisher.packet()) != (PINGRESP, b""):
+            assert may_have_written(began), f"acknowledged before the write delay: {reply}"
+            acknowledgements.append(reply)
+    return acknowledgements
+
+
+@pytest.mark.matrix(every=2)
+def test_what_is_delivered_meanwhile_is_acknowledged_at_once_and_never_written(node, disk):
+    with Client(node, "there", clean=False, expiry=3600) as subscriber, RawSession(node, "publisher") as publisher:
+        subscriber.subscribe("kept", 1)
+
+        def is_delivered_without_writes():
+            before = disk.control[WRITES]
+            for number in range(1, 51):
+                publish(publisher, number)
+            assert subscriber.payloads(50) == [str(number) for number in range(1, 51)]
+            return disk.control[WRITES] == before
+
+        # A message is rightly written if the subscriber stalls for the whole delay. Every batch must arrive complete.
+        until(is_delivered_without_writes, "a batch is delivered without a write")
+
+
+@pytest.mark.matrix(every=2)
+def test_waiting_messages_share_a_write_and_are_acknowledged_after_it(node):
+    keep_session(node)
+    with RawSession(node, "publisher") as publisher:
+        replies = send(publisher, 10)
+        replies += [publisher.packet() for _ in range(10 - len(replies))]
+        assert replies == [(PUBACK, number.to_bytes(2, "big")) for number in range(2, 12)]
+        node.kill()
+    node.start()
+    expect_messages(node, 11)
+
+
+@pytest.mark.matrix(every=2)
+def test_a_stop_writes_what_waits(node):
+    keep_session(node)
+    with RawSession(node, "publisher") as publisher:
+        send(publisher, 3)
+    node.terminate()
+    node.start()
+    expect_messages(node, 4)

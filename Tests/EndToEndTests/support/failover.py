@@ -1,0 +1,41 @@
+"""Clusters whose replicas are in sync, for failover tests."""
+
+import contextlib
+import os
+
+from support.dunlin import until
+from support.node_status import wait_for_links
+from support.replicas import in_step
+
+# How often it happens to each cluster: more often by hand.
+OUTAGES = int(os.environ.get("DUNLIN_OUTAGES", "1"))
+
+
+def cluster_with_copies(cluster, tmp_path, has_data, hosts, flags=(), replicas=1):
+    """A node for each host, which may be None."""
+    nodes = []
+    for number, host in enumerate(hosts):
+        options = {"address": host.address, "prefix": host.prefix} if host else {}
+        data = ["--data", str(tmp_path / f"data{number}")] if has_data else []
+        options["flags"] = ["--replicas", str(replicas), *data, *flags]
+        nodes.append(cluster.node(f"n{number}", join=nodes[:1], **options))
+    wait_for_copies(nodes, replicas)
+    for node in nodes:
+        node.join = nodes
+    return nodes
+
+
+def wait_for_copies(nodes, replicas=1):
+    wait_for_links(*nodes)
+    for node in nodes:
+        until(lambda node=node: len(in_step(node)) >= replicas, f"{node.name} has its backups")
+
+
+@contextlib.contextmanager
+def told(moment, seed):
+    """What is wrong is said with all that is needed to look into it."""
+    try:
+        yield
+    except AssertionError as error:
+        how = f"seed {seed}: DUNLIN_CRASH_SEED={seed} makes the same choices, though processes take their own time"
+        raise AssertionError(f"{moment}: {error}\n{how}") from error

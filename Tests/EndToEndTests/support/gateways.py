@@ -1,0 +1,151 @@
+"""Gateway hosts with the installed service and keepalived."""
+
+import contextlib
+import json
+import os
+import re
+import signal
+import subprocess
+
+from support.documentation import section
+from support.dunlin import Node, until
+from support.service import Machine, documented_steps
+
+# A /run that is the machine's own.
+OWN_RUN = """
+mkdir -p "$1/run/netns"
+mount --rbind /run/netns "$1/run/netns"
+mount --rbind "$1/run" /run
+"""
+
+HANG_ONCE = r"""
+mount -t tmpfs tmpfs /mnt
+cp "$1" /mnt
+install -o dunlin /dev/null /mnt/hangs
+cat >/mnt/wrapper <<END
+#!/bin/sh
+if rm /mnt/hangs 2>/dev/null; then exec sleep 60; fi
+/mnt/${1##*/} "\$@" && touch /mnt/again
+END
+chmod 755 /mnt/wrapper
+mount --bind /mnt/wrapper "$1"
+"""
+
+
+class Pair:
+    """What clients know of the two."""
+
+    name = "the pair"
+    address = "10.89.0.100"
+    mqtt = (address, 1883)
+
+
+class Service(Node):
+    """A node as systemd runs it: as its own user, with a folder that is there as long as the process is."""
+
+    def __init__(self, gateway, folder):
+        as_service = ["setpriv", "--reuid=dunlin", "--regid=dunlin", "--init-groups"]
+        super().__init__(
+            folder,
+            gateway.name,
+            gateway.host.address,
+            # Its control socket is where it usually is.
+            environment=gateway.variables() | {"DUNLIN_CONTROL_SOCKET": ""},
+            prefix=[*gateway.prefix, *gateway.host.prefix, *as_service],
+        )
+        self._gateway = gateway
+
+    def command(self):
+        # Here all hosts have the same name.
+        return [*self.prefix, "/usr/local/bin/node", "--name", self.name]
+
+    def start(self):
+        self._gateway.run("install -d -o dunlin -g dunlin -m 700 /run/dunlin")
+        return super().start()
+
+    def kill(self):
+        super().kill()
+        self._gateway.run("rm -r /run/dunlin")
+
+
+class Gateway(Machine):
+    def __init__(self, folder, name, host):
+        folder.mkdir()
+        super().__init__(folder, host.prefix)
+        self.name = name
+        self.host = host
+        self.node = None
+        self._folder = folder
+        self._keepalived = None
+        self._log_path = folder / "keepalived.log"
+
+    def set_up(self, first, second):
+        subprocess.run([*self.prefix, "sh", "-euc", OWN_RUN, "sh", self._folder / "upper"], check=True)
+        self.run(documented_steps()[0])
+        steps = section("operations/gateway-pair.md", "Setup")
+        install, restart = re.findall(r"^```sh\n(.*?)^```", steps, re.MULTILINE | re.DOTALL)
+        # The package is there.
+        self.run(install.replace("apt-get install", "true"))
+        other = second if self.host is first else first
+        self.run(f"sed -i 's/192.168.1.11/{first.address}/; s/192.168.1.12/{second.address}/' /etc/dunlin/dunlin.env")
+        changes = f"s/=192.168.1.10$/={Pair.address}/; s/=192.168.1.12$/={other.address}/"
+        self.run(f"sed -i '{changes}' /etc/keepalived/keepalived.conf")
+        self.run(restart)
+        assert self.asked_of_systemd()[-1] == "restart dunlin keepalived"
+        self.node = Service(self, self._folder)
+
+    def start(self):
+        self.start_keepalived()
+        self.node.start()
+
+    def start_keepalived(self):
+        words = [*self.prefix, *self.host.prefix, "keepalived", "--dont-fork", "--log-console", "--log-detail"]
+        with open(self._log_path, "wb") as log:
+            self._keepalived = subprocess.Popen(words, stdout=log, stderr=log, start_new_session=True)
+
+    def power_off(self):
+        """All ends at once, and nobody is told."""
+        self.node.process.kill()
+        words = ["ip", "netns", "pids", self.host.prefix[-1]]
+        for process in subprocess.run(words, capture_output=True, text=True, check=True).stdout.split():
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(int(process), signal.SIGKILL)
+        self._keepalived.wait()
+        self.node.kill()
+        # What is gone after a start.
+        self.run(f"rm /run/*.pid; ip address flush to {Pair.address} dev eth0")
+
+    def has_address(self):
+        return Pair.address in self.run("ip -4 address show dev eth0")
+
+    def is_whole(self):
+        """Whether the node is ready, and another one has a copy of its sessions."""
+        if self.attempt("node status --ready").returncode != 0:
+            return False
+        return any(backup["in_step"] for backup in json.loads(self.run("node status --json"))["replicas"]["backups"])
+
+    def wait_for_priority(self, priority):
+        """Waits until this is what keepalived makes of the node."""
+        pattern = r"Changing effective priority from \d+ to (\d+)"
+        until(
+            lambda: re.findall(pattern, self._log_path.read_text())[-1:] == [str(priority)],
+            f"the priority of {self.name} is {priority}; its log:\n{self._log_path.read_text()}",
+        )
+
+    def hang_once(self, program):
+        """Makes keepalived's next run of the program hang, as on an overloaded host, and waits for the run after it."""
+        enter = ["nsenter", f"--target={self._keepalived.pid}", "--mount", "sh", "-euc"]
+        subprocess.run([*enter, HANG_ONCE, "sh", program], check=True)
+        until(lambda: subprocess.run([*enter, "[ -e /mnt/again ]"]).returncode == 0, f"{program} is run again")
+        subprocess.run([*enter, f"umount --lazy {program} /mnt"], check=True)
+
+    def log(self):
+        return self._log_path.read_text()
+
+    def wait_for_log(self, text, start):
+        until(lambda: text in self.log()[start:], f"keepalived on {self.name} logs '{text}'")
+
+    def stop(self):
+        if self._keepalived:
+            self.power_off()
+        super().stop()

@@ -1,0 +1,21 @@
+"""Libraries that are loaded into a program before it begins."""
+
+import os
+import pathlib
+import subprocess
+
+from support.dunlin import ROOT
+
+
+def library(name: str) -> pathlib.Path:
+    """Compiles `name`.c of this folder if that has not been done."""
+    source = pathlib.Path(__file__).with_name(f"{name}.c")
+    built = ROOT / f".build/{name}.so"
+    if not built.exists() or built.stat().st_mtime < source.stat().st_mtime:
+        built.parent.mkdir(exist_ok=True)
+        # Tests in other processes may want it at the same time, and are not to load half of it.
+        part = f"{built}.{os.getpid()}"
+        flags = ["-O2", "-Wall", "-Wextra", "-Werror", "-shared", "-fPIC"]
+        subprocess.run(["cc", *flags, "-o", part, source, "-ldl", "-lpthread"], check=True)
+        os.replace(part, built)
+    return built

@@ -1,0 +1,101 @@
+"""A host on which the systemd service is installed as documented."""
+
+import re
+import shutil
+import subprocess
+
+import pytest
+
+from support.dunlin import BINARY, ENVIRONMENT, PATIENCE, ROOT, require
+from support.network import namespaces_possible
+
+# In a mount namespace what is written to these folders goes elsewhere. It lasts until standard input ends.
+SETUP = """
+mount -t tmpfs tmpfs "$1"
+for folder in etc usr/local var/lib var/log; do
+    mkdir -p "$1/$folder/upper" "$1/$folder/work"
+    mount -t overlay -o "lowerdir=/$folder,upperdir=$1/$folder/upper,workdir=$1/$folder/work" overlay "/$folder"
+done
+echo ready
+read -r _
+"""
+
+# There is no systemd to talk to. Before the first start it makes the unit's folder.
+SYSTEMCTL = """#!/bin/sh
+echo "$*" >>"$0.log"
+[ "$*" != "enable --now dunlin" ] || install -d -o dunlin -g dunlin -m 700 /var/lib/dunlin
+"""
+
+
+class Machine:
+    """This machine, of which a test may change what it likes. `network` is what its commands run in: by default
+    each in one of its own."""
+
+    def __init__(self, folder, network=("unshare", "--net")):
+        self._network = network
+        self._root = folder / "repository"
+        (self._root / ".build/release").mkdir(parents=True)
+        (self._root / ".build/release/node").symlink_to(BINARY)
+        (self._root / "deploy").symlink_to(ROOT / "deploy")
+        (folder / "upper").mkdir()
+        (folder / "bin").mkdir()
+        self._systemctl = folder / "bin/systemctl"
+        self._systemctl.write_text(SYSTEMCTL)
+        self._systemctl.chmod(0o755)
+        self._keeper = subprocess.Popen(
+            ["unshare", "--mount", "sh", "-eu", "-c", SETUP, "sh", folder / "upper"],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+        )
+        self.prefix = ["nsenter", f"--target={self._keeper.pid}", "--mount", "--"]
+        self.is_ready = self._keeper.stdout.readline() == "ready\n"
+
+    def attempt(self, script, typed=""):
+        """Runs commands in the repository's root, as root."""
+        path = f"{self._systemctl.parent}:/usr/local/bin:$PATH"
+        # A check looks at the standard ports, which are all free in a network of its own.
+        words = [*self.prefix, *self._network, "sh", "-eu", "-c", f'cd "{self._root}"\nPATH="{path}"\n{script}']
+        return subprocess.run(words, input=typed, capture_output=True, text=True, timeout=PATIENCE, env=ENVIRONMENT)
+
+    def run(self, script, typed=""):
+        done = self.attempt(script, typed)
+        assert done.returncode == 0, f"{script}\n{done.stdout}{done.stderr}"
+        return done.stdout
+
+    def asked_of_systemd(self):
+        return (self._systemctl.parent / "systemctl.log").read_text().splitlines()
+
+    def variables(self):
+        """What systemd would start the node with."""
+        unit = self.run("cat /etc/systemd/system/dunlin.service")
+        settings = self.run("cat /etc/dunlin/dunlin.env")
+        pairs = re.findall(r"^Environment=(\w+)=(.*)$", unit, re.MULTILINE)
+        return dict(pairs + re.findall(r"^(\w+)=(.*)$", settings, re.MULTILINE))
+
+    def stop(self):
+        self._keeper.communicate(timeout=PATIENCE)
+
+
+@pytest.fixture
+def machine(tmp_path):
+    require(namespaces_possible(), "mounts need root")
+    require(shutil.which("systemd-sysusers"), "no systemd on this machine")
+    machine = Machine(tmp_path)
+    try:
+        require(machine.is_ready, "nothing can be mounted here")
+        yield machine
+    finally:
+        machine.stop()
+
+
+def documented_steps():
+    """To install, to set up, and to check and restart."""
+    section = (
+        (ROOT / "docs/operations/installation.md")
+        .read_text()
+        .partition("\n## systemd service\n")[2]
+        .partition("\n## ")[0]
+    )
+    install, settings, check = re.findall(r"^```sh\n(.*?)^```", section, re.MULTILINE | re.DOTALL)
+    return install, settings, check

@@ -1,0 +1,53 @@
+"""A node without --users does not open a cluster or a data directory that has users."""
+
+from support.api import do, token_of
+from support.api_callers import Caller
+from support.console import FREE
+from support.directory_support import ACCEPTED, NOT_AUTHORIZED, PENDING, add_user, log_in, login_code, secured_node
+from support.dunlin import until
+from support.node_status import wait_for_links
+
+
+def test_a_member_without_users_or_data_admits_nobody(cluster, tmp_path):
+    first = secured_node(cluster, tmp_path, ports=FREE)
+    add_user(first, "ann")
+    second = cluster.node(join=[first], ports=FREE, flags=["--cluster-key-file", str(tmp_path / "n1.key")])
+    assert login_code(second) == login_code(second, "ann", "wrong") == NOT_AUTHORIZED
+    assert do(second, "GET", "retained")[0] == 401
+    second.wait_for_log("warning .*runs without --users")
+    api = Caller(token_of(first))
+    until(
+        lambda: ("users_ignored", "n2") in [(a["kind"], a["node"]) for a in api(first, "GET", "alerts")[1]["items"]],
+        "the alert",
+    )
+
+
+def test_data_with_users_stays_closed_unless_anonymous_is_set(cluster, tmp_path):
+    node = secured_node(cluster, tmp_path)
+    add_user(node, "ann")
+    for flags, code in [(["--allow-public"], NOT_AUTHORIZED), (["--anonymous", "private"], ACCEPTED)]:
+        assert node.terminate() == 0
+        node = cluster.node("n1", flags=["--data", str(tmp_path / "n1"), *flags])
+        assert login_code(node) == code
+
+
+def test_enabling_users_node_by_node(cluster, tmp_path):
+    first = secured_node(cluster, tmp_path)
+    implicit = secured_node(cluster, tmp_path, join=[first], users=False, ports=FREE)
+    explicit = secured_node(cluster, tmp_path, join=[first], users=False, flags=["--anonymous", "private"])
+    wait_for_links(first, implicit, explicit)
+    assert do(implicit, "GET", "status")[0] == 200
+    with log_in(implicit) as dropped, log_in(explicit) as kept:
+        add_user(first, "ann", status=PENDING)
+        dropped.expect_disconnect(NOT_AUTHORIZED)
+        kept.expect_ping()
+    assert do(implicit, "GET", "status")[0] == 401
+    assert implicit.terminate() == 0
+    assert login_code(secured_node(cluster, tmp_path, implicit.name, join=[first]), "ann") == ACCEPTED
+
+
+def test_authenticating_clients_but_not_peers_causes_a_warning(cluster, tmp_path):
+    (tmp_path / "passwords").touch()
+    warning = "any node on a private network can join"
+    assert warning in cluster.node(flags=["--password-file", str(tmp_path / "passwords")]).log()
+    assert warning not in cluster.node().log() + secured_node(cluster, tmp_path).log()
