@@ -226,7 +226,9 @@ let package = Package(
                 nioCore, nioPosix, argumentParser, logging, serviceLifecycle, unixSignals, "CDunlinYAML",
                 "DunlinAdminCommands", "DunlinBridge", "DunlinHTTPAccess", "Protocol",
             ],
-            swiftSettings: settings
+            // This module handles settings and no messages. It is compiled last and alone, and the optimizer would take
+            // four times as long, much of it for copying the large option structures.
+            swiftSettings: settings + [.unsafeFlags(["-Onone"], .when(configuration: .release))]
         ),
         .testTarget(name: "SupportTests", dependencies: ["Support", nioCore, nioSSL], swiftSettings: testSettings),
         // What the tests of several modules use.

@@ -78,7 +78,7 @@ arm64_build() {
 }
 END
     arm64_swift build --destination .build/arm64/destination.json --scratch-path .build/arm64 \
-        --disable-automatic-resolution "${production_options[@]}" "$@"
+        --disable-automatic-resolution "${production_options[@]}" "${no_verifiers[@]}" "$@"
 }
 
 # arm64_wrapper PROGRAM FILE: writes an executable that runs the program under qemu, and passes on its own name.

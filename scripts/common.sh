@@ -101,9 +101,11 @@ precompile_headers() {
 }
 
 # Swift 6.4 defaults to another build system, which names its products differently and fails to link Foundation
-# statically. Debug information would take a quarter of the time. The verifiers check the compiler, not the program.
-common_options=(--build-system native --configuration release -debug-info-format none
-    -Xswiftc -Xfrontend -Xswiftc -disable-llvm-verify -Xswiftc -Xfrontend -Xswiftc -sil-verify-none
+# statically. Debug information would take a quarter of the time.
+common_options=(--build-system native --configuration release -debug-info-format none)
+
+# The verifiers check the compiler, not the program.
+no_verifiers=(-Xswiftc -Xfrontend -Xswiftc -disable-llvm-verify -Xswiftc -Xfrontend -Xswiftc -sil-verify-none
     -Xswiftc -Xfrontend -Xswiftc -disable-ast-verifier)
 
 # A table of all symbols would take 4 MB.
@@ -130,11 +132,11 @@ require_static_runtime() {
 use_unoptimized_build() {
     local flag
     precompile_headers "$1" -O0
-    build_options=(-Xswiftc -enable-testing --scratch-path "$1" -Xcc -O0 "${header_options[@]}")
+    build_options=("${common_options[@]}" -Xswiftc -enable-testing --scratch-path "$1" -Xcc -O0 "${header_options[@]}")
     for flag in -Onone -no-whole-module-optimization -incremental -enable-batch-mode -num-threads 0; do
         build_options+=(-Xswiftc "$flag")
     done
-    build_options+=("${common_options[@]}")
+    build_options+=("${no_verifiers[@]}")
 }
 
 # use_optimized_build: sets `build_options` for the build of `scripts/test --full`, whose products are in
@@ -144,6 +146,6 @@ use_unoptimized_build() {
 # could therefore be that of another package.
 use_optimized_build() {
     precompile_headers .build/full -O2
-    build_options=("${common_options[@]}" -Xswiftc -enable-testing --scratch-path "$PWD/.build/full"
+    build_options=("${common_options[@]}" "${no_verifiers[@]}" -Xswiftc -enable-testing --scratch-path "$PWD/.build/full"
         --disable-build-manifest-caching -Xswiftc -assert-config -Xswiftc Debug "${header_options[@]}")
 }
