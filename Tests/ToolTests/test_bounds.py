@@ -7,7 +7,7 @@ import pytest
 
 from bounds import BOUNDS, TESTS, main
 
-record = runpy.run_path(str(TESTS / "measurements.py"))["record"]
+record = runpy.run_path(str(TESTS / "support/measurements.py"))["record"]
 NAME, LIMIT, _ = BOUNDS[0]
 
 

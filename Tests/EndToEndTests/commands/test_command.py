@@ -234,7 +234,7 @@ def test_flags_in_the_documentation_are_real():
     flags = all_flags() | {"--generate-completion-script"}
     pages = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
     for page in pages:
-        for line in re.findall(r"^.*(?:\bnode|scripts/run) +(--.*)$", page.read_text(), re.MULTILINE):
+        for line in re.findall(r"^.*(?:\bnode|scripts/run(?: --quick)?) +(--(?!quick\b).*)$", page.read_text(), re.MULTILINE):
             for flag in re.findall(r"--[a-z][a-z0-9-]+", line):
                 assert flag in flags, f"{page.name}: {flag}"
 
