@@ -220,6 +220,9 @@
 # Memory for each offline client's queue; further messages are kept only on disk.
 #queue-memory: 64K
 
+# Seconds for which the disk must be full or failing before MQTT 5 messages are refused instead of delayed.
+#refusal-delay: 20
+
 # Replication ---------------------------------------------------------------------------------------------------------
 
 # Number of nodes that replicate this node's sessions, 0 to 3. Use the same value on every node. Default: 1 if data is

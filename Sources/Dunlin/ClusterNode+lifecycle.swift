@@ -4,9 +4,13 @@ import DunlinControl
 import Gossip
 import LocalBroker
 import Logging
+package import NIOCore
 import Support
 
 extension ClusterNode {
+    /// The loops without which the node serves neither its clients nor its cluster.
+    package var eventLoops: [any EventLoop] { self.broker.eventLoops + (self.ring.map { [$0.loop] } ?? []) }
+
     /// - Parameter drainHint: for the log, how to end the wait for a drain.
     func lifecycle(drainHint: String = "") -> NodeLifecycle {
         let delegate = LifecycleDelegate(node: self, drainHint: drainHint)

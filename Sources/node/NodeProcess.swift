@@ -41,6 +41,7 @@ struct NodeProcess {
     func run() async throws {
         // A client that closes its connection must not end the process.
         signal(SIGPIPE, SIG_IGN)
+        let watchdog = ServiceWatchdog()
         if let file = self.logFile { try self.log.continueIn(file) }
         for warning in self.settings.overrideWarnings { self.logger.warning("\(warning)") }
         ClusterNode.prepareProcess(shards: self.options.limits.shards)
@@ -80,7 +81,7 @@ struct NodeProcess {
             throw error
         }
         do {
-            try await self.serve(node, control, console, HangupService(hangups: hangups, reloader: reloader))
+            try await self.serve(node, control, console, HangupService(hangups: hangups, reloader: reloader), watchdog)
         } catch {
             await console?.stop()
             throw error
@@ -135,16 +136,21 @@ struct NodeProcess {
         _ node: ClusterNode,
         _ control: ControlServer?,
         _ console: Console?,
-        _ hangups: HangupService
+        _ hangups: HangupService,
+        _ watchdog: ServiceWatchdog?
     ) async throws {
         var conduct = ClusterNode.Conduct()
         conduct.onServing = {
             self.printReady(node, console)
             ServiceNotification.sendReady(logger: self.logger)
+            watchdog?.watch(node.eventLoops)
         }
         conduct.drain = { body in await self.stopping.drain(body) }
         conduct.drainHint = "; send SIGTERM or press Ctrl-C again to skip the wait"
-        conduct.onClientsGone = { await control?.stop() }
+        conduct.onClientsGone = {
+            watchdog?.watch([])
+            await control?.stop()
+        }
         conduct.onDiskFault = { self.stopping.abort(restarting: $0.code == .storageCorrupt) }
         let member = Member(node: node, conduct: conduct)
         // At the debug level, the service group logs a dump of each service's internal state.

@@ -8,7 +8,8 @@ import Protocol
 /// The queue is a second local session. It is opened only when needed, so that a takeover does not wait for it.
 final class DeadLetterConnection {
     /// The delay while the session arrives, its next page is read, or the disk or the outgoing queue is full.
-    private static let pause: TimeAmount = .milliseconds(20)
+    /// It grows while nothing moves.
+    private static let pauses: ClosedRange<TimeAmount> = TimeAmount.milliseconds(20)...TimeAmount.seconds(1)
 
     private let name: String
     private let broker: Broker
@@ -16,6 +17,7 @@ final class DeadLetterConnection {
     private let counters: BridgeCounters
     private var connection: (endpoint: BridgeEndpoint, link: BridgeLink)?
     private var timer: Scheduled<Void>?
+    private var pause: TimeAmount = .zero
     /// The rejected messages that are still in flight on `outgoing`, oldest first.
     private var pending: [(ack: Ack, reason: String)] = []
     private var outgoing: LocalConnection?
@@ -55,6 +57,7 @@ final class DeadLetterConnection {
 
     private func proceed() {
         self.timer = nil
+        let before: (Int, Int) = (self.pending.count, self.retries)
         if self.connection?.endpoint.isClosed != false { self.open() }
         if let link: BridgeLink = self.connection?.link, let outgoing, let count: Int = link.deadLetterCount {
             self.retries = min(self.retries, count)
@@ -67,8 +70,10 @@ final class DeadLetterConnection {
             self.pending.removeFirst(stored)
             self.counters.add(sent: 0, received: 0, rejected: stored)
         }
+        if before != (self.pending.count, self.retries) { self.pause = .zero }
         guard !self.pending.isEmpty || self.retries > 0 else { return }
-        self.timer = self.broker.bridgeEventLoop(for: self.name).assumeIsolated().scheduleTask(in: Self.pause) {
+        self.pause = min(max(self.pause * 2, Self.pauses.lowerBound), Self.pauses.upperBound)
+        self.timer = self.broker.bridgeEventLoop(for: self.name).assumeIsolated().scheduleTask(in: self.pause) {
             self.proceed()
         }
     }

@@ -106,7 +106,10 @@ final class FailoverCoordinator {
     func onUnlinked(_ peer: LinkPeer) -> NIODeadline? {
         let now: NIODeadline = self.hub.loop.now
         self.outbox?.onUnlinked(peer)
-        if peer.outgoing.owner == nil, !self.isStandIn(peer.name) { self.core.onAbsent(peer.name, now: now) }
+        if peer.outgoing.owner == nil, !self.isStandIn(peer.name) {
+            self.broker?.onMemberLost(peer.name, isOnly: !self.core.retainsHistory)
+            self.core.onAbsent(peer.name, now: now)
+        }
         self.onDisturbance()
         for (name, gone) in self.hub.gone where gone.owner == nil && !self.hasSeveralCopies(name) {
             // The peer may have held this member's replica.

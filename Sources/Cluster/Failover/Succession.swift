@@ -259,7 +259,7 @@ final class Succession {
     private func onTime() {
         self.closeOutdated()
         self.declineLost()
-        self.keeper.noteUnfollowed { [unowned hub] owner in
+        self.keeper.notePrimaries { [unowned hub] owner in
             guard let link: OutgoingLink = hub.peers[owner.name]?.outgoing else { return nil }
             return link.epoch == owner.epoch && link.phase == .up ? link.lastHeard : nil
         }

@@ -6,14 +6,21 @@ import NIOCore
 /// An event loop reads its sockets only when no task is ready. If each step had its own timer, enough of them would always
 /// leave one ready, and the message that they all wait for would never be read.
 ///
+/// The pause between two passes over all steps grows with the time that the newest step has been waiting.
+///
 /// Owned by the event loop.
-final class RetryQueue {
+final class RetryQueue<Key: Hashable> {
+    private static var pauseMax: TimeAmount { .seconds(1) }
+
     private let loop: any EventLoop
     private let pause: TimeAmount
     private let stepsPerRound: Int
-    private var steps: Deque<() -> Void> = []
-    /// A round is scheduled or running.
-    private var isActive: Bool = false
+    private var steps: [Key: () -> Void] = [:]
+    private var order: Deque<Key> = []
+    /// How many steps the current pass has yet to run.
+    private var remaining: Int = 0
+    private var newest: NIODeadline = .distantPast
+    private var timer: (due: NIODeadline, task: Scheduled<Void>)?
 
     /// - Parameter stepsPerRound: so few that they and the tasks they cause take much less time than `pause`.
     init(loop: any EventLoop, pause: TimeAmount, stepsPerRound: Int) {
@@ -22,20 +29,31 @@ final class RetryQueue {
         self.stepsPerRound = stepsPerRound
     }
 
-    func add(_ step: @escaping () -> Void) {
-        self.steps.append(step)
-        if !self.isActive { self.schedule() }
+    /// Replaces a waiting step with the same key.
+    ///
+    /// - Parameter since: when the step was first tried.
+    func add(_ key: Key, since: NIODeadline, _ step: @escaping () -> Void) {
+        if self.steps.updateValue(step, forKey: key) == nil { self.order.append(key) }
+        self.newest = max(self.newest, since)
+        self.schedule()
     }
 
     private func schedule() {
-        self.isActive = true
-        self.loop.assumeIsolated().scheduleTask(in: self.pause) { [weak self] in self?.runRound() }
+        let now: NIODeadline = self.loop.now
+        let backoff: TimeAmount = self.remaining > 0 ? .zero : .nanoseconds((now - self.newest).nanoseconds / 8)
+        let due: NIODeadline = now + max(self.pause, min(backoff, Self.pauseMax))
+        guard due < self.timer?.due ?? .distantFuture else { return }
+        self.timer?.task.cancel()
+        self.timer = (due, self.loop.assumeIsolated().scheduleTask(deadline: due) { [weak self] in self?.runRound() })
     }
 
     private func runRound() {
-        for _ in 0..<min(self.steps.count, self.stepsPerRound) { self.steps.removeFirst()() }
-        self.isActive = false
-        if !self.steps.isEmpty { self.schedule() }
+        if self.remaining == 0 { self.remaining = self.order.count }
+        let count: Int = min(self.remaining, self.stepsPerRound)
+        self.remaining -= count
+        for _ in 0..<count { self.steps.removeValue(forKey: self.order.removeFirst())?() }
+        self.timer = nil
+        if !self.order.isEmpty { self.schedule() }
     }
 }
 

@@ -29,7 +29,9 @@ extension TakeoverShell {
     }
 
     /// Has the newer one of two sessions of a client claim the older one.
-    func compare(_ session: HeldSession, _ peer: String) {
+    ///
+    /// - Parameter since: the time of the first attempt, if this is a retry.
+    func compare(_ session: HeldSession, _ peer: String, since: NIODeadline? = nil) {
         guard self.queue[session.clientID]?.asks(peer) != true else { return }
         let name = self.hub.configuration.name
         let bound = NIOLoopBound(self, eventLoop: self.loop)
@@ -51,7 +53,10 @@ extension TakeoverShell {
             case .later:
                 // A peer that returns announces its sessions again.
                 guard bound.value.hub.peers[peer] != nil else { return }
-                bound.value.mergeRetries.add { [weak shell = bound.value] in shell?.compare(session, peer) }
+                let first: NIODeadline = since ?? bound.eventLoop.now
+                bound.value.mergeRetries.add([peer, session.clientID], since: first) { [weak shell = bound.value] in
+                    shell?.compare(session, peer, since: first)
+                }
             }
         }
     }

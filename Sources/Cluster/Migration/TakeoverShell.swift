@@ -31,8 +31,16 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     var claims: [UInt64: SessionClaim] = [:]
     var queue: ClaimQueue<PendingClaim>
     private(set) lazy var batcher: ClaimBatcher = ClaimBatcher(self)
-    private lazy var claimRetries = RetryQueue(loop: self.loop, pause: .milliseconds(2), stepsPerRound: 8)
-    private(set) lazy var mergeRetries = RetryQueue(loop: self.loop, pause: .milliseconds(10), stepsPerRound: 32)
+    private lazy var claimRetries = RetryQueue<[String: TakeoverMessage.Claim]>(
+        loop: self.loop,
+        pause: .milliseconds(2),
+        stepsPerRound: 8
+    )
+    private(set) lazy var mergeRetries = RetryQueue<[String]>(
+        loop: self.loop,
+        pause: .milliseconds(10),
+        stepsPerRound: 32
+    )
     var pagingLog: PagingLog
     private(set) var departing: [ClaimKey: DepartingSession] = [:]
     private var arriving: [MoveKey: ArrivingSession] = [:]
@@ -312,7 +320,8 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     }
 
     private func retry(_ claim: TakeoverMessage.Claim, _ peer: String) {
-        self.claimRetries.add { [weak self] in
+        // A client is waiting and its claim has a timeout, so there is no backoff.
+        self.claimRetries.add([peer: claim], since: self.loop.now) { [weak self] in
             guard let self else { return }
             self.carryOut(self.core.onRetry(claim, from: peer, now: self.loop.now))
         }

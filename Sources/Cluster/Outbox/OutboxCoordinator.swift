@@ -10,6 +10,8 @@ import Support
 /// Owned by the link loop.
 final class OutboxCoordinator {
     private static let reviewInterval: TimeAmount = .milliseconds(100)
+    /// How long the frequent reviews continue after an event. Those of the heartbeat suffice afterwards.
+    private static let reviewPeriod: TimeAmount = .seconds(5)
     /// How much memory a node without a disk uses for messages whose share groups have no known members.
     private static let unassignedBytesMax: Int = 32 << 20
 
@@ -25,6 +27,7 @@ final class OutboxCoordinator {
     private var hasDurablePeer: Bool = false
     /// Messages beyond `unassignedBytesMax` since the last review.
     private var unassignedLost: Int = 0
+    private var lastEvent: NIODeadline = .distantPast
     private var nextReview: (due: NIODeadline, task: Scheduled<Void>)?
 
     init(_ failover: FailoverCoordinator, broker: Broker) {
@@ -96,6 +99,7 @@ final class OutboxCoordinator {
     }
 
     func onLinkUp(_ name: String) {
+        self.lastEvent = self.hub.loop.now
         self.members.report(hasMessages: !self.queue.segments.isEmpty, newPeer: name)
     }
 
@@ -237,7 +241,9 @@ final class OutboxCoordinator {
         self.router.setExpectsBacklog(gaps.isEmpty && self.members.expectsRedirections)
         self.members.report(hasMessages: hasMessages)
         self.sender.resume(gaps: gaps)
-        if hasMessages { self.scheduleReview(in: Self.reviewInterval) }
+        if hasMessages, self.hub.loop.now < self.lastEvent + Self.reviewPeriod {
+            self.scheduleReview(in: Self.reviewInterval)
+        }
     }
 
     private func reviewLanes(isComplete: Bool) {
@@ -280,6 +286,7 @@ final class OutboxCoordinator {
 
     private func scheduleReview(in delay: TimeAmount) {
         let due: NIODeadline = self.hub.loop.now + delay
+        if delay == .zero { self.lastEvent = due }
         guard !self.hub.isStopping, due < self.nextReview?.due ?? .distantFuture else { return }
         self.nextReview?.task.cancel()
         let task: Scheduled<Void> = self.hub.loop.assumeIsolated().scheduleTask(deadline: due) { [weak self] in

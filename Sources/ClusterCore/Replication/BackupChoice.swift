@@ -35,8 +35,18 @@ package struct BackupChoice: Sendable {
 
     /// How long a better choice must last until it is taken, unless it adds a zone: a new replica is a full transfer.
     package static let changeTime = TimeAmount.seconds(30)
-    /// How long a member that has failed as backup comes last, or is not asked if it has refused.
+    /// How long a member that has failed as backup comes last, and the longest time for which it is not asked.
     package static let avoidTime = TimeAmount.seconds(30)
+    /// How soon a member is asked again if it has refused before receiving anything.
+    private static let retryTime: TimeAmount = .seconds(2)
+    /// How long after a refusal the next one counts as a repetition.
+    private static let repetitionTime: TimeAmount = .minutes(5)
+
+    private struct Refusal: Sendable {
+        var until: NIODeadline
+        /// The pause after the next wasted transfer.
+        var backoff: TimeAmount = .seconds(1)
+    }
 
     private let owner: Member
     private let count: Int
@@ -44,7 +54,7 @@ package struct BackupChoice: Sendable {
     private var members: [Member] = []
     private var better: (names: [String], since: NIODeadline)?
     private var silent: [String: NIODeadline] = [:]
-    private var refusing: [String: NIODeadline] = [:]
+    private var refusing: [String: Refusal] = [:]
 
     /// - Parameter count: how many backups the owner is to have.
     package init(owner: Member, count: Int) {
@@ -62,10 +72,23 @@ package struct BackupChoice: Sendable {
     }
 
     /// A member has failed as backup. It may be chosen again, at once if nothing speaks against it.
-    package mutating func onGivenUp(_ name: String, _ ending: ReplicaSender.Ending, now: NIODeadline) {
+    ///
+    /// - Parameter hadData: it had stored part of the replica, which must now be transferred again.
+    package mutating func onGivenUp(
+        _ name: String,
+        _ ending: ReplicaSender.Ending,
+        hadData: Bool = false,
+        now: NIODeadline
+    ) {
         switch ending {
         case .silent: self.silent[name] = now
-        case .refused(let refusal) where !refusal.canBeFilled: self.refusing[name] = now
+        case .refused(.unwilling): self.refusing[name] = Refusal(until: now + Self.avoidTime)
+        case .refused(let reason) where !reason.canBeFilled:
+            var refusal: Refusal = self.refusing[name] ?? Refusal(until: now)
+            refusal.until = now + (hadData ? refusal.backoff : Self.retryTime)
+            if hadData { refusal.backoff = min(refusal.backoff * 2, Self.avoidTime) }
+            self.refusing[name] = refusal
+            self.silent[name] = now
         case .refused, .missingBatch, .dismissed: break
         }
         self.chosen.removeAll { $0 == name }
@@ -79,11 +102,14 @@ package struct BackupChoice: Sendable {
 
     private mutating func choose(_ now: NIODeadline) {
         self.silent = self.silent.filter { now - $0.value < Self.avoidTime }
-        self.refusing = self.refusing.filter { now - $0.value < Self.avoidTime }
+        self.refusing = self.refusing.filter { now - $0.value.until < Self.repetitionTime }
         let fitting = self.members.filter(self.fits)
         // A backup stays while its link is broken for a moment. If that lasts, its sender gives it up.
         self.chosen.removeAll { name in !fitting.contains { $0.name == name } }
-        let ready = fitting.filter { ($0.isLinked || self.chosen.contains($0.name)) && self.refusing[$0.name] == nil }
+        let ready: [Member] = fitting.filter { (member: Member) -> Bool in
+            let isRefusing: Bool = now < self.refusing[member.name]?.until ?? now
+            return !isRefusing && (member.isLinked || self.chosen.contains(member.name))
+        }
         let ordered =
             self.spread(ready.filter { self.silent[$0.name] == nil }) + ready.filter { self.silent[$0.name] != nil }
         let best = ordered.prefix(self.count).map(\.name)

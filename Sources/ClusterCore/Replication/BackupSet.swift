@@ -145,13 +145,14 @@ package struct BackupSet: Sendable {
     ) -> [Instruction] {
         guard let index = self.backups.firstIndex(where: { $0.name == name }) else { return [] }
         let generation = self.backups[index].sender.generation
+        let hadData: Bool = self.backups[index].sender.copied.page > 0
         return instructions.flatMap { instruction -> [Instruction] in
             switch instruction {
             case .send(let copy): return [.send(copy, to: name)]
             case .read(let read): return [.read(read, generation: generation)]
             case .givenUp(let ending):
                 self.backups.removeAll { $0.name == name }
-                self.choice.onGivenUp(name, ending, now: now)
+                self.choice.onGivenUp(name, ending, hadData: hadData, now: now)
                 return [.givenUp(name, ending), .disconnect(name)]
             }
         }

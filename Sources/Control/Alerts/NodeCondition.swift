@@ -141,7 +141,9 @@ struct NodeCondition: Sendable {
                 .storageDamaged,
                 .warning,
                 "",
-                "Node \(self.name) found a corrupt database, \(damage.file), and recovered \(damage.kept) records.",
+                damage.kept == 0
+                    ? "Node \(self.name) found corrupt data in \(damage.file)."
+                    : "Node \(self.name) found a corrupt database, \(damage.file), and recovered \(damage.kept) records.",
                 "Replace its disk or memory card, and restore a backup if data is missing. A restart clears this alert."
             )
         }

@@ -1,5 +1,5 @@
 internal import Logging
-internal import NIOCore
+package import NIOCore
 internal import NIOPosix
 internal import Synchronization
 
@@ -16,7 +16,7 @@ internal import Darwin
 /// It has an event loop of its own, so that no other work of the process makes it look dead.
 package final class GossipNode: Sendable {
     private let group: MultiThreadedEventLoopGroup
-    private let loop: any EventLoop
+    package let loop: any EventLoop
     private let shell: NIOLoopBound<GossipShell>
     private let bootEpoch: UInt64
     private let isEncrypted: Bool

@@ -1,17 +1,21 @@
 import Logging
 import Protocol
 import Support
+import Synchronization
 
 extension Delivery {
     /// Why a QoS 1 or 2 message cannot be accepted now. Asking before delivery keeps retries from causing duplicates.
     enum Refusal {
-        case diskFull
+        /// The disk is full or failing.
+        case storage
+        /// No replica is in sync, and the operator has chosen to reject messages then.
+        case noReplica
         case queueFull
     }
 
     @inline(__always)
     func refusal(of message: MessageView) -> Refusal? {
-        if self.lacksDiskSpace(for: message) { return .diskFull }
+        if self.lacksDiskSpace(for: message) { return .storage }
         return self.pressure.hasFullQueue ? self.queueRefusal(of: message) : nil
     }
 
@@ -21,8 +25,19 @@ extension Delivery {
             self.pressure.has(.full, for: message)
                 || self.pressure.has(.fullOfflineMember, for: message) && self.matchesOfflineGroup(message)
         else { return nil }
-        self.shard.note(.queueRejected, ["topic": "\(String(decoding: message.topic, as: UTF8.self).logged)"])
         return .queueFull
+    }
+
+    /// Why everything that is written now fails to be stored; nil if it does not.
+    var writeRefusal: Refusal? {
+        if self.shared.storageFault.lacksReplica.load(ordering: .relaxed) { return .noReplica }
+        return self.shared.storage?.hasFailedWrite == true ? .storage : nil
+    }
+
+    /// Counts and logs a refusal. Call it once per message.
+    func note(_ refusal: Refusal, of message: MessageView) {
+        guard refusal == .queueFull else { return }
+        self.shard.note(.queueRejected, ["topic": "\(String(decoding: message.topic, as: UTF8.self).logged)"])
     }
 
     @inline(never)
@@ -36,13 +51,5 @@ extension Delivery {
             }
         }
         return false
-    }
-}
-
-extension Connection {
-    /// MQTT 3 has no negative acknowledgement, so its clients get no response and retransmit when they reconnect.
-    func refuse(_ packet: PublishedPacket, because refusal: Delivery.Refusal) {
-        guard self.version == .v5 else { return }
-        self.refuse(packet, .quotaExceeded, refusal == .diskFull ? Self.storageFails : "a subscriber's queue is full")
     }
 }

@@ -49,6 +49,9 @@ final class BrokerShared: Sendable {
     let unlinkedPeers = PeerSet()
     /// The peers whose messages are stored in the outbox.
     let outboxPeers = PeerSet()
+    /// Peers that get only the messages for their persistent sessions, because they have long stopped confirming any.
+    let stalledPeers = PeerSet()
+    let storageFault = StorageFault()
     /// By which share groups are spread over the nodes.
     let nodeHashes = Mutex(ShareChooser.NodeHashes())
     /// Is told of route changes, once there are peers.

@@ -42,10 +42,20 @@ extension Connection {
             awaitsEarlierMessages: awaits.earlierMessages
         )
         self.acknowledgements.append(entry)
-        if self.acknowledgements.isOverfull {
-            self.log(.info, "disconnecting client: it reused packet identifiers that are still in flight")
-            self.disconnect(.receiveMaximumExceeded)
-        }
+        if self.acknowledgements.isOverfull { self.onIdentifiersReused() }
+    }
+
+    /// Queues a PUBREL or PUBCOMP until this tick's changes are stored.
+    func holdRelease(_ kind: AckKind, _ packetID: UInt16, _ reason: ReasonCode) {
+        if self.isBridgeLink { self.shard.journal.skipsWriteDelay = true }
+        let promise: StoragePromise = self.shard.awaitStorage(for: self)
+        self.releases.append(PendingReleases.Entry(kind: kind, packetID: packetID, reason: reason, storage: promise))
+        if self.releases.isOverfull { self.onIdentifiersReused() }
+    }
+
+    func onIdentifiersReused() {
+        self.log(.info, "disconnecting client: it reused packet identifiers that are still in flight")
+        self.disconnect(.receiveMaximumExceeded)
     }
 
     private func observePace() {
@@ -59,12 +69,20 @@ extension Connection {
 
     /// Sends all acknowledgements up to the first that still has to wait.
     func releaseAnswers() {
+        self.releaseAcknowledgements()
+        while self.isOpen, let entry = self.releases.popReady(storeAgain: { self.shard.awaitStorage(for: self) }) {
+            self.acknowledge(entry.kind, entry.packetID, entry.reason)
+        }
+    }
+
+    private func releaseAcknowledgements() {
         while self.isOpen,
             let (entry, hasFailed) = self.acknowledgements.popReady(
                 now: self.shard.now,
-                storeAgain: { self.shard.awaitStorage(for: self) }
+                keepsFailed: { self.delaysUnstored() }
             )
         {
+            if entry.awaitsEarlierMessages, !hasFailed { self.delayed?.lastProgress = self.shard.now }
             guard hasFailed || entry.explanation != nil else {
                 for packetID in entry.packetIDs { self.acknowledge(entry.kind, packetID, entry.reason) }
                 continue
@@ -84,10 +102,8 @@ extension Connection {
         self.answer(.ack(Ack(kind, packetID: packetID, reason: reason, properties: self.explained(explanation))))
     }
 
-    /// Tells an MQTT 5 client that its message could not be stored. A client of MQTT 3 gets no answer, and sends the
-    /// message again when it comes back.
+    /// Tells an MQTT 5 client that its message could not be stored.
     private func refuseUnstored(_ entry: PendingAcknowledgements.Entry, _ packetID: UInt16) {
-        guard self.version == .v5 else { return }
         // An error in PUBREC frees the identifier at once.
         if entry.kind == .pubRec, let session = self.session, session.state.received.remove(packetID) {
             self.shard.forgetReceipt(packetID, of: session)

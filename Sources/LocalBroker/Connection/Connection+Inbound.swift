@@ -192,14 +192,18 @@ extension Connection {
         case .atMostOnce:
             self.delivery.publish(message, from: self, publisher: session)
         case .atLeastOnce:
-            if let refusal = self.delivery.refusal(of: message) { return self.refuse(packet, because: refusal) }
-            let outcome = self.delivery.publish(message, from: self, publisher: session)
-            if outcome.isTaken {
-                self.acknowledge(.pubAck, packet.packetID, after: outcome.awaits)
-            } else {
-                self.refuse(packet, .quotaExceeded, Self.retainedStoreIsFull)
-            }
+            if self.admits(message, packet) { self.routeAtLeastOnce(message, packet, session) }
         case .exactlyOnce: self.deliverOnce(message, packet, session)
+        }
+    }
+
+    @inline(__always)
+    func routeAtLeastOnce(_ message: MessageView, _ packet: PublishedPacket, _ session: Session) {
+        let outcome: Delivery.Outcome = self.delivery.publish(message, from: self, publisher: session)
+        if outcome.isTaken {
+            self.acknowledge(.pubAck, packet.packetID, after: outcome.awaits)
+        } else {
+            self.refuse(packet, .quotaExceeded, Self.retainedStoreIsFull)
         }
     }
 
@@ -215,7 +219,10 @@ extension Connection {
             self.acknowledge(.pubRec, packet.packetID, after: awaits)
             return
         }
-        if let refusal = self.delivery.refusal(of: message) { return self.refuse(packet, because: refusal) }
+        if self.admits(message, packet) { self.routeExactlyOnce(message, packet, session) }
+    }
+
+    func routeExactlyOnce(_ message: MessageView, _ packet: PublishedPacket, _ session: Session) {
         let outcome = self.delivery.publish(
             self.delivery.withOrigin(message, packet, of: session),
             from: self,
@@ -372,7 +379,7 @@ extension Connection {
     /// First store that the client has the message: the client forgets it with PUBREL, and must not get it again.
     func release(_ packetID: UInt16, isStored: Bool) {
         if isStored {
-            self.hold(.pubRel, packetID, .success, nil, after: AnswerWait(storage: true))
+            self.holdRelease(.pubRel, packetID, .success)
         } else {
             self.acknowledge(.pubRel, packetID, .success)
         }
@@ -383,7 +390,7 @@ extension Connection {
         let reason: ReasonCode = isKnown ? .success : .packetIdentifierNotFound
         guard session.state.storedNumber != 0 else { return self.acknowledge(.pubComp, packetID, reason) }
         if isKnown { self.shard.forgetReceipt(packetID, of: session) }
-        self.hold(.pubComp, packetID, reason, nil, after: AnswerWait(storage: true))
+        self.holdRelease(.pubComp, packetID, reason)
     }
 
     // MARK: DISCONNECT

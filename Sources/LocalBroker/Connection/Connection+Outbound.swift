@@ -259,6 +259,7 @@ extension Connection {
             self.session?.drops?.acknowledgedTooLarge += 1
             return false
         }
+        if message.id.isPresumed { self.shard.wills.onDelivered(presumed: message.id) }
         if isCarried { _ = self.session?.state.carriedIdentifiers.remove(entry.packetID) }
         if message.stamp != 0, entry.share == 0, let session {
             self.shard.retainedCatchUp.onSent(message, to: session.clientID, hasLedger: session.state.ledger != nil)

@@ -19,6 +19,7 @@ extension Connection {
 
     /// How long to wait before looking again whether the publisher may go on.
     private static let pauseTime = TimeAmount.milliseconds(1)
+    private static let pauseTimeMax: TimeAmount = .milliseconds(128)
 
     /// Shows a message that the rules allow to the publish hook, if it wants to see it.
     @inline(__always)
@@ -157,14 +158,19 @@ extension Connection {
     }
 
     /// The publisher must wait for others. So must those of its messages that have been judged.
-    private func pause(_ review: PublishReview, _ hooks: ClientHooks, _ access: ClientAccess) {
+    private func pause(
+        _ review: PublishReview,
+        _ hooks: ClientHooks,
+        _ access: ClientAccess,
+        for time: TimeAmount = Connection.pauseTime
+    ) {
         review.isPaused = true
         let bound = NIOLoopBound((self, review, hooks, access), eventLoop: self.shard.eventLoop)
-        self.shard.eventLoop.scheduleTask(in: Self.pauseTime) {
+        self.shard.eventLoop.scheduleTask(in: time) {
             let (connection, review, hooks, access) = bound.value
             connection.shard.beginTick()
             if connection.isOpen, connection.isStalled, !hooks.hasStalled {
-                connection.pause(review, hooks, access)
+                connection.pause(review, hooks, access, for: min(time * 2, Self.pauseTimeMax))
             } else {
                 review.isPaused = false
                 connection.settle(review, hooks, access)

@@ -64,6 +64,9 @@ final class Connection: ChannelInboundHandler {
     /// the identifier.
     var releasedUnknown = PacketIDSet()
     @exclusivity(unchecked) var acknowledgements = PendingAcknowledgements()
+    @exclusivity(unchecked) var releases = PendingReleases()
+    /// Nil unless some of the client's messages wait for the end of a fault.
+    @exclusivity(unchecked) var delayed: DelayedMessages?
     @exclusivity(unchecked) var timer: ConnectionTimer
     /// Nil for a bridge's link, and once the socket is closed.
     var admission: AdmissionTicket?
@@ -150,6 +153,7 @@ final class Connection: ChannelInboundHandler {
         if let trace = self.trace { self.goOn(trace, received: buffer) }
         let before = self.shard.statistics.messagesReceived
         self.timer.lastReceived = self.shard.now
+        if self.delayed != nil { self.retryDelayedIfAdmitted() }
         self.receive(buffer)
         let messages = self.shard.statistics.messagesReceived &- before
         self.traffic.onRead(bytes: buffer.readableBytes, messages: messages)
@@ -315,7 +319,7 @@ final class Connection: ChannelInboundHandler {
         self.noteDisconnected()
         self.endSuspension()
         self.session = nil
-        self.shard.noteOpenReceipts(of: session, self.acknowledgements.openReceipts)
+        self.shard.noteOpenReceipts(of: session, self.openReceipts)
         self.shard.wills.onClosing(self, of: session)
         if let will = self.will.take(), will.delaySeconds == 0 || !continues { self.shard.publish(will, of: session) }
         self.disconnect(farewell)
@@ -396,8 +400,10 @@ final class Connection: ChannelInboundHandler {
         self.login.take()?.cancel()
         self.clientAccess?.exchange?.cancel()
         _ = self.outbound.take()
-        if let session = self.session { self.shard.noteOpenReceipts(of: session, self.acknowledgements.openReceipts) }
+        if let session = self.session { self.shard.noteOpenReceipts(of: session, self.openReceipts) }
         self.acknowledgements.removeAll()
+        self.releases = PendingReleases()
+        self.delayed = nil
         self.retainedGate = nil
         self.willGate = nil
         if let session = self.session { self.shard.wills.onClosing(self, of: session) }

@@ -16,10 +16,14 @@ struct PendingAcknowledgements {
         var following: UInt16 = 0
         /// See `AnswerWait.earlierMessages`.
         var awaitsEarlierMessages: Bool = false
+        /// Set if the message has not been routed yet.
+        var unrouted: UnroutedMessage?
 
         var packetIDs: ClosedRange<UInt16> { self.packetID...self.packetID + self.following }
 
-        fileprivate var outcome: StoragePromise.Outcome? {
+        /// Nil if it waits for nothing.
+        var outcome: StoragePromise.Outcome? {
+            if self.unrouted != nil || self.peers?.isOpen == true { return .open }
             if self.peers?.hasFailed == true { return .failed }
             if self.awaitsEarlierMessages, self.storage?.isPartial == true { return .failed }
             return self.storage?.outcome
@@ -35,6 +39,8 @@ struct PendingAcknowledgements {
     private var pace = PublisherPace()
 
     var isEmpty: Bool { self.count == 0 }
+
+    var all: CircularBuffer<Entry> { self.entries ?? [] }
     /// The client has reused packet identifiers that are still in flight.
     var isOverfull: Bool { self.count > Self.countMax }
 
@@ -72,25 +78,26 @@ struct PendingAcknowledgements {
     mutating func append(_ entry: Entry) {
         if self.isEmpty { self.entries = CircularBuffer(initialCapacity: 2) }
         self.entries?.append(entry)
-        self.count += 1
+        self.count += Int(entry.following) + 1
     }
 
     /// Removes the first entry if it need not wait any longer.
     ///
-    /// - Parameter storeAgain: returns a new promise for a PUBREL or PUBCOMP, which cannot report a failure.
-    mutating func popReady(now: NIODeadline, storeAgain: () -> StoragePromise) -> (entry: Entry, hasFailed: Bool)? {
-        guard let entry: Entry = self.entries?.first, entry.peers?.isOpen != true else { return nil }
+    /// - Parameter keepsFailed: whether an entry whose write has failed waits for another attempt.
+    mutating func popReady(now: NIODeadline, keepsFailed: () -> Bool) -> (entry: Entry, hasFailed: Bool)? {
+        guard let entry: Entry = self.entries?.first else { return nil }
         let outcome: StoragePromise.Outcome? = entry.outcome
         guard outcome != .open else { return nil }
-        if outcome == .failed, entry.kind == .pubRel || entry.kind == .pubComp, let first = self.entries?.startIndex {
-            let promise: StoragePromise = storeAgain()
-            self.entries?[first].storage = promise
-            return nil
-        }
+        if outcome == .failed, keepsFailed() { return nil }
         self.count -= Int(entry.following) + 1
         if self.isEmpty { self.entries = nil } else { self.entries?.removeFirst() }
         if entry.kind == .pubAck { self.pace.onAcknowledged(count: Int(entry.following) + 1, now: now) }
         return (entry, outcome == .failed)
+    }
+
+    mutating func takeAll() -> CircularBuffer<Entry> {
+        defer { self.removeAll() }
+        return self.all
     }
 
     mutating func removeAll() {

@@ -172,6 +172,11 @@ extension Delivery {
 
     func deliverToPeer(_ message: MessageView, by route: Route, _ context: inout PublishContext) {
         guard context.scope == .everyone else { return }
+        if self.shared.stalledPeers.isAny, !route.options.isKept,
+            self.shared.stalledPeers.contains(route.subscriber.slot)
+        {
+            return
+        }
         self.add(Outbox.Receiver(route, message: message), of: message, toShard: Shard.linkShard, &context)
     }
 
@@ -304,13 +309,13 @@ extension Delivery {
             guard let outlet = self.outlets[Int(receiver.slot)] else { return }
             // Peers that are linked got it with all others, in `forwardToAllPeers`. A peer that is away will find it in
             // its retained store when it is back, but its persistent sessions would not get it.
-            if message.retain, message.groups.count == 0, !outlet.isAway { return }
+            if message.retain, message.groups.count == 0, outlet.takesAllRetained { return }
             // Several filters of a peer may match. It gets one copy and matches again itself. The first filter may ask
             // for a lower QoS than the others, so the message keeps its own.
             self.append(message, qos: isOnly ? receiver.qos : message.qos, to: outlet)
         case .allPeers:
             // Peers that are away get it later, when the retained stores are made equal.
-            for case let outlet? in self.outlets where !outlet.isAway {
+            for case let outlet? in self.outlets where outlet.takesAllRetained {
                 self.append(message, qos: message.qos, to: outlet)
             }
         case .session: preconditionFailure("a session is not forwarded to")

@@ -41,6 +41,9 @@ extension Delivery {
                 self.shard.retainedCatchUp.onDelivery(message, to: session, qos: receiver.qos)
             }
         }
+        if message.id.isPresumed, session.feed != nil || session.connection?.isParked == false {
+            self.shard.wills.onDelivered(presumed: message.id)
+        }
         let retain = receiver.retainAsPublished && message.retain
         if let queue = BridgeQueue(session, shard: self.shard) {
             return queue.deliver(message, subscribed: receiver.qos, retain: retain, &context)

@@ -97,7 +97,8 @@ extension Delivery {
                 }
                 result.cost += message.payload.count + Self.recordCost
                 if message.qos != .atMostOnce, let refusal = self.refusal(of: message) {
-                    result.refusal = refusal == .diskFull ? .unstored : .queueFull
+                    self.note(refusal, of: message)
+                    result.refusal = refusal == .queueFull ? .queueFull : .unstored
                     break
                 }
                 let outcome = self.publish(message, publisher: publisher, context)

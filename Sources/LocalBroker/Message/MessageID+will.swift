@@ -11,12 +11,13 @@ extension MessageID {
     /// The connection that a will belongs to.
     var connection: AcceptedConnection { AcceptedConnection(client: self.stream, epoch: self.sequence) }
 
+    @inline(__always)
     var isPresumed: Bool { self.stream >> 60 == 7 }
 
     /// Marks a will that is published without proof that its connection has ended.
     ///
     /// It takes the next epoch, which no connection gets. Nodes announce that epoch like a connection, so the client's
-    /// node learns of the will, and the connection's own will is superseded.
+    /// node learns of the will. If the connection is still open, it takes the epoch after that, which supersedes the will.
     mutating func markPresumed() {
         guard self.isWill, !self.isPresumed else { return }
         self.stream |= 0x1000_0000_0000_0000

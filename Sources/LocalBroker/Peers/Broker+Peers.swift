@@ -188,6 +188,7 @@ extension Shard {
         self.delivery.outlets[Int(slot)] = nil
         self.shared.congestedPeers.set(slot, false)
         self.shared.unlinkedPeers.set(slot, false)
+        self.shared.stalledPeers.set(slot, false)
         self.shared.peerCount.subtract(1, ordering: .relaxed)
         self.shared.routes.apply([.removePeer(Self.subscriberID(ofPeer: slot))])
     }
@@ -242,7 +243,7 @@ extension Shard {
     private func publish(records: UnsafeRawBufferPointer, _ intake: inout PeerIntake) {
         let count: Int = MessageRecord.forEach(in: records) { message in
             if message.qos == .exactlyOnce { intake.isExact = true }
-            if message.id.isWill, !self.wills.admit(message.id, isOwn: false) {
+            if message.id.isWill, !self.wills.admit(message.id, from: intake.context.node) {
                 guard message.retain, message.stamp != 0, message.groups.isEmpty else { return }
                 self.storeSupersededWill(message)
                 if self.shared.storage != nil, message.qos != .atMostOnce { intake.areStored = false }

@@ -42,6 +42,8 @@ package final class PeerOutlet {
     var failedStallChecks: Int = 0
     /// `finished` comes from the peer's confirmation, and the peer has not been away since.
     var hasConfirmed: Bool = false
+    /// Used only with a `backing`, which makes it safe not to wait.
+    var responsiveness = PeerResponsiveness()
     /// The last publish that reached this peer: it gets one copy, however many of its filters match.
     var lastPublish: UInt64 = 0
     var isDirty = false
@@ -53,6 +55,12 @@ package final class PeerOutlet {
 
     /// Messages that were acknowledged to their publishers after a timeout, and that the peer has still not confirmed.
     package var overdueCount: UInt64 { self.timedOutThrough - min(self.timedOutThrough, self.finished) }
+
+    /// The peer has stopped confirming messages, and the outbox takes them in place of its full link.
+    package var isBypassed: Bool { self.isDiverted && self.responsiveness.isOverdue }
+
+    /// Whether it gets retained messages without subscribing. Otherwise the comparison of retained stores repairs its own.
+    var takesAllRetained: Bool { !self.isAway && !self.isBypassed }
 
     /// Starts counting again for another link, which holds this many messages. Publishers stop waiting.
     package func renumber(unconfirmed: UInt64) {

@@ -140,15 +140,17 @@ extension Shard {
         let outlets =
             receivers.map { $0.compactMap { self.delivery.outlets[Int($0)] } }
             ?? self.delivery.outlets.compactMap { $0 }
-        let wait = PeerWait(
-            shard: self,
-            deadline: self.eventLoop.now + self.shared.configuration.peerWaitMax,
-            done
-        )
+        let wait = PeerWait(shard: self, since: self.eventLoop.now, done)
         for outlet in outlets {
             let isOptional: Bool = hasRetained && peers?.contains(outlet.slot) == false
-            if outlet.isBehind {
+            if outlet.isOverdue {
+                if !isOptional { _ = wait.store(for: outlet) }
+                let hasOtherCopy: Bool = isOptional && outlets.contains { !$0.isOverdue && self.storesRetained($0) }
+                if !hasOtherCopy { self.statistics.unconfirmedByPeers += 1 }
+                if !hasOtherCopy, isOptional { wait.quorum.isConfirmed = false }
+            } else if outlet.isBehind {
                 outlet.add(wait, isOptional: isOptional, isCopy: hasRetained && self.storesRetained(outlet))
+                if outlet.responsiveness.isOnProbation(at: wait.since) { self.scheduleStallCheck() }
             } else if !outlet.isRedundant, outlet.isAway || outlet.isDiverted {
                 let isStored: Bool = !isOptional && wait.store(for: outlet)
                 if !isStored, outlet.finished < outlet.appended { wait.quorum.isConfirmed = false }
@@ -179,6 +181,11 @@ extension Shard {
                 outlet.onFailedStallCheck()
                 self.scheduleStallCheck()
             }
+            for case let outlet? in self.delivery.outlets
+            where !outlet.waits.isEmpty && outlet.responsiveness.isOnProbation(at: self.eventLoop.now) {
+                self.checkTimeouts(of: outlet)
+                self.scheduleStallCheck()
+            }
         }
     }
 
@@ -190,16 +197,44 @@ extension Shard {
                 outlet.awaitedUntil = nil
                 outlet.releaseAll()
             }
-            let count = outlet.releaseOverdue(now)
-            guard count > 0 else { continue }
-            self.statistics.unconfirmedByPeers += UInt64(count)
-            self.logger.warning(
-                outlet.backing != nil
-                    ? "peer acknowledgement timed out; storing its messages in the outbox"
-                    : "peer acknowledgement timed out; messages were acknowledged to publishers but exist only on this node",
-                metadata: ["peer": "\(outlet.name.nodeDisplayName)"]
-            )
+            self.checkTimeouts(of: outlet)
         }
+    }
+
+    /// How long the outbox also takes a bypassed peer's messages for sessions that are not persistent.
+    private static let bypassGrace: TimeAmount = .minutes(1)
+
+    private func checkTimeouts(of outlet: PeerOutlet) {
+        self.beginTick()
+        let now: NIODeadline = self.eventLoop.now
+        let normal: TimeAmount = self.shared.configuration.peerWaitMax
+        let writeDelay: TimeAmount = .milliseconds(Int64(self.shared.configuration.writeDelayMilliseconds))
+        let timeout: TimeAmount = outlet.responsiveness.timeout(normal: normal, writeDelay: writeDelay, now: now)
+        let wasOnProbation: Bool = outlet.responsiveness.isOnProbation(at: now)
+        if outlet.backing == nil || outlet.isAway || outlet.isPromotedReplica {
+            outlet.responsiveness = PeerResponsiveness()
+        } else {
+            if let since: NIODeadline = outlet.waits.first?.wait.since, now - since >= timeout {
+                outlet.responsiveness.onTimeout(sent: outlet.appended, waitingSince: since)
+            }
+            outlet.responsiveness.onCheck(sent: outlet.appended, confirmed: outlet.finished, normal: normal, now: now)
+        }
+        // Backpressure suits a peer that is merely slow, but must not depend on one that has stopped.
+        let standstill: TimeAmount = outlet.responsiveness.standstillTime(at: now)
+        if outlet.isOverdue, standstill >= timeout, self.shared.congestedPeers.contains(outlet.slot) {
+            outlet.backing?.divert()
+        }
+        self.shared.stalledPeers.set(outlet.slot, outlet.isBypassed && standstill >= Self.bypassGrace)
+        let count: Int = outlet.releaseWaits(begunBy: outlet.isOverdue ? now : now - timeout)
+        guard count > 0 else { return }
+        self.statistics.unconfirmedByPeers += UInt64(count)
+        self.logger.log(
+            level: wasOnProbation ? .debug : .warning,
+            outlet.backing != nil
+                ? "peer acknowledgement timed out; storing its messages in the outbox"
+                : "peer acknowledgement timed out; messages were acknowledged to publishers but exist only on this node",
+            metadata: ["peer": "\(outlet.name.nodeDisplayName)"]
+        )
     }
 }
 
@@ -215,13 +250,13 @@ final class PeerWait {
     }
 
     fileprivate var quorum: PeerQuorum = PeerQuorum()
-    fileprivate let deadline: NIODeadline
+    fileprivate let since: NIODeadline
     /// Both are released when the quorum is reached.
     private var pending: (shard: Shard, done: (PeerPromise.Outcome) -> Void)?
     private var awaitsOutbox: Bool = false
 
-    fileprivate init(shard: Shard, deadline: NIODeadline, _ done: @escaping (PeerPromise.Outcome) -> Void) {
-        self.deadline = deadline
+    fileprivate init(shard: Shard, since: NIODeadline, _ done: @escaping (PeerPromise.Outcome) -> Void) {
+        self.since = since
         self.pending = (shard, done)
     }
 
@@ -252,6 +287,8 @@ extension PeerOutlet {
     fileprivate var isBehind: Bool {
         (!self.isAway || self.awaitedUntil != nil) && !self.isDiverted && self.finished < self.appended
     }
+
+    fileprivate var isOverdue: Bool { self.responsiveness.isOverdue && self.backing != nil && !self.isAway }
 
     private var isStalled: Bool { self.failedStallChecks >= Self.stallChecksMax }
 
@@ -285,6 +322,7 @@ extension PeerOutlet {
             self.hasConfirmed = true
         }
         self.finished = count
+        self.responsiveness.onConfirmed(through: count)
         self.backing?.onConfirmed(through: count)
         self.release(through: count, isConfirmed: true)
     }
@@ -300,6 +338,7 @@ extension PeerOutlet {
 
     /// Gives up all waits for the peer.
     func releaseAll() {
+        self.responsiveness = PeerResponsiveness()
         self.failedStallChecks = 0
         self.hasConfirmed = false
         self.finished = self.appended
@@ -327,9 +366,9 @@ extension PeerOutlet {
     }
 
     /// - Returns: how many waits were given up that depended on the peer.
-    fileprivate func releaseOverdue(_ now: NIODeadline) -> Int {
+    fileprivate func releaseWaits(begunBy time: NIODeadline) -> Int {
         var count = 0
-        while let entry = self.waits.first, entry.wait.deadline <= now {
+        while let entry = self.waits.first, entry.wait.since <= time {
             if entry.wait.quorum.dependsOn(entry.role) {
                 self.timedOutThrough = entry.position
                 count += 1

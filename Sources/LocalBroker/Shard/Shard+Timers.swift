@@ -45,6 +45,7 @@ extension Shard {
         self.watchClocks()
         self.wills.renewContested()
         self.releaseOverdueAnswers()
+        self.shared.storageFault.update(isFailing: self.shared.storage?.isFailing == true, now: self.now)
         self.awaitSecond()
     }
 

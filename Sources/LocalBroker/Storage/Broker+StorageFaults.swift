@@ -63,7 +63,7 @@ extension Broker {
     /// A replica in this node's data directory is corrupt.
     package func onCorruptReplica(_ damage: SQLiteStorage.Damage) {
         self.shared.configuration.logger.error(
-            "a stored replica is corrupt; its primary will replace it; check the disk",
+            "a stored replica is corrupt; it will be written again; check the disk",
             metadata: ["damage": "\(damage.reason)", "file": "\(damage.path)"]
         )
         self.storage?.host.damage.withLockedValue { $0 = damage }

@@ -229,6 +229,14 @@ struct BrokerStorage: Sendable {
             self.writer.submit(StorageSubmission(entries: [.put(.setting(setting))]), from: 0)
         }
         self.identity = identity
+        guard space != nil else { return }
+        (storage as? SQLiteStorage)?.startScrubbing { [found = self.damage, logger = configuration.logger] damage in
+            logger.error(
+                "a storage log is corrupt on the medium; its changes have been written again; replace the disk or memory card",
+                metadata: ["file": "\(damage.path)"]
+            )
+            found.withLockedValue { $0 = damage }
+        }
     }
 
     /// This process has the sessions from now on.

@@ -12,7 +12,7 @@ extension Delivery {
     }
 
     @inline(never)
-    private func needsDiskSpace(_ message: MessageView) -> Bool {
+    func needsDiskSpace(_ message: MessageView) -> Bool {
         // Deleting a retained message frees space.
         if message.retain { return !message.payload.isEmpty }
         self.shard.enterTable()

@@ -105,7 +105,9 @@ final class StorageWriter: Sendable {
     private var now: NIODeadline { self.state.withLock { $0.now } }
     var statistics: StorageStatistics { self.state.withLock { $0.statistics } }
     /// Something could not be stored, and nothing has been stored since; or the disk has no space for new messages.
-    var isFailing: Bool { self.state.withLock { $0.isFailing } || self.space?.isFull == true }
+    var isFailing: Bool { self.hasFailedWrite || self.space?.isFull == true }
+
+    var hasFailedWrite: Bool { self.state.withLock { $0.isFailing } }
 
     /// Writes what a start must store first.
     ///

@@ -25,7 +25,21 @@ extension Broker {
     package func noteConnections(_ connections: [AcceptedConnection], source: ConnectionPosition? = nil) {
         guard let highest = connections.lazy.map(\.epoch).max() else { return }
         self.shared.observe(epoch: highest)
-        self.shared.wills.note(connections, source: source, nowSeconds: self.linkLoop.now.seconds)
+        let refuting: [OpenConnection] = self.shared.wills.note(
+            connections,
+            source: source,
+            nowSeconds: self.linkLoop.now.seconds
+        )
+        guard !refuting.isEmpty else { return }
+        for topic in refuting.compactMap(\.clearedTopic) { self.linkShard.protectValue(of: topic) }
+        self.linkShard.wills.renewContested()
+    }
+
+    /// A member has become unreachable.
+    ///
+    /// - Parameter isOnly: all other members are present.
+    package func onMemberLost(_ name: String, isOnly: Bool) {
+        self.shared.wills.soleLostPeer.withLock { $0 = isOnly ? name : nil }
     }
 
     /// Whether this node has published a will of the client within the last few seconds.

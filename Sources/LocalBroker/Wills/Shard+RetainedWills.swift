@@ -8,39 +8,57 @@ extension Shard {
     /// Whether a will's timestamp may exceed that of a value that the will's node had not seen. It cannot if it
     /// directly follows the previous value's, unless that was such a will too.
     static func mayOvertake(_ will: MessageView, replacing old: RetainedEntry?) -> Bool {
-        guard let old, will.stamp <= old.stamp.skippingWills.rawValue else { return true }
+        guard let old, !will.id.isPresumed, will.stamp <= old.stamp.skippingWills.rawValue else { return true }
         return old.withRecord { (record: UnsafeRawBufferPointer) -> Bool in MessageRecord.identity(of: record).isWill }
     }
 
     /// Gives the topic's value a timestamp above a peer's will, if a later connection of the will's client published
-    /// that value here. Peers get the new timestamp when they compare digests.
+    /// that value here, or the will is false. Peers get the new timestamp when they compare digests.
     func raiseLaterValue(above will: MessageView) {
         guard will.stamp < UInt64.max - 2 else { return }
         let retained: RetainedStore = self.shared.retained
         let ended: AcceptedConnection = will.id.connection
         // The lowest timestamp that wins, so that it loses to anything a client publishes on top of the will.
         let above = HybridTimestamp(rawValue: will.stamp + 1)
+        let isFalse: Bool = self.shared.wills.refutes(will.id)
         // Another shard may replace the value meanwhile.
         for _ in 0..<Self.stampsMax {
-            guard let entry: RetainedEntry = retained.entry(topic: will.topic), entry.stamp.rawValue <= will.stamp,
-                let writer: AcceptedConnection = entry.writer(after: ended)
-            else { return }
-            // The record of a tombstone is empty.
-            let empty = UnsafeRawBufferPointer(start: nil, count: 0)
-            let deletion = MessageView(
-                topic: will.topic,
-                properties: empty,
-                payload: empty,
-                qos: .atLeastOnce,
-                retain: true
-            )
-            entry.withRecord { (record: UnsafeRawBufferPointer) -> Void in
-                var value: MessageView = MessageRecord.read(record) ?? deletion
-                value.stamp = above.next(isDeletion: entry.isTombstone).rawValue
-                value.expiry = entry.isTombstone ? 0 : (entry.expiryMilliseconds ?? 0)
-                _ = self.store(value, in: retained, origin: .client, writer: writer, replacing: entry)
-            }
+            let entry: RetainedEntry? = retained.entry(topic: will.topic)
+            let writer: AcceptedConnection? = entry?.writer(after: ended)
+            guard entry?.stamp.rawValue ?? 0 <= will.stamp, isFalse || writer != nil else { return }
+            self.restate(entry, of: will.topic, at: above, writer: writer)
         }
+    }
+
+    /// Gives a value the current time, ahead of a false will that deletes it. A tombstone does not show where it came from.
+    func protectValue(of topic: [UInt8]) {
+        self.beginTick()
+        // The pointer does not leave the closure.
+        topic.withUnsafeBytes { (topic: UnsafeRawBufferPointer) -> Void in
+            guard let entry: RetainedEntry = self.shared.retained.entry(topic: topic), !entry.isTombstone else {
+                return
+            }
+            self.restate(entry, of: topic, at: self.shared.makeStamp(), writer: nil)
+        }
+    }
+
+    /// Stores a topic's value, or the absence of one, with a higher timestamp.
+    private func restate(
+        _ entry: RetainedEntry?,
+        of topic: UnsafeRawBufferPointer,
+        at stamp: HybridTimestamp,
+        writer: AcceptedConnection?
+    ) {
+        // The record of a tombstone is empty.
+        let empty = UnsafeRawBufferPointer(start: nil, count: 0)
+        let deletion = MessageView(topic: topic, properties: empty, payload: empty, qos: .atLeastOnce, retain: true)
+        func store(_ record: UnsafeRawBufferPointer) {
+            var value: MessageView = MessageRecord.read(record) ?? deletion
+            value.stamp = stamp.next(isDeletion: value.payload.isEmpty).rawValue
+            value.expiry = value.payload.isEmpty ? 0 : (entry?.expiryMilliseconds ?? 0)
+            self.store(value, in: self.shared.retained, origin: .client, writer: writer, replacing: entry)
+        }
+        if let entry { entry.withRecord(store) } else { store(empty) }
     }
 
     /// Whether the topic's value is a will of a client that has reconnected since, which subscribers may lack.

@@ -7,6 +7,8 @@ import Synchronization
 ///
 /// A value that the shard creates on demand. Confined to the shard's event loop.
 struct WillOrdering {
+    private static let reconnectSeconds: UInt32 = 60
+
     let shard: Shard
 
     private var registry: WillRegistry { self.shard.shared.wills }
@@ -26,7 +28,7 @@ struct WillOrdering {
         guard connection.will != nil || !isAssigned && self.hasHadPeers else { return }
         let epoch: UInt64 = self.registry.epoch(for: AcceptedConnection(session.clientID, epoch: session.state.epoch))
         self.shard.shared.observe(epoch: epoch)
-        if !isAssigned { connection.epoch = epoch }
+        connection.epoch = epoch
         guard connection.will != nil else { return }
         connection.will?.id = MessageID(willOf: AcceptedConnection(session.clientID, epoch: epoch))
         connection.will?.stampFloor = self.shard.shared.makeStamp().rawValue
@@ -38,7 +40,7 @@ struct WillOrdering {
     func accept(_ connection: Connection, of session: Session, _ body: @escaping () -> Void) {
         guard connection.isOpen, connection.epoch != 0 else { return body() }
         let accepted: AcceptedConnection = AcceptedConnection(session.clientID, epoch: connection.epoch)
-        if self.registry.accept(accepted, nowSeconds: self.shard.now.seconds) { return body() }
+        if self.registry.accept(accepted, will: connection.will, nowSeconds: self.shard.now.seconds) { return body() }
         ShardDrain.run(from: self.shard) { self.accept(connection, of: session, body) }
     }
 
@@ -52,7 +54,7 @@ struct WillOrdering {
         connection.will?.id = id
     }
 
-    /// Disconnects clients whose wills another node has published, and repairs the wills of connections that only appear
+    /// Disconnects clients whose wills have reached a subscriber, and repairs the wills of connections that only appear
     /// superseded, as when this node's clock was behind during a network partition. Call this every second on one shard.
     func renewContested() {
         let clients: Set<UInt64> = self.registry.contestedClients
@@ -67,7 +69,8 @@ struct WillOrdering {
             guard let connection = session.connection, connection.isOpen, connection.epoch != 0 else { continue }
             let old: AcceptedConnection = AcceptedConnection(session.clientID, epoch: connection.epoch)
             guard clients.contains(old.client) else { continue }
-            if connection.will != nil, self.registry.isPresumedEnded(old) {
+            if connection.will != nil, self.registry.hasDeliveredWill(of: old) {
+                self.publishWillUnlessReconnected(connection, of: session)
                 self.disconnectAfterWill(connection)
                 continue
             }
@@ -82,6 +85,23 @@ struct WillOrdering {
             connection.epoch = renewed.epoch
             connection.will?.id = MessageID(willOf: renewed)
             if let will = connection.will { self.shard.storeWill(will, of: session) }
+        }
+    }
+
+    /// Subscribers on this side have not seen the will, and the client may have failed without this node's noticing.
+    private func publishWillUnlessReconnected(_ connection: Connection, of session: Session) {
+        // A client with an assigned ID cannot be recognized when it returns.
+        guard connection.connect.assignedClientID == nil else { return }
+        self.onClosing(connection, of: session)
+        guard let will: StoredWill = connection.will else { return }
+        let closedAt: HybridTimestamp = self.shard.shared.makeStamp()
+        let delay: TimeAmount = .seconds(Int64(max(will.delaySeconds, Self.reconnectSeconds)))
+        self.shard.eventLoop.assumeIsolated().scheduleTask(in: delay) { [weak shard] in
+            guard let shard, !shard.isStopping, !shard.shared.wills.isSuperseded(will.id, asOf: .max) else { return }
+            shard.beginTick()
+            // A newer value shows that the device has returned with another ID. The pointer does not leave the closure.
+            let last: HybridTimestamp? = will.topic.withUnsafeBytes { shard.shared.retained.stamp(topic: $0) }
+            if last?.rawValue ?? 0 <= closedAt.rawValue { shard.publish(will, of: nil) }
         }
     }
 
@@ -126,6 +146,22 @@ struct WillOrdering {
         }
         if will.isPresumed { self.registry.note([will.connection], nowSeconds: now) }
         return true
+    }
+
+    /// Whether a will from a peer may be routed. Counts it otherwise.
+    func admit(_ will: MessageID, from peer: PeerSlot) -> Bool {
+        // If the sender alone was unreachable, the client's node has not failed, and publishes the will when it is due.
+        guard will.isPresumed, let name: String = self.shard.delivery.outlets[Int(peer)]?.name,
+            self.registry.soleLostPeer.withLock({ $0 == name })
+        else { return self.admit(will, isOwn: false) }
+        self.shard.statistics.willsSuperseded += 1
+        return false
+    }
+
+    /// A subscriber receives a presumed will. If its client is still connected, it must announce itself again.
+    @inline(never)
+    func onDelivered(presumed will: MessageID) {
+        self.registry.note([will.connection.deliveryNotice], nowSeconds: self.shard.now.seconds)
     }
 
     /// The lowest timestamp that replaces this node's retained value. An isolated node cannot know that the client has
@@ -173,9 +209,10 @@ struct WillOrdering {
         return true
     }
 
-    /// Whether a queued will was already superseded when its session was last merged. Counts it if so.
+    /// Whether a queued will is false, or was already superseded when its session was last merged. Counts it if so.
     func drops(_ id: MessageID, mergedAt epoch: UInt64) -> Bool {
-        guard epoch != 0, id.isWill, self.registry.isSuperseded(id, before: epoch) else { return false }
+        guard self.registry.isRefuted(id) || epoch != 0 && id.isWill && self.registry.isSuperseded(id, before: epoch)
+        else { return false }
         self.shard.statistics.willsSuperseded += 1
         return true
     }

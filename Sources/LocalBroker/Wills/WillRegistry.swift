@@ -11,8 +11,29 @@ final class WillRegistry: Sendable {
         var inTransit: RecentClients = RecentClients()
         /// Clients whose wills may still be in transit from this node to its peers.
         var published: RecentClients = RecentClients()
-        /// Clients that are connected to this node although a connection with a higher epoch is known.
+        /// Clients of this node whose connections may need a new epoch, or must be closed.
         var contested: Set<UInt64> = []
+        var open: [UInt64: OpenConnection] = [:]
+
+        /// Whether the will is presumed, although its connection is open here and still the client's latest.
+        func refutes(_ will: MessageID) -> Bool {
+            guard will.isPresumed, let open: OpenConnection = self.open[will.connection.client] else { return false }
+            let latest: UInt64 = self.log[will.connection.client]?.epoch ?? 0
+            return open.ownsPresumedWill(epoch: will.sequence) && latest <= open.epochs.upperBound
+        }
+
+        func hasDeliveredWill(of connection: AcceptedConnection) -> Bool {
+            guard let notice: ConnectionLog.Entry = self.log[connection.deliveryNotice.client] else { return false }
+            return self.open[connection.client]?.ownsPresumedWill(epoch: notice.epoch) == true
+        }
+
+        /// The connection with the epoch that it has taken to supersede a false will, if any.
+        func current(_ connection: AcceptedConnection) -> AcceptedConnection {
+            guard let epochs = self.open[connection.client]?.epochs, epochs.contains(connection.epoch) else {
+                return connection
+            }
+            return AcceptedConnection(client: connection.client, epoch: epochs.upperBound)
+        }
     }
 
     /// A connection that is still active this long after a later one became known has not been replaced by it.
@@ -28,6 +49,8 @@ final class WillRegistry: Sendable {
     let hostRetained: Mutex<RetainedStore?> = Mutex(nil)
     /// The node had peers before it restarted.
     let hasFormerPeers: Atomic<Bool> = Atomic(false)
+    /// The peer that this node lost last, if all others were present then and have been since.
+    let soleLostPeer = Mutex<String?>(nil)
 
     var serial: UInt64 { self.lastSerial.load(ordering: .acquiring) }
 
@@ -49,13 +72,19 @@ final class WillRegistry: Sendable {
     /// Records a connection to this node.
     ///
     /// - Returns: false if a will of the client may be in transit. The caller must drain the shards and try again.
-    func accept(_ connection: AcceptedConnection, nowSeconds: Int) -> Bool {
+    func accept(_ connection: AcceptedConnection, will: StoredWill? = nil, nowSeconds: Int) -> Bool {
         self.state.withLock { (state) -> Bool in
             if state.inTransit.contains(connection.client, nowSeconds: nowSeconds) {
                 state.inTransit.remove(connection.client)
                 return false
             }
             state.log.note(connection, isLocal: true, nowSeconds: nowSeconds)
+            state.open[connection.client] = will.map {
+                OpenConnection(
+                    epochs: connection.epoch...connection.epoch,
+                    clearedTopic: $0.retain && $0.payload.isEmpty ? $0.topic : nil
+                )
+            }
             if state.log.isSuperseded(connection) { state.contested.insert(connection.client) }
             self.lastSerial.store(state.log.serial, ordering: .releasing)
             return true
@@ -67,28 +96,36 @@ final class WillRegistry: Sendable {
     /// - Returns: the identity of its will. A connection that has outlived a later one counts as the latest, which
     ///   happens if two devices share a client ID across a network partition.
     func close(_ connection: AcceptedConnection, lastReadSeconds: Int) -> MessageID {
-        let latest: ConnectionLog.Entry? = self.state.withLock { (state) -> ConnectionLog.Entry? in
+        self.state.withLock { (state) -> MessageID in
+            let current: AcceptedConnection = state.current(connection)
             state.log.setLocal(connection.client, false)
             state.contested.remove(connection.client)
-            return state.log[connection.client]
+            state.open[connection.client] = nil
+            let latest: ConnectionLog.Entry? = state.log[connection.client]
+            return MessageID(willOf: Self.outliving(current, latest, lastReadSeconds: lastReadSeconds) ?? current)
         }
-        return MessageID(willOf: Self.outliving(connection, latest, lastReadSeconds: lastReadSeconds) ?? connection)
     }
 
-    /// The clients that are connected to this node although a connection with a higher epoch is known.
     var contestedClients: Set<UInt64> { self.state.withLock { $0.contested } }
 
-    /// Whether another node has published the will of this connection. See `MessageID.markPresumed`.
-    func isPresumedEnded(_ connection: AcceptedConnection) -> Bool {
-        self.state.withLock { $0.log[connection.client]?.epoch == connection.epoch &+ 1 }
+    /// Whether a subscriber at any node has received the will of this open connection.
+    func hasDeliveredWill(of connection: AcceptedConnection) -> Bool {
+        self.state.withLock { $0.hasDeliveredWill(of: connection) }
     }
 
-    /// Records an open connection as the latest if it has outlived a later one, and returns its new identity.
+    /// Returns the identity with which a contested connection is the latest; nil if it has not outlived a later one.
     func renew(_ connection: AcceptedConnection, lastReadSeconds: Int, nowSeconds: Int) -> AcceptedConnection? {
         self.state.withLock { (state) -> AcceptedConnection? in
+            guard !state.hasDeliveredWill(of: connection) else { return nil }
             let latest: ConnectionLog.Entry? = state.log[connection.client]
-            guard let renewed = Self.outliving(connection, latest, lastReadSeconds: lastReadSeconds) else { return nil }
+            let current: AcceptedConnection = state.current(connection)
+            guard state.log.isSuperseded(current) else {
+                state.contested.remove(connection.client)
+                return current
+            }
+            guard let renewed = Self.outliving(current, latest, lastReadSeconds: lastReadSeconds) else { return nil }
             state.contested.remove(connection.client)
+            state.open[connection.client]?.epochs = renewed.epoch...renewed.epoch
             state.log.note(renewed, isLocal: true, nowSeconds: nowSeconds)
             self.lastSerial.store(state.log.serial, ordering: .releasing)
             return renewed
@@ -108,15 +145,35 @@ final class WillRegistry: Sendable {
     }
 
     /// Records connections that a peer has announced.
-    func note(_ connections: [AcceptedConnection], source: ConnectionPosition? = nil, nowSeconds: Int) {
-        self.state.withLock { state in
+    ///
+    /// - Returns: the open connections whose presumed wills are among them. They have taken the following epochs.
+    @discardableResult
+    func note(
+        _ connections: [AcceptedConnection],
+        source: ConnectionPosition? = nil,
+        nowSeconds: Int
+    ) -> [OpenConnection] {
+        self.state.withLock { (state) -> [OpenConnection] in
+            var refuting: [OpenConnection] = []
             for connection in connections {
                 let known: ConnectionLog.Entry? = state.log.note(connection, source: source, nowSeconds: nowSeconds)
-                if let known, known.isLocal, known.epoch < connection.epoch {
-                    state.contested.insert(connection.client)
+                let subject: UInt64 = connection.deliveryNotice.client
+                if state.open[subject]?.ownsPresumedWill(epoch: connection.epoch) == true {
+                    state.contested.insert(subject)
                 }
+                guard let known, known.isLocal, known.epoch < connection.epoch else { continue }
+                state.contested.insert(connection.client)
+                guard let open: OpenConnection = state.open[connection.client],
+                    open.ownsPresumedWill(epoch: connection.epoch),
+                    connection.epoch < UInt64.max
+                else { continue }
+                let renewed = AcceptedConnection(client: connection.client, epoch: connection.epoch + 1)
+                state.open[connection.client]?.epochs = open.epochs.lowerBound...renewed.epoch
+                state.log.note(renewed, isLocal: true, nowSeconds: nowSeconds)
+                refuting.append(open)
             }
             self.lastSerial.store(state.log.serial, ordering: .releasing)
+            return refuting
         }
     }
 
@@ -139,7 +196,7 @@ final class WillRegistry: Sendable {
     func admit(_ will: MessageID, isOwn: Bool, nowSeconds: Int) -> Bool {
         let connection: AcceptedConnection = will.connection
         return self.state.withLock { (state) -> Bool in
-            guard !state.log.isSuperseded(connection) else { return false }
+            guard !state.log.isSuperseded(connection), !state.refutes(will) else { return false }
             state.inTransit.insert(connection.client, nowSeconds: nowSeconds)
             if isOwn { state.published.insert(connection.client, nowSeconds: nowSeconds) }
             return true
@@ -154,7 +211,16 @@ final class WillRegistry: Sendable {
     }
 
     func isSuperseded(_ will: MessageID, asOf serial: UInt64) -> Bool {
-        self.state.withLock { $0.log.isSuperseded(will.connection, asOf: serial) }
+        self.state.withLock { $0.log.isSuperseded(will.connection, asOf: serial) || $0.refutes(will) }
+    }
+
+    /// Whether a connection that is open at this node proves the will false.
+    func refutes(_ will: MessageID) -> Bool { self.state.withLock { $0.refutes(will) } }
+
+    /// Whether this node or another one has proven the will false.
+    func isRefuted(_ will: MessageID) -> Bool {
+        will.isPresumed
+            && self.state.withLock { $0.refutes(will) || $0.log[will.connection.client]?.epoch == will.sequence &+ 1 }
     }
 
     func isSuperseded(_ will: MessageID, before epoch: UInt64) -> Bool {

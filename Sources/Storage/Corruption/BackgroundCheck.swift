@@ -5,9 +5,17 @@ import Synchronization
 ///
 /// It finds what checksums cannot when rows are read one by one, such as rows that a corrupt page no longer lists.
 final class BackgroundCheck: Sendable {
+    /// A scrub reads this much at a time, and at most 8 MiB a second, so that writes are not delayed.
+    private static let stepBytes: Int = 256 << 10
+    private static let stepPause: Duration = .milliseconds(32)
+    /// A database of up to this size is checked even if its volume is low on space.
+    private static let smallBytes: Int = 64 << 20
+
     private let directory: String
     private let isRunning = Atomic<Bool>(false)
     private let isStopped = Atomic<Bool>(false)
+    /// The database's file, from the first scrub until `close`.
+    private let file = Mutex<BlockReader?>(nil)
 
     init(directory: String) {
         self.directory = directory
@@ -24,20 +32,55 @@ final class BackgroundCheck: Sendable {
         }
     }
 
+    /// Slowly replaces the kernel's cache of the database with the contents of the medium, and then checks those.
+    func scrub() async throws -> DatabaseError? {
+        let size: Int = await Self.inBackground {
+            self.file.withLock { (file) -> Int in
+                // If the file cannot be opened, the check covers only the cache.
+                if file == nil, !self.shouldStop { file = try? BlockReader.open(self.path) }
+                file?.evict()
+                return file?.size ?? 0
+            }
+        }
+        for start in stride(from: 0, to: size, by: Self.stepBytes) {
+            try await Task.sleep(for: Self.stepPause)
+            await Self.inBackground {
+                // The check finds the unreadable blocks that are in use.
+                for offset in stride(from: start, to: min(size, start + Self.stepBytes), by: BlockReader.blockBytes) {
+                    _ = self.file.withLock { $0?.block(at: offset) }
+                }
+            }
+        }
+        return await Self.inBackground { self.run() }
+    }
+
+    private static func inBackground<Value: Sendable>(_ body: @escaping @Sendable () -> Value) async -> Value {
+        await withCheckedContinuation { continuation in
+            DispatchQueue.global(qos: .background).async { continuation.resume(returning: body()) }
+        }
+    }
+
+    /// Call it after the storage's own connection is closed.
+    func close() {
+        self.file.withLock { $0 = nil }
+    }
+
     func stop() {
         self.isStopped.store(true, ordering: .relaxed)
     }
 
+    private var path: String { self.directory + "/" + SQLiteStorage.fileName }
     private var shouldStop: Bool { self.isStopped.load(ordering: .relaxed) }
 
     private func run() -> DatabaseError? {
         // The write-ahead log grows for as long as the check reads.
-        guard !self.shouldStop, DiskSpace.volume(at: self.directory)?.isLow != true else { return nil }
+        let hasRoom: Bool = DiskSpace.volume(at: self.directory)?.isLow != true
+        guard !self.shouldStop, hasRoom || FileCopy.size(of: self.path) <= Self.smallBytes else { return nil }
         do {
-            let database = try Database(path: self.directory + "/" + SQLiteStorage.fileName, .readOnly)
+            let database = try Database(path: self.path, .readOnly)
             try DatabaseCheck.run(on: database) { self.shouldStop }
             return nil
-        } catch let error as DatabaseError where error.kind == .damaged {
+        } catch let error as DatabaseError where error.kind == .damaged || error.isUnreadable {
             return !self.shouldStop && DiskProbe.succeeds(in: self.directory) ? error : nil
         } catch {
             // Any other failure also affects the storage's own connection, which reports it.

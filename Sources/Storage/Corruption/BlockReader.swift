@@ -10,17 +10,16 @@ import Darwin
 
 /// Reads a file of which single blocks may be unreadable, as on a worn memory card.
 ///
-/// Closing a file releases the process's SQLite locks on it, so this must not be used on an open database.
-final class BlockReader {
+/// Closing a file releases the process's SQLite locks on it, so a reader of an open database must outlive the connection.
+final class BlockReader: Sendable {
     static let blockBytes: Int = 4096
     static let zeros = [UInt8](repeating: 0, count: BlockReader.blockBytes)
 
-    let size: Int
+    var size: Int { max(0, Int(lseek(self.descriptor, 0, SEEK_END))) }
     private let descriptor: CInt
 
     private init(descriptor: CInt) {
         self.descriptor = descriptor
-        self.size = max(0, Int(lseek(descriptor, 0, SEEK_END)))
     }
 
     deinit {
@@ -44,6 +43,28 @@ final class BlockReader {
             return block
         }
         return nil
+    }
+
+    /// Drops the file's unmodified pages from the kernel's cache, so that the next reads come from the medium.
+    static func evict(_ descriptor: CInt) {
+        #if os(Linux)
+        _ = posix_fadvise(descriptor, 0, 0, POSIX_FADV_DONTNEED)
+        #endif
+    }
+
+    func evict() { Self.evict(self.descriptor) }
+
+    /// Whether the medium has what the kernel's cache has. Nothing may write to the file meanwhile.
+    func matchesCache() -> Bool {
+        func digest() -> UInt64 {
+            stride(from: 0, to: self.size, by: Self.blockBytes).reduce(0) { (hash: UInt64, offset: Int) -> UInt64 in
+                // The hash reads only within the buffer.
+                (self.block(at: offset) ?? []).withUnsafeBytes { WordHash.mix(hash, bytes: $0) }
+            }
+        }
+        let cached: UInt64 = digest()
+        self.evict()
+        return digest() == cached
     }
 
     func hasUnreadableBlock(before end: Int = .max) -> Bool {

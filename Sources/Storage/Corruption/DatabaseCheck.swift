@@ -1,16 +1,16 @@
 /// Looks for corruption in a whole database.
 enum DatabaseCheck {
-    /// Verifying the rows of a larger database would delay the start noticeably.
+    /// Checking a larger database would delay the start. SQLite before 3.41 cannot interrupt the check of its trees.
     private static let startupBytesMax: Int = 8 << 20
 
-    /// Checks a small database completely, and otherwise only SQLite's trees.
+    /// Checks a small database completely. A large one is left to `BackgroundCheck`.
     ///
     /// - Returns: whether all rows have been verified.
     /// - Throws: `DatabaseError`, of kind `damaged` if there is a finding.
     static func runAtStartup(on database: Database, within time: Duration) throws -> Bool {
-        let isSmall: Bool = try database.usedBytes <= Self.startupBytesMax
+        guard try database.usedBytes <= Self.startupBytesMax else { return false }
         let deadline: ContinuousClock.Instant = .now + time
-        return try Self.run(on: database, verifiesRows: isSmall) { .now >= deadline } && isSmall
+        return try Self.run(on: database) { .now >= deadline }
     }
 
     /// - Returns: false if `shouldStop` has ended the check.

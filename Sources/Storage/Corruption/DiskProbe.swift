@@ -26,6 +26,7 @@ package enum DiskProbe {
         } catch {
             return WriteObstacle(error.code) == .full
         }
+        BlockReader.evict(file)
         var byte: UInt8 = 0
         return pread(file, &byte, 1, 0) == 1 && byte == 1
     }

@@ -58,6 +58,9 @@ final class DatabaseLog: Sendable {
         )
     }
 
+    /// Whether the log has more than the page that clears the flag.
+    var hasChanges: Bool { self.state.withLock { $0.pages > 1 } }
+
     /// Whether it is time for a checkpoint.
     var isDue: Bool {
         self.state.withLock { state in

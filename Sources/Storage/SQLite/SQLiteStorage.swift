@@ -26,7 +26,7 @@ public final class SQLiteStorage: Storage {
     package static let fileName = "dunlin.db"
     /// The database, SQLite's files and the change log.
     private static let files: [String] = [fileName, fileName + "-wal", fileName + "-shm", ChangeFile.name]
-    /// How long a start may wait for the check of a large database. Corruption that it does not find in time shows when
+    /// How long a start may wait for the check of the database. Corruption that it does not find in time shows when
     /// it is read, and the next start repairs it.
     private static let checkTime = Duration.milliseconds(500)
 
@@ -41,6 +41,7 @@ public final class SQLiteStorage: Storage {
     /// Whether the check at startup has covered every row.
     package let isVerified: Bool
     private let backgroundCheck: BackgroundCheck
+    private let scrubbing = Mutex<Task<Void, any Error>?>(nil)
     private let tracker = Mutex(HealthTracker())
     /// Locked only while the connection is held.
     private let changeLog: Mutex<ChangeLog>
@@ -238,6 +239,42 @@ public final class SQLiteStorage: Storage {
         self.backgroundCheck.start(afterSeconds: delay) { [weak self] in self?.requestRepair(after: $0) }
     }
 
+    /// Calls `scrub` periodically, until the storage is closed.
+    package func startScrubbing(onDecay: @escaping @Sendable (Damage) -> Void) {
+        let task: Task<Void, any Error> = Task.detached { [weak self] in
+            var schedule = ScrubSchedule()
+            while self != nil {
+                try await Task.sleep(for: schedule.pause)
+                let start: ContinuousClock.Instant = .now
+                try await self?.scrub(onDecay: onDecay)
+                schedule.onScrubbed(taking: .now - start)
+            }
+        }
+        self.scrubbing.withLock { exchange(&$0, with: task) }?.cancel()
+    }
+
+    /// Checks the medium, whose decay the kernel's cache would hide until the next boot. A corrupt database shows in `health`.
+    ///
+    /// - Parameter onDecay: called for a corrupt log, whose changes have been written again from memory.
+    func scrub(onDecay: @Sendable (Damage) -> Void) async throws {
+        // Only a restart reads the logs, so they are applied while memory still has their contents. If that fails, the next
+        // write repeats and reports it.
+        let decayed: [String]? = try? await self.withChangeLog { changeLog, database in
+            guard let wal: DatabaseLog = self.access.log else { return [] }
+            if changeLog.policy.offset > 0 { try self.commit([], isDurable: true, &changeLog, database, wal: wal) }
+            if wal.hasChanges { try wal.checkpoint(database) }
+            // A reader, such as a backup, may still need the write-ahead log.
+            let logs: [String] = [ChangeFile.name] + (wal.hasChanges ? [] : [Self.fileName + "-wal"])
+            return try logs.map { self.directory + "/" + $0 }.filter {
+                try BlockReader.open($0)?.matchesCache() == false
+            }
+        }
+        for path in decayed ?? [] {
+            onDecay(Damage(reason: "the medium does not return what was written", path: path, kept: 0))
+        }
+        if let error: DatabaseError = try await self.backgroundCheck.scrub() { self.requestRepair(after: error) }
+    }
+
     /// After the next write, returns the space of deleted rows to the volume. The database must have been created by
     /// `openShrinkable`; otherwise this has no effect.
     package func startShrinking() {
@@ -343,7 +380,11 @@ public final class SQLiteStorage: Storage {
     }
 
     public func close() async throws {
-        defer { self.lock.release() }
+        defer {
+            self.backgroundCheck.close()
+            self.lock.release()
+        }
+        self.scrubbing.withLock { $0.take() }?.cancel()
         self.backgroundCheck.stop()
         let access = self.access
         try await self.withChangeLog { changeLog, database in

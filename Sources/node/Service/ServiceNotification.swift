@@ -25,7 +25,7 @@ enum ServiceNotification {
     }
 
     /// - Returns: false with `errno` set if it fails.
-    private static func send(_ message: String, to path: String) -> Bool {
+    static func send(_ message: String, to path: String) -> Bool {
         #if os(Linux)
         var address = sockaddr_un()
         address.sun_family = sa_family_t(AF_UNIX)

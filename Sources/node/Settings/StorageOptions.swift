@@ -41,11 +41,22 @@ struct StorageOptions: ParsableArguments {
     )
     var queueMemory = BrokerConfiguration.standard.queueMemoryBytes
 
+    @Option(
+        help: .number(
+            "How long the disk must be full or failing before MQTT 5 messages are refused instead of delayed.",
+            "seconds",
+            default: \.refusalDelaySeconds
+        ),
+        transform: Number.count(0...3600)
+    )
+    var refusalDelay: Int = BrokerConfiguration.standard.refusalDelaySeconds
+
     func apply(to configuration: inout BrokerConfiguration) {
         configuration.storage = self.data.map { .directory($0.path) } ?? .none
         configuration.storageSync = self.sync.policy
         configuration.writeDelayMilliseconds = self.writeDelay
         configuration.queueMemoryBytes = self.queueMemory
+        configuration.refusalDelaySeconds = self.refusalDelay
     }
 
     /// Settings that contradict each other.
@@ -53,7 +64,7 @@ struct StorageOptions: ParsableArguments {
     /// - Parameter given: the settings that have a value from any source.
     func conflicts(given: Set<String>) -> [String] {
         guard self.data == nil else { return [] }
-        return ["sync", "write-delay", "queue-memory"].filter(given.contains).map {
+        return ["sync", "write-delay", "queue-memory", "refusal-delay"].filter(given.contains).map {
             "\($0) has no effect without a data directory: set data too"
         }
     }

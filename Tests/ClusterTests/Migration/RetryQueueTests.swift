@@ -10,13 +10,35 @@ struct RetryQueueTests {
     @Test("steps run in order, a round at a time")
     func rounds() {
         let loop = EmbeddedEventLoop()
-        let queue = RetryQueue(loop: loop, pause: .milliseconds(2), stepsPerRound: 2)
+        let queue = RetryQueue<Int>(loop: loop, pause: .milliseconds(2), stepsPerRound: 2)
         var done: [Int] = []
-        for number in 0..<5 { queue.add { done.append(number) } }
+        for number in 0..<5 { queue.add(number, since: loop.now) { done.append(number) } }
         for expected in [2, 4, 5, 5] {
             loop.advanceTime(by: .milliseconds(2))
             #expect(done == Array(0..<expected))
         }
+    }
+
+    @Test("a step that keeps failing runs once a second, however often it was added, and does not delay a new one")
+    func backoff() {
+        let loop = EmbeddedEventLoop()
+        let queue = RetryQueue<String>(loop: loop, pause: .milliseconds(10), stepsPerRound: 8)
+        let start = loop.now
+        var attempts = 0
+        var isDone = false
+        func step() {
+            attempts += 1
+            if !isDone { queue.add("old", since: start, step) }
+        }
+        for _ in 0..<5 { step() }
+        loop.advanceTime(by: .seconds(60))
+        attempts = 0
+        loop.advanceTime(by: .seconds(60))
+        #expect(attempts == 60)
+        queue.add("new", since: loop.now) { isDone = true }
+        loop.advanceTime(by: .milliseconds(10))
+        #expect(isDone)
+        loop.advanceTime(by: .seconds(1))
     }
 
     @Test("a socket is served while a thousand slow steps wait for it")
@@ -31,7 +53,7 @@ struct RetryQueueTests {
         let address = try #require(server.localAddress)
         let servedInTime = loop.makePromise(of: Bool.self)
         loop.execute {
-            let queue = RetryQueue(loop: loop, pause: .milliseconds(2), stepsPerRound: 8)
+            let queue = RetryQueue<Int>(loop: loop, pause: .milliseconds(2), stepsPerRound: 8)
             var steps = 0
             func step() {
                 steps += 1
@@ -39,9 +61,9 @@ struct RetryQueueTests {
                 guard !isAccepted.value, steps < 20_000 else { return servedInTime.succeed(isAccepted.value) }
                 let end = loop.now + .microseconds(100)
                 while loop.now < end {}
-                queue.add(step)
+                queue.add(steps, since: loop.now, step)
             }
-            for _ in 0..<1_000 { queue.add(step) }
+            for number in 0..<1_000 { queue.add(-number, since: loop.now, step) }
         }
         #expect(try await servedInTime.futureResult.get())
         try await group.shutdownGracefully()

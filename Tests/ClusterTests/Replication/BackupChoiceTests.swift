@@ -95,6 +95,24 @@ struct BackupChoiceTests {
         #expect(choice.chosen == [ranking[0]])
     }
 
+    @Test(
+        "a member that refuses is asked again soon, and less often if transfers are wasted",
+        arguments: [false, true]
+    )
+    func refusing(hadData: Bool) {
+        var choice = BackupChoice(owner: Member(name: "a"), count: 1)
+        var now = Self.start
+        choice.onMembers([Member(name: "b")], now: now)
+        for seconds: Int64 in hadData ? [1, 2, 4, 8, 16, 30, 30] : [2, 2, 2] {
+            choice.onGivenUp("b", .refused(.diskShort), hadData: hadData, now: now)
+            now = now + .seconds(seconds)
+            choice.onTime(now - .milliseconds(1))
+            #expect(choice.chosen == [])
+            choice.onTime(now)
+            #expect(choice.chosen == ["b"])
+        }
+    }
+
     @Test("a silent member comes last for 30 seconds, one that refuses is not asked")
     func failed() {
         var choice = BackupChoice(owner: Member(name: "a"), count: 1)

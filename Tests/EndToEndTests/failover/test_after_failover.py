@@ -104,7 +104,7 @@ def test_a_client_that_outlives_its_will_is_disconnected_without_a_second_one(cl
         for watcher in (near, far):
             watcher.catch_up(nodes)
             assert watcher.states["retained"][-1] == watcher.states["counted"][-1] == "online"
-            assert watcher.states["counted"].count("offline") <= 1
+            assert watcher.states["counted"].count("offline") == (watcher is far)
         for device in devices:
             device.expect_ping()
 

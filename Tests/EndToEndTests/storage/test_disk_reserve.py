@@ -31,7 +31,7 @@ def disk(tmp_path: Path) -> Iterator[SmallDisk]:
 
 def start(cluster: Cluster, disk: SmallDisk, *flags: str) -> Node:
     """Starts a node with an offline subscriber."""
-    node = cluster.node(flags=["--data", disk.data, "--shards", "2", *flags])
+    node = cluster.node(flags=["--data", disk.data, "--shards", "2", "--refusal-delay", "0", *flags])
     with Flow(node, "reader") as reader:
         reader.subscribe("queue/#", 2)
     return node

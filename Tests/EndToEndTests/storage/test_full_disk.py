@@ -19,7 +19,7 @@ WORKS = r"storage writes recovered"
 @pytest.mark.parametrize("full", [SmallDisk.fill, SmallDisk.take_files], ids=["blocks", "files"])
 @pytest.mark.parametrize("end", ["killed", full_only("stopped")])
 def test_a_node_starts_on_a_full_disk_with_all_that_is_stored(small_disk, cluster, end, full):
-    node = cluster.node("n", flags=["--data", small_disk.data])
+    node = cluster.node("n", flags=["--data", small_disk.data, "--refusal-delay", "0"])
     with Raw(node.mqtt) as away:
         away.connect("away", flags=0, props=b"\x11" + u32(3600))
         away.send(subscribe("queue", options=1))
@@ -58,7 +58,7 @@ def test_a_node_starts_on_a_full_disk_with_all_that_is_stored(small_disk, cluste
 
 
 def test_a_node_starts_on_a_disk_that_has_become_read_only(small_disk, cluster):
-    node = cluster.node("n", flags=["--data", small_disk.data])
+    node = cluster.node("n", flags=["--data", small_disk.data, "--refusal-delay", "0"])
     assert keep(node, "kept/before") == 0
     node.kill()
     small_disk.remount("ro")
@@ -74,7 +74,7 @@ def test_a_node_starts_on_a_disk_that_has_become_read_only(small_disk, cluster):
 
 def test_the_first_start_on_a_full_disk_says_so(small_disk, cluster, tmp_path):
     small_disk.fill()
-    flags = ["--data", small_disk.data]
+    flags = ["--data", small_disk.data, "--refusal-delay", "0"]
     command = Node(tmp_path, "n", flags=flags).command()
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, env=ENVIRONMENT)
     assert (done.returncode, done.stdout) == (1, "")

@@ -80,7 +80,7 @@ def test_a_damaged_database_is_set_aside_and_the_node_starts(cluster, tmp_path):
 
 
 def test_a_full_disk_is_told_to_clients_and_recovered_from(cluster, small_disk):
-    node = cluster.node("n", flags=["--data", str(small_disk / "data")])
+    node = cluster.node("n", flags=["--data", str(small_disk / "data"), "--refusal-delay", "1"])
     filler = small_disk / "filler"
     with open(filler, "wb", buffering=0) as file:
         with pytest.raises(OSError):

@@ -26,7 +26,7 @@ class SmallDisk:
 
     def fill(self):
         """Somebody else takes all the room that is left."""
-        with contextlib.suppress(OSError), open(self._filling, "wb", buffering=0) as file:
+        with contextlib.suppress(OSError), open(self._filling, "ab", buffering=0) as file:
             while True:
                 file.write(bytes(4096))
 

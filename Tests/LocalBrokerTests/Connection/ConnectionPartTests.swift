@@ -15,8 +15,8 @@ struct ConnectionPartTests {
         pending.append(.init(kind: .pubAck, packetID: 1, reason: .success))
         pending.append(.init(kind: .pubAck, packetID: 2, reason: .success, storage: promise))
         pending.append(.init(kind: .pubAck, packetID: 3, reason: .success))
-        let first = pending.popReady(now: self.start) { promise }
-        let second = pending.popReady(now: self.start) { promise }
+        let first = pending.popReady(now: self.start) { false }
+        let second = pending.popReady(now: self.start) { false }
         #expect(first?.entry.packetIDs == 1...1 && first?.hasFailed == false)
         #expect(second == nil && !pending.isEmpty)
     }

@@ -13,6 +13,7 @@ struct BrokerStorageTests {
         .test {
             $0.storage = .custom(storage)
             $0.systemIntervalSeconds = 0
+            $0.refusalDelaySeconds = 0
         }
     }
 
@@ -322,7 +323,6 @@ struct BrokerStorageTests {
             try await again.send(.message("t", "x", qos, retain: true, dup: true, id: 1))
             try await again.expectNothing()
             storage.error = nil
-            try await again.send(.message("t", "x", qos, retain: true, dup: true, id: 1))
             try await again.expect(.ack(Ack(kind, packetID: 1)))
             #expect(try await storage.inner.all(.retained).count == 1)
         }

@@ -132,6 +132,33 @@ struct CorruptionTests {
         }
     }
 
+    @Test("a scrub finds what has changed below an open database, and nothing in an intact one")
+    func scrub() async throws {
+        try await TemporaryDirectory.with { directory in
+            let storage = try await self.open(directory)
+            for value in self.queue(of: 3) { try await storage.write([.put(value)], isDurable: false) }
+            try await storage.scrub { Issue.record("\($0)") }
+            #expect(storage.health == .working)
+            try await storage.inDatabase { try $0.execute(sql: "UPDATE message SET record = x'00' WHERE number = 192") }
+            try await storage.scrub { Issue.record("\($0)") }
+            #expect(storage.health == .corrupt(reason: "corrupt row in table message"))
+            try await storage.close()
+        }
+    }
+
+    @Test("scrubs become rarer until they are daily, and sooner so for a large database")
+    func schedule() {
+        for (duration, pauses) in [
+            (0, [30, 120, 480, 1_920, 7_680, 30_720, 86_400, 86_400]), (600, [30, 30_000, 86_400]),
+        ] {
+            var schedule = ScrubSchedule()
+            for pause in pauses {
+                #expect(schedule.pause == .seconds(pause))
+                schedule.onScrubbed(taking: .seconds(duration))
+            }
+        }
+    }
+
     @Test("only the files of the last repair are kept")
     func boundedCopies() async throws {
         try await TemporaryDirectory.with { directory in

@@ -14,6 +14,7 @@ struct StoredMessageTests {
             $0.storage = .custom(storage)
             $0.systemIntervalSeconds = 0
             $0.shards = shards
+            $0.refusalDelaySeconds = 0
         }
     }
 

@@ -52,6 +52,26 @@ struct ConnectionLogTests {
         #expect(registry.epoch(for: old) == 22)
     }
 
+    @Test("an open connection refutes its presumed wills, keeps its own, and learns of a delivery")
+    func refutes() throws {
+        let registry = WillRegistry()
+        let open = self.connection(1, 10)
+        #expect(registry.accept(open, will: try StoredWill(Will(topic: "t", payload: [1])), nowSeconds: 0))
+        for epoch: UInt64 in [10, 12] {
+            var will = MessageID(willOf: self.connection(1, epoch))
+            will.markPresumed()
+            #expect(!registry.admit(will, isOwn: false, nowSeconds: 0))
+            #expect(registry.note([will.connection], nowSeconds: 0).count == 1)
+            #expect(registry.renew(open, lastReadSeconds: 0, nowSeconds: 0)?.epoch == epoch + 2)
+            #expect(
+                registry.isRefuted(will) && registry.contestedClients.isEmpty && !registry.hasDeliveredWill(of: open)
+            )
+        }
+        registry.note([self.connection(1, 11).deliveryNotice], nowSeconds: 0)
+        #expect(registry.contestedClients == [1] && registry.hasDeliveredWill(of: open))
+        #expect(registry.admit(registry.close(open, lastReadSeconds: 0), isOwn: true, nowSeconds: 0))
+    }
+
     @Test("an open connection that outlives a higher epoch is announced as the latest")
     func renewal() {
         let registry = WillRegistry()

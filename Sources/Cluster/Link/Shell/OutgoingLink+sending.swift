@@ -79,13 +79,16 @@ extension OutgoingLink {
         if self.sender.finished > self.takenBefore, !self.hub.withheldAcknowledgements.contains(self.name) {
             self.outlet.onFinished(self.sender.finished - self.takenBefore)
         }
-        let isCongested: Bool = self.sender.isCongested && (self.phase == .up || !self.outlet.isDiverted)
+        let isCongested: Bool =
+            self.sender.isCongested && !(self.phase == .up ? self.outlet.isBypassed : self.outlet.isDiverted)
         guard isCongested != self.wasCongested else { return }
         self.wasCongested = isCongested
         self.hub.logger.notice(
             self.wasCongested
                 ? "peer is falling behind; applying backpressure to publishers"
-                : "peer has caught up; backpressure released",
+                : self.sender.isCongested
+                    ? "peer has stalled; backpressure released; storing its messages in the outbox"
+                    : "peer has caught up; backpressure released",
             metadata: ["peer": "\(self.name.nodeDisplayName)", "bytes": "\(self.sender.bytes)"]
         )
         self.hub.host.setCongested(self.outlet, self.wasCongested)
@@ -131,6 +134,7 @@ extension OutgoingLink {
     /// Called once every heartbeat interval, and at the start of a connection.
     func onHeartbeat(now: NIODeadline) {
         self.relieveIfUnreachable(now: now)
+        if self.wasCongested, self.outlet.isBypassed { self.reportProgress() }
         guard self.isSending, let feed = self.feed else { return }
         guard now - self.lastHeard <= self.hub.configuration.silenceMax else {
             return self.fail(LinkError(.silence, "no data received from the peer"))

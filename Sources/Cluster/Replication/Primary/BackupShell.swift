@@ -256,6 +256,7 @@ final class BackupShell {
             }
         }
         self.gate.setFull(!self.backups.mayStore)
+        if self.withoutReplica == .reject { self.failover.broker?.setRejectsWithoutReplica(self.backups.isAlone) }
         let waitsForNone = self.backups.isAlone && self.withoutReplica == .degrade
         self.gate.setAnswered(waitsForNone ? nil : self.backups.released)
         self.noteAlone()

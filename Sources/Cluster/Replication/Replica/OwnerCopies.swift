@@ -97,13 +97,16 @@ struct OwnerCopies: Sendable {
         return whole
     }
 
-    /// A batch could not be stored.
-    mutating func deleteNewest() async {
-        await self.newest.take()?.delete()
+    /// Stops updating the newest replica after a failure. If it is the only complete one, it stays until it has a successor.
+    mutating func abandonNewest() async {
+        guard var copy: StoredCopy = self.newest.take() else { return }
+        guard copy.head.isWhole, self.older == nil else { return await copy.delete() }
+        if copy.needsRepair { copy.markDamaged() } else { copy.markOld() }
+        self.older = copy
     }
 
     mutating func deleteAll() async {
-        await self.deleteNewest()
+        await self.newest.take()?.delete()
         await self.deleteOlder()
         self.removeEmptyFolder()
     }

@@ -16,15 +16,13 @@ final class ReplicaKeeper: CopyLaneReceiver {
         var linkEpoch: UInt64 = 0
         /// Tells how far the owner's clock for message expiry is behind this node's.
         var clock = PeerClock()
-        /// Since when there has been none.
-        var unfollowedSince: NIODeadline?
         /// When the owner was heard last.
         var lastHeard: NIODeadline?
         /// When it was last heard on the link for messages.
         var lastHeardOnLink: NIODeadline?
         /// The store compares the copy with a page.
         var isComparing = false
-        /// The owner has had another backup since, or none.
+        /// Another node has a newer replica, or has adopted the sessions.
         var isOutdated = false
         var backlog = CopyBacklog()
         var isTimerArmed = false
@@ -123,8 +121,11 @@ final class ReplicaKeeper: CopyLaneReceiver {
         kept.link = link
         kept.linkEpoch = epoch
         kept.clock = PeerClock()
-        kept.unfollowedSince = nil
         earlier?.close(.superseded)
+        // A replica that is no longer updated must also give up its space when this node needs it.
+        if self.room.shortage != nil, !kept.receiver.isWhole, kept.store.wholeOwner?.epoch == epoch {
+            kept.store.delete {}
+        }
         // A new copy would only pile up behind what a stalled disk has not taken.
         let isStalled =
             self.directory != nil
@@ -142,7 +143,6 @@ final class ReplicaKeeper: CopyLaneReceiver {
     func onClosed(_ link: IncomingLink, from owner: String) {
         guard let kept = self.owners[owner], kept.link === link else { return }
         kept.link = nil
-        kept.unfollowedSince = self.loop.now
     }
 
     /// An owner has told its clocks.
@@ -200,21 +200,13 @@ final class ReplicaKeeper: CopyLaneReceiver {
     /// The owners of which there is a whole copy, as the processes that they were.
     var wholeOwners: [NodeID] { self.owners.values.filter { !$0.isOutdated }.compactMap(\.store.wholeOwner) }
 
-    /// How long an owner that is linked may leave its copy alone: longer than it waits for its backup.
-    private static let unfollowedMax = TimeAmount.seconds(3)
-
-    /// Finds copies whose owners have chosen another backup, and could not tell this node so.
+    /// Records when the primaries were last alive, which shows whether they have continued without their replicas.
     ///
     /// - Parameter lastHeard: when this process was last heard on the link for messages; nil if that is down.
-    func noteUnfollowed(lastHeard: (NodeID) -> NIODeadline?) {
-        let now = self.loop.now
+    func notePrimaries(lastHeard: (NodeID) -> NIODeadline?) {
         for kept in self.owners.values {
             let heard: NIODeadline? = kept.store.wholeOwner.flatMap(lastHeard)
             kept.lastHeardOnLink = heard ?? kept.lastHeardOnLink
-            guard kept.link == nil else { continue }
-            let since = kept.unfollowedSince ?? now
-            kept.unfollowedSince = since
-            if now - since > Self.unfollowedMax, heard != nil { kept.isOutdated = true }
         }
     }
 

@@ -51,7 +51,7 @@ final class ReplicaRoom: Sendable {
     /// Why no copy can be taken now; nil if one can.
     var shortage: CopyRefusal? { self.found.withLock { $0 } }
 
-    private static func isDiskShort(_ directory: String) -> Bool {
+    static func isDiskShort(_ directory: String) -> Bool {
         // The directory comes with the first copy. If nothing can be said of the disk, writing will tell.
         let parent = directory.lastIndex(of: "/").map { String(directory[...$0]) } ?? "."
         let volume: DiskSpace? = DiskSpace.volume(at: directory) ?? DiskSpace.volume(at: parent)

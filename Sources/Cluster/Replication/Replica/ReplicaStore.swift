@@ -27,6 +27,8 @@ final class ReplicaStore: Sendable {
     private let lastStatus: Mutex<ReplicaStatus.Copy?>
     /// The last whole copy, and who has sessions in it.
     private let lastWhole: Mutex<(head: CopyHead, clients: ClientIndex, storage: any Storage)?>
+    /// A failure has been logged, and no replica has been completed since.
+    private let hasReported = Atomic<Bool>(false)
     private let logger: Logger
     private let onCorruption: @Sendable (SQLiteStorage.Damage) -> Void
 
@@ -120,6 +122,7 @@ final class ReplicaStore: Sendable {
     private func run(_ copies: OwnerCopies) async {
         var copies = copies
         var statusAt = ContinuousClock.now
+        self.startScrubbing(copies.whole)
         for await job in self.jobs.stream {
             switch job {
             case .apply(let batch, let epoch, let shift, let done):
@@ -146,12 +149,18 @@ final class ReplicaStore: Sendable {
     /// A replica that cannot be synced is kept, because its primary may already be dead.
     private func sync(_ copies: OwnerCopies) async -> Bool {
         do {
-            try await copies.whole?.storage.write([], isDurable: true)
+            // A fault of the previous replica must not keep its successor from being built.
+            try? await copies.older?.storage.write([], isDurable: true)
+            if copies.newest?.head.isWhole == true { try await copies.newest?.storage.write([], isDurable: true) }
             return true
         } catch {
             self.report(error)
             return false
         }
+    }
+
+    private func startScrubbing(_ copy: StoredCopy?) {
+        (copy?.storage as? SQLiteStorage)?.startScrubbing(onDecay: self.onCorruption)
     }
 
     private func noteWhole(of copies: OwnerCopies) {
@@ -167,6 +176,10 @@ final class ReplicaStore: Sendable {
     ) async {
         do {
             guard try await copies.apply(batch, epoch: epoch, shift: shift) else { return }
+            if batch.isLast {
+                self.hasReported.store(false, ordering: .relaxed)
+                self.startScrubbing(copies.whole)
+            }
             // Its owner may die as soon as it has the answer.
             self.noteWhole(of: copies)
             done(nil)
@@ -181,6 +194,9 @@ final class ReplicaStore: Sendable {
         with copies: inout OwnerCopies
     ) async -> CopyRefusal? {
         do {
+            if let damage: SQLiteStorage.Damage = copies.newest?.corruption {
+                throw StorageError.failed(reason: damage.reason)
+            }
             guard let difference = try await copies.difference(from: page, epoch: epoch) else { return nil }
             var metadata: Logger.Metadata = ["owner": "\(self.owner)", "table": "\(page.table)"]
             switch difference {
@@ -196,7 +212,8 @@ final class ReplicaStore: Sendable {
     }
 
     private func report(_ error: any Error) {
-        self.logger.warning(
+        self.logger.log(
+            level: self.hasReported.exchange(true, ordering: .relaxed) ? .debug : .warning,
             "cannot store a replica; its primary must choose a replica node again",
             metadata: ["owner": "\(self.owner)", "reason": "\(plainDescription(of: error))"]
         )
@@ -205,16 +222,16 @@ final class ReplicaStore: Sendable {
     private func onFailure(_ error: any Error, of copies: inout OwnerCopies) async -> CopyRefusal {
         if let damage: SQLiteStorage.Damage = copies.newest?.corruption {
             self.onCorruption(damage)
-            await copies.deleteNewest()
+            await copies.abandonNewest()
             // The disk works otherwise, so the primary can rebuild the replica here at once.
             return .different
         }
         self.report(error)
-        if case StorageError.full = error {
+        if let directory: String = copies.directory, ReplicaRoom.isDiskShort(directory) {
             // The node needs the room for its own storage.
             await copies.deleteAll()
         } else {
-            await copies.deleteNewest()
+            await copies.abandonNewest()
         }
         return .diskShort
     }

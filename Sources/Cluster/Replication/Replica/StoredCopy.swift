@@ -107,7 +107,13 @@ struct StoredCopy: Sendable {
             attributes: [.posixPermissions: 0o750 as UInt]
         )
         Self.syncPath(to: directory)
-        self.storage = try await SQLiteStorage.openShrinkable(directory: directory)
+        do {
+            self.storage = try await SQLiteStorage.openShrinkable(directory: directory)
+        } catch {
+            // Each attempt has its own folder.
+            try? FileManager.default.removeItem(atPath: directory)
+            throw error
+        }
     }
 
     /// Makes the folders between the data directory and a replica survive a power loss.
@@ -164,7 +170,7 @@ struct StoredCopy: Sendable {
         if storage.damage != nil { self.markDamaged() }
     }
 
-    private mutating func markDamaged() {
+    mutating func markDamaged() {
         self.isDamaged = true
         self.head.isOld = true
         self.head.position.batch = 0

@@ -1,0 +1,165 @@
+import DunlinClusterTypes
+import Logging
+import NIOCore
+import Protocol
+
+/// Gives every PUBLISH an acknowledgement, a refusal or a closed connection, even during a fault.
+///
+/// A message that cannot be accepted or stored waits, because few applications publish again after a refusal. If the fault
+/// lasts, an MQTT 5 client gets that refusal. MQTT 3 has none, and its clients retransmit only on a new connection.
+extension Connection {
+    /// How long an MQTT 3 client waits without an acknowledgement. It varies so that clients do not reconnect together.
+    private var closingDelay: TimeAmount { .seconds(20 + Int64(self.id % 5)) }
+
+    var openReceipts: [PeerPromise] { self.acknowledgements.openReceipts + (self.delayed?.receiptsInRetry ?? []) }
+
+    /// Returns whether a new QoS 1 or 2 message may be routed now. Otherwise it is delayed or refused.
+    @inline(__always)
+    func admits(_ message: MessageView, _ packet: PublishedPacket) -> Bool {
+        if self.delayed == nil, !packet.isRepeated, self.delivery.refusal(of: message) == nil { return true }
+        return self.admitsDuringFault(message, packet)
+    }
+
+    @inline(never)
+    private func admitsDuringFault(_ message: MessageView, _ packet: PublishedPacket) -> Bool {
+        // Some clients retransmit after a timeout. The original's acknowledgement answers both.
+        let mayBeCopy: Bool = packet.isRepeated || packet.qos == .exactlyOnce
+        if mayBeCopy, self.delayed?.packetIDs.contains(packet.packetID) == true { return false }
+        guard let refusal = self.delayed?.topics[StableHash.hash(message.topic)] ?? self.refusal(of: message, packet)
+        else { return true }
+        self.delivery.note(refusal, of: message)
+        let hasRoom: Bool = self.delayed?.hasRoom(isMemoryShort: self.shard.limits.memoryLevel > 0) ?? true
+        guard self.waits(for: refusal), hasRoom || self.version != .v5 else {
+            self.refuse(packet, because: refusal)
+            return false
+        }
+        self.delay(UnroutedMessage(message, packet, refusal, isKept: hasRoom))
+        if self.acknowledgements.isOverfull || self.delayed?.unrouted.count ?? 0 > Int(UInt16.max) {
+            self.onIdentifiersReused()
+        }
+        return false
+    }
+
+    private func refusal(of message: MessageView, _ packet: PublishedPacket) -> Delivery.Refusal? {
+        if let refusal = self.delivery.refusal(of: message) { return refusal }
+        // The original has been routed although it could not be stored, so every reconnect would queue another copy.
+        guard packet.isRepeated, let refusal = self.delivery.writeRefusal else { return nil }
+        return self.delivery.needsDiskSpace(message) ? refusal : nil
+    }
+
+    private func waits(for refusal: Delivery.Refusal) -> Bool {
+        guard self.version == .v5 else { return true }
+        // The operator has asked for the other refusals, and a bridge has its messages sent again.
+        guard refusal == .storage, !self.isBridgeLink else { return false }
+        let now: NIODeadline = self.shard.now
+        let since: NIODeadline = min(self.shard.shared.storageFault.since ?? now, self.delayed?.lastProgress ?? now)
+        return now - since < .seconds(Int64(self.shard.shared.configuration.refusalDelaySeconds))
+    }
+
+    private func refuse(_ packet: PublishedPacket, because refusal: Delivery.Refusal) {
+        self.refuse(packet, .quotaExceeded, refusal == .queueFull ? "a subscriber's queue is full" : Self.storageFails)
+    }
+
+    private func delay(_ message: UnroutedMessage) {
+        self.beginDelay()
+        self.delayed?.add(message)
+        // An MQTT 3 message may wait on every new connection, so it must not hold up the acknowledgements of other topics.
+        guard self.version == .v5 else { return }
+        let kind: AckKind = message.packet.qos == .atLeastOnce ? .pubAck : .pubRec
+        self.acknowledgements.append(
+            PendingAcknowledgements.Entry(
+                kind: kind,
+                packetID: message.packet.packetID,
+                reason: .success,
+                unrouted: message
+            )
+        )
+    }
+
+    /// Returns whether a routed message whose write has failed waits for another attempt.
+    func delaysUnstored() -> Bool {
+        guard self.waits(for: self.delivery.writeRefusal ?? .storage) else { return false }
+        self.beginDelay()
+        return true
+    }
+
+    private func beginDelay() {
+        guard self.delayed == nil else { return }
+        self.delayed = DelayedMessages(now: self.shard.now)
+        self.scheduleRetry()
+    }
+
+    // MARK: Retrying
+
+    private func scheduleRetry() {
+        self.delayed?.timer.schedule(on: self.shard) { [weak self] in self?.retryDelayed() }
+    }
+
+    /// Keeps new messages on other topics from overtaking the delayed ones when the fault has ended.
+    func retryDelayedIfAdmitted() {
+        guard let oldest: UnroutedMessage = self.delayed?.unrouted.first else { return }
+        if oldest.withMessage({ self.refusal(of: $0, oldest.packet) == nil }) == true { self.retryDelayed() }
+    }
+
+    private func retryDelayed() {
+        guard let delayed, let session else { return }
+        // Routing can close the connection.
+        delayed.receiptsInRetry = self.acknowledgements.openReceipts
+        let unrouted: [UnroutedMessage] = delayed.takeAll()
+        var hasUnstored: Bool = false
+        for var entry in self.acknowledgements.takeAll() where self.isOpen {
+            if let message: UnroutedMessage = entry.unrouted {
+                self.retry(message, of: session)
+                continue
+            }
+            if entry.outcome == .failed, self.delaysUnstored() {
+                // The writer repeats failed changes, so a later complete write includes the message.
+                self.shard.requireWrite()
+                (entry.storage, entry.peers, entry.awaitsEarlierMessages) = (
+                    self.shard.awaitStorage(for: self), nil, true
+                )
+            }
+            hasUnstored = hasUnstored || entry.awaitsEarlierMessages
+            self.acknowledgements.append(entry)
+        }
+        delayed.receiptsInRetry = []
+        for message in unrouted where self.version != .v5 && self.isOpen { self.retry(message, of: session) }
+        if !hasUnstored, delayed.unrouted.isEmpty { self.delayed = nil }
+        self.releaseAnswers()
+        guard self.delayed === delayed else { return }
+        let isOverdue: Bool = self.version != .v5 && self.shard.now - delayed.lastProgress >= self.closingDelay
+        if isOverdue || delayed.unrouted.first?.isKept == false && self.acknowledgements.isEmpty {
+            self.closeForRetransmission()
+        } else {
+            self.scheduleRetry()
+        }
+    }
+
+    private func retry(_ unrouted: UnroutedMessage, of session: Session) {
+        let packet: PublishedPacket = unrouted.packet
+        guard unrouted.isKept else { return self.delay(unrouted) }
+        unrouted.withMessage { (message: MessageView) -> Void in
+            if let refusal = self.delayed?.topics[unrouted.topicHash] ?? self.refusal(of: message, packet) {
+                return self.waits(for: refusal) ? self.delay(unrouted) : self.refuse(packet, because: refusal)
+            }
+            self.delayed?.lastProgress = self.shard.now
+            if packet.qos == .atLeastOnce {
+                self.routeAtLeastOnce(message, packet, session)
+            } else {
+                self.routeExactlyOnce(message, packet, session)
+            }
+        }
+    }
+
+    private func closeForRetransmission() {
+        // Otherwise the messages that were accepted meanwhile would be duplicated.
+        for entry in self.acknowledgements.all where entry.outcome ?? .stored == .stored {
+            for packetID in entry.packetIDs { self.acknowledge(entry.kind, packetID, entry.reason) }
+        }
+        self.log(
+            .info,
+            "disconnecting client: its messages could not be accepted; it must reconnect and retransmit them"
+        )
+        self.disconnect(.quotaExceeded)
+    }
+}

@@ -1,0 +1,78 @@
+"""A node that was cut off has published the wills of clients that are still connected."""
+
+import contextlib
+
+import pytest
+
+from support.dunlin import until
+from support.members import command
+from support.network import within_namespace
+from support.node_status import status, wait_for_routes
+from support.outage import Hosts, wait_for_merge
+from support.released_data import Message, Session
+from support.tiers import full_only
+from support.wills import Watcher
+
+CLEAN = {"clean": True, "expiry": 0}
+# The client ID, the will, whether the device announces itself, whether both are retained, and the kind of session.
+DEVICES = {
+    "persistent": ("persistent", b"offline", True, True, {}),
+    "clean": ("clean", b"offline", True, True, CLEAN),
+    "anonymous": ("", b"offline", True, True, CLEAN),
+    "unretained": ("unretained", b"offline", True, False, {}),
+    "deleting": ("deleting", b"", True, True, {}),
+    "unannounced": ("unannounced", b"offline", False, True, {}),
+}
+
+
+def connect(node, name):
+    client_id, will, announces, retain, options = DEVICES[name]
+    with within_namespace(node.prefix):
+        device = Session(node, client_id, will=Message(f"state/{name}", will, 1, retain), **options)
+    if announces:
+        device.publish(Message(f"state/{name}", b"online", 1, retain))
+    return device
+
+
+def states(watcher, nodes):
+    watcher.catch_up(nodes)
+    return {name: list(values) for name, values in watcher.states.items() if name in DEVICES}
+
+
+def retained(node):
+    with Watcher(node) as watcher:
+        return states(watcher, [node])
+
+
+def has_published(node):
+    """A subscriber would receive the wills, and their devices would then have to reconnect."""
+    listing = command("retained", "list", "--node", node.name, folder=node.control)
+    return "state/unannounced" in listing.stdout and "state/deleting" not in listing.stdout
+
+
+@pytest.mark.parametrize(("network", "rounds"), [(2, 1), full_only(2, 2), full_only(3, 1)], indirect=["network"])
+def test_an_unplugged_standby_reports_no_device_dead(cluster, network, tmp_path, rounds):
+    hosts = Hosts(cluster, network, tmp_path, ["--failover-will-delay", "2"])
+    active, standby, *others = nodes = hosts.start(len(network.hosts))
+    with contextlib.ExitStack() as stack:
+        near = [active, *others]
+        watchers = [stack.enter_context(Watcher(node, name)) for node in near for name in (None, f"at-{node.name}")]
+        Watcher(active, "offline").close()
+        wait_for_routes(*nodes)
+        devices = [stack.enter_context(connect(active, name)) for name in DEVICES]
+        online, values = states(watchers[0], nodes), retained(active)
+        for _ in range(rounds):
+            hosts.isolate(standby)
+            until(lambda: has_published(standby), "the standby publishes the wills")
+            hosts.heal()
+            wait_for_merge(nodes, offline=1)
+            until(lambda: status(active)["broker"]["wills_superseded"], "the wills are dropped")
+            until(lambda: all(retained(node) == values for node in nodes), "the retained values are restored")
+        watchers.append(stack.enter_context(Watcher(active, "offline")))
+        for watcher in watchers:
+            assert states(watcher, nodes) == online
+        for name, device in zip(DEVICES, devices, strict=True):
+            device.expect_ping()
+            device.reset()
+            for watcher in watchers:
+                assert watcher.wait_for(name, len(online.get(name, [])) + 1)[-1] == DEVICES[name][1].decode()
