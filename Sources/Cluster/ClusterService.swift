@@ -18,6 +18,8 @@ package final class ClusterService: Sendable {
     package static let linkTag = "link"
     /// The tag of a member that takes no more clients.
     package static let drainingTag = "draining"
+    /// The tag with a member's `DataDirectoryID`.
+    package static let directoryTag: String = "data.id"
 
     let loop: any EventLoop
     let state: NIOLoopBound<Links>
@@ -115,7 +117,9 @@ package final class ClusterService: Sendable {
         }
         // To its peers, a repaired database is like an empty one, so they promote their replicas of it.
         let lastBootEpoch: UInt64 = broker.isStorageIncomplete ? 0 : broker.lastBootEpoch
-        let configuration = configuration.goingOn(after: lastBootEpoch, batch: broker.lastStoredBatch)
+        var adjusted: ClusterConfiguration = configuration.goingOn(after: lastBootEpoch, batch: broker.lastStoredBatch)
+        if transport == nil, adjusted.links.localLinks == nil { adjusted.links.localLinks = LocalLinks() }
+        let configuration: ClusterConfiguration = adjusted
         let loop = broker.linkLoop
         let ring = Ring()
         let bound = try await loop.submit {
@@ -345,6 +349,7 @@ extension ClusterService.Links {
             self.onAlive(new)
         case .renumbered(let epoch):
             self.hub.renumber(epoch: epoch)
+            self.failover.broker?.storeAnnouncedEpoch(epoch)
         }
     }
 
@@ -355,6 +360,10 @@ extension ClusterService.Links {
             port > 0,
             let address = try? SocketAddress(ipAddress: member.address, port: Int(port))
         else { return self.hub.memberGone(name: member.name, epoch: member.bootEpoch ?? .max) }
+        let directory: DataDirectoryID? = member.tags[ClusterService.directoryTag].flatMap(DataDirectoryID.init)
+        guard self.failover.records.admit(NodeID(name: member.name, epoch: epoch), directory: directory) else {
+            return self.hub.memberGone(name: member.name, epoch: epoch)
+        }
         if member.tags[ReplicaConfiguration.countTag] != nil { self.failover.broker?.enableReconciliation() }
         self.hub.memberAlive(name: member.name, epoch: epoch, address: address)
     }

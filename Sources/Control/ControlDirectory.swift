@@ -52,7 +52,8 @@ package struct ControlDirectory: Equatable {
                     attributes: [.posixPermissions: 0o700]
                 )
             } catch {
-                throw ControlFailure("cannot create \(self.path): \(Self.reason(error))")
+                // Another node that is starting may have just created it.
+if self.owner == nil { throw ControlFailure("cannot create \(self.path): \(Self.reason(error))") }
             }
         }
         try self.judge(userID: userID)

@@ -18,9 +18,17 @@ package struct DeadMembers: ControlQuestion {
         var left: [String]
         var replaced: [String]
 
-        package init(_ members: [Member], _ replacements: MemberReplacements) {
+        package init(ring: GossipNode?, cluster: ClusterService?, _ replacements: MemberReplacements) async {
+            let recorded: [String: Bool] = await cluster?.absentMembers() ?? [:]
+            let stopped: [String] = await ring?.stoppedMembers() ?? []
+            let members: [Member] = await ring?.members() ?? []
+            // Gossip drops a dead member after a week or a restart.
+            let unlisted: Set<String> = Set(recorded.filter { !$0.value }.keys).subtracting(
+                members.map(\.name) + stopped
+            )
             let replaced: Set<String> = replacements.replaced
-            let dead: [String] = members.filter { $0.state == .dead && $0.tags["role"] == "dunlin" }.map(\.name)
+            let dead: [String] =
+                members.filter { $0.state == .dead && $0.tags["role"] == "dunlin" }.map(\.name) + unlisted.sorted()
             self.dead = dead.filter { !replaced.contains($0) }
             self.left = members.filter { $0.state == .left }.map(\.name)
             self.replaced = dead.filter { replaced.contains($0) }
@@ -41,7 +49,7 @@ package struct DeadMembers: ControlQuestion {
         let peers: [PeerAnswer] = await cluster.ask(ByteBuffer(bytes: request))
         let stored: [String] = await ring.missingStoredMembers()
         let members: [Member] = await ring.members()
-        var views: [Answer] = [Answer(members, replacements)]
+        var views: [Answer] = [await Answer(ring: ring, cluster: cluster, replacements)]
         for peer in peers {
             guard case .answer(let buffer) = peer.outcome else { continue }
             // Earlier releases return an error, which adds nothing to the views of the other nodes.

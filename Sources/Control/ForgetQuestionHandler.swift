@@ -77,8 +77,9 @@ package struct ForgetQuestionHandler: Sendable {
         return ForgetLocallyQuestion.Answer(isKnown: isKnown, isLive: false)
     }
 
-    /// A replica or an outbox can outlast its member's entry in the member list.
+    /// A stored record, a replica or an outbox can outlast its member's entry in the member list.
     private func holdsData(of name: String) async -> Bool {
+        if await self.cluster?.absentMembers()[name] != nil { return true }
         let status: ClusterStatus? = await self.cluster?.status()
         if status?.outbox.contains(where: { $0.member == name }) == true { return true }
         guard let replicas: ReplicaStatus = status?.replicas else { return false }

@@ -68,7 +68,7 @@ extension ClusterNode {
         answers.add(BridgeListQuestion.self) { _ in await BridgeSurvey.take(from: status).list }
         let feed: MemberFeed = self.memberFeed
         answers.add(DeadMembers.self) { _ in
-            DeadMembers.Answer(await status.ring?.members() ?? [], feed.replacements.withLock { $0 })
+            await DeadMembers.Answer(ring: status.ring, cluster: status.cluster, feed.replacements.withLock { $0 })
         }
         answers.add(AccessFilesQuestion.self) { _ in broker.accessFileReport() }
         let monitor: AlertMonitor = self.alertMonitor

@@ -69,6 +69,22 @@ extension ClusterNode {
         }
     }
 
+    /// Makes the next start set the data aside. Returns the error with which the node stops.
+    static func retireData(in directory: String) -> ClusterNodeError {
+        do {
+            try RetiredData.request(in: directory)
+            return ClusterNodeError(
+                .dataRetired,
+                "this node was replaced or forgotten; a restart sets its old data aside"
+            )
+        } catch {
+            return ClusterNodeError(
+                .storageFailing,
+                "this node was replaced or forgotten, but cannot set its old data aside: \(error); empty \(directory)"
+            )
+        }
+    }
+
     /// Stops the node as far as its disk allows.
     func abandon() async {
         let stopped = AsyncStream.makeStream(of: Never.self)

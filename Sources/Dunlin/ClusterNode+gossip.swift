@@ -1,4 +1,5 @@
 import Cluster
+import DunlinClusterTypes
 import DunlinControl
 import Gossip
 import LocalBroker
@@ -23,6 +24,9 @@ extension ClusterNode {
             tags: Self.tags(configuration, broker, cluster),
             bootEpoch: broker.identity.bootEpoch
         )
+        if cluster != nil, let id: DataDirectoryID = broker.directoryID {
+            gossip.addTagIfItFits(ClusterService.directoryTag, id.description)
+        }
         gossip.changeKeys = ClusterSecurity(configuration).changeKeys(cluster)
         if case .directory = configuration.broker.storage { Self.addAcquaintances(to: &gossip, broker) }
         gossip.prepareListener = { [logger = configuration.logger] in try AcceptPause.add(to: $0, logger: logger) }

@@ -137,6 +137,9 @@ public final class ClusterNode: Service {
                     configuration: configuration.clusterConfiguration(port: port, of: broker, secrets.links)
                 )
             }
+            if let path: String = configuration.dataPath {
+                cluster?.onDataRetired { fate.fail(Self.retireData(in: path)) }
+            }
             try await broker.bindListeners()
             let ring = try await Self.startGossip(configuration, secrets.keyRing, broker, cluster) { event in
                 memberFeed.replacements.withLock { $0.onEvent(event) }
@@ -225,7 +228,8 @@ public final class ClusterNode: Service {
     /// Waits until the service group shuts down, sends the clients to other nodes, and stops. If its task is cancelled it waits for
     /// no client.
     ///
-    /// - Throws: `ClusterNodeError` if the node cannot go on: another one has its name, or its data directory is failing or corrupt.
+    /// - Throws: `ClusterNodeError` if the node cannot go on: another one has its name, or its data directory is failing,
+    ///   corrupt or retired.
     public func run() async throws { try await self.run(Conduct()) }
 
     /// The same for a node that may not serve clients yet.
@@ -237,7 +241,7 @@ public final class ClusterNode: Service {
         await self.fate.wait()
         watch.cancel()
         await watch.value
-        if let error = self.fate.error, error.code == .storageFailing || error.code == .storageCorrupt {
+        if let error = self.fate.error, [.storageFailing, .storageCorrupt, .dataRetired].contains(error.code) {
             conduct.onDiskFault(error)
             await self.abandon()
             throw error

@@ -25,6 +25,8 @@ public struct ClusterNodeError: Error, Hashable, Sendable, CustomStringConvertib
         public static let storageFailing = Code("storageFailing")
         /// The database in the data directory is corrupt. Starting the node again repairs it.
         public static let storageCorrupt = Code("storageCorrupt")
+        /// The cluster has replaced or forgotten this node. Starting it again sets its old data aside.
+        public static let dataRetired = Code("dataRetired")
     }
 
     public let code: Code

@@ -151,7 +151,7 @@ struct NodeProcess {
             watchdog?.watch([])
             await control?.stop()
         }
-        conduct.onDiskFault = { self.stopping.abort(restarting: $0.code == .storageCorrupt) }
+        conduct.onDiskFault = { self.stopping.abort(restarting: $0.code != .storageFailing) }
         let member = Member(node: node, conduct: conduct)
         // At the debug level, the service group logs a dump of each service's internal state.
         var groupLogger: Logger = self.logger

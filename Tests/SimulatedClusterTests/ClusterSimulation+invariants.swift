@@ -35,6 +35,12 @@ private final class InvariantChecker {
         if !links.hub.gone.isEmpty {
             for peer in links.hub.gone.values {
                 if let violation = peer.sender?.violatedInvariant { return violation }
+                if let violation = peer.state.violatedInvariant(
+                    isCollecting: peer.outlet != nil,
+                    hasBacklog: peer.sender != nil
+                ) {
+                    return violation
+                }
             }
         }
         if let shell = links.takeover {

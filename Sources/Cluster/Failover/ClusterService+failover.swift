@@ -1,3 +1,4 @@
+import DunlinClusterCore
 import LocalBroker
 package import NIOCore
 
@@ -29,6 +30,16 @@ extension ClusterService {
             guard self.loop.now >= deadline else { return }
             remaining = await self.pagingTimeLeft()
         }
+    }
+
+    /// The members with a data directory that are absent and not forgotten, and whether each has left gracefully.
+    package func absentMembers() async -> [String: Bool] {
+        await self.run { self.state.value.failover.records.absent.mapValues(\.hasLeft) } ?? [:]
+    }
+
+    /// Calls `body` on the link loop if a peer reports that this node's data directory was replaced or forgotten.
+    package func onDataRetired(_ body: @escaping @Sendable () -> Void) {
+        self.loop.execute { self.state.value.failover.records.onOwnDataRetired = body }
     }
 
     /// Treats an unreachable member as dead for good.

@@ -35,7 +35,7 @@ final class FailoverBacklogs {
         self.countUnsafe()
         self.limitRedundantBacklogs()
         guard self.hub.isInStep else { return }
-        for (name, gone) in self.hub.gone where gone.owner == nil && !gone.isPassedOn && gone.outlet != nil {
+        for (name, gone) in self.hub.gone where gone.owner == nil && !gone.state.isHandedOver && gone.outlet != nil {
             let owner: NodeID = NodeID(name: name, epoch: gone.epoch)
             guard self.failover.hasSuccessor(owner), !self.failover.core.expectsPromotion(of: owner) else { continue }
             self.hub.collect(forGone: name)
@@ -56,7 +56,7 @@ final class FailoverBacklogs {
         // Otherwise their sessions may be at a node to which this one has no routes.
         guard !self.failover.hasSilentMembers, self.failover.core.openCopies.isEmpty, self.failover.routesToAllSessions
         else { return }
-        for (name, gone) in self.hub.gone where gone.isDead {
+        for (name, gone) in self.hub.gone where gone.state.isDead {
             guard let outlet = gone.outlet, outlet.awaitedUntil == nil,
                 let owner = gone.owner ?? self.failover.standIns.first(where: { $1.notice.node.name == name })?.key,
                 !self.mayBePromotedAgain(name, of: owner)
@@ -64,7 +64,7 @@ final class FailoverBacklogs {
             self.hub.collect(forGone: name)
             self.hub.gone[name]?.outlet = nil
             self.hub.gone[name]?.routes = []
-            self.hub.gone[name]?.isAdopted = true
+            self.hub.gone[name]?.state.onRedirected()
             self.hub.detach(outlet)
             guard var sender = self.hub.gone[name]?.sender else { continue }
             self.redirect(sender, of: owner, isOrphaned: true)
@@ -99,8 +99,7 @@ final class FailoverBacklogs {
         if self.failover.core.successors[name]?.isOld != true || self.failover.outbox?.isDurable == true {
             gone.routes.removeAll(where: \.isShared)
         }
-        gone.isPassedOn = true
-        gone.isAdopted = true
+        gone.state.onAdopted()
         self.hub.gone[name] = gone
         if let outlet = gone.outlet {
             outlet.awaitedUntil = nil
@@ -115,7 +114,9 @@ final class FailoverBacklogs {
     /// All redundant backlogs together get the memory of one link, however many hosts have been replaced.
     private func limitRedundantBacklogs() {
         var bytes: Int = 0
-        for (name, gone) in self.hub.gone.filter(\.value.isAdopted).sorted(by: { $0.value.until > $1.value.until }) {
+        for (name, gone) in self.hub.gone.filter(\.value.state.isDelivered).sorted(by: {
+            $0.value.until > $1.value.until
+        }) {
             bytes += gone.sender?.bytes ?? 0
             if bytes > self.hub.configuration.sender.bytesMax { self.hub.forgetForGood(name, gone) }
         }
@@ -135,7 +136,7 @@ final class FailoverBacklogs {
     /// sessions of unreachable members without being able to report that.
     func onUnknownProcess() {
         guard self.failover.broker?.isReconciling == true else { return }
-        for (name, gone) in self.hub.gone where gone.isSilent && !gone.isPassedOn {
+        for (name, gone) in self.hub.gone where gone.isSilent && !gone.state.isHandedOver {
             self.possibleFailovers[NodeID(name: name, epoch: gone.epoch)] = self.hub.loop.now + Self.returnPatience
         }
     }
@@ -146,7 +147,9 @@ final class FailoverBacklogs {
         let due: [NodeID] = self.possibleFailovers.filter { $0.value <= now }.keys.sorted()
         for owner in due where !self.failover.core.expectsPromotion(of: owner) {
             self.possibleFailovers[owner] = nil
-            guard let gone = self.hub.gone[owner.name], gone.epoch == owner.epoch, !gone.isPassedOn else { continue }
+            guard let gone = self.hub.gone[owner.name], gone.epoch == owner.epoch, !gone.state.isHandedOver else {
+                continue
+            }
             self.hub.collect(forGone: owner.name)
             self.redirect(self.hub.gone[owner.name]?.sender, of: owner)
         }
@@ -154,7 +157,7 @@ final class FailoverBacklogs {
 
     /// A peer saw the member leave, and has restarted since.
     func onMissedDeparture(of name: String) {
-        guard let gone = self.hub.gone[name], gone.isSilent, !gone.isPassedOn else { return }
+        guard let gone = self.hub.gone[name], gone.isSilent, !gone.state.isHandedOver else { return }
         self.missedDepartures[NodeID(name: name, epoch: gone.epoch)] = self.hub.loop.now + Self.returnPatience
     }
 
@@ -162,7 +165,7 @@ final class FailoverBacklogs {
     private func reassignSharesOfDeparted() {
         let now: NIODeadline = self.hub.loop.now
         for (owner, due) in self.missedDepartures.sorted(by: { $0.key < $1.key }) {
-            guard let gone = self.hub.gone[owner.name], gone.epoch == owner.epoch, !gone.isPassedOn else {
+            guard let gone = self.hub.gone[owner.name], gone.epoch == owner.epoch, !gone.state.isHandedOver else {
                 self.missedDepartures[owner] = nil
                 continue
             }
@@ -224,7 +227,7 @@ extension FailoverBacklogs: Sendable {}
 
 extension GonePeer {
     fileprivate var unsafeMessages: UInt64 {
-        guard !self.isPassedOn, let outlet, outlet.awaitedUntil == nil, let sender else { return 0 }
+        guard !self.state.isHandedOver, let outlet, outlet.awaitedUntil == nil, let sender else { return 0 }
         return sender.taken - sender.finished
     }
 }

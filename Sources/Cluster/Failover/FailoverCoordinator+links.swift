@@ -14,6 +14,12 @@ extension FailoverCoordinator: LinkAdmission {
         self.finishFirstWordsIfHeard()
     }
 
+    func hasRetiredData(_ node: NodeID) -> Bool { self.records.isRefused(node) }
+
+    func onOwnDataRetired() { self.records.onOwnDataRetired.take()?() }
+
+    func onRetired(_ directories: [RetiredDirectory]) { self.records.onRetired(directories) }
+
     func isMember(_ name: String) -> Bool { !self.isStandIn(name) }
 
     func successor(of name: String, before epoch: UInt64) -> LinkHello.Successor? {
@@ -34,6 +40,7 @@ extension FailoverCoordinator: PeerLifecycle {
     }
 
     func willAddPeer(_ node: NodeID) {
+        if !self.isStandIn(node.name) { self.records.onProcess(node) }
         self.dismissStandIn(of: node)
         self.backlogs.countUnsafe()
     }
@@ -51,7 +58,7 @@ extension FailoverCoordinator: PeerLifecycle {
         let process: NodeID = NodeID(name: node.name, epoch: earlier.epoch)
         self.onProvenDead(process)
         // Sessions may have left it without this node's knowledge.
-        if !earlier.isPassedOn, wasUnreachable || self.isReplaced(process) {
+        if !earlier.state.isHandedOver, wasUnreachable || self.isReplaced(process) {
             self.backlogs.redirect(earlier.sender, of: process, isOrphaned: self.beginsAnew(node.name))
         }
         guard self.beginsAnew(node.name) || self.inheritsBacklog(of: process) else { return true }
@@ -66,6 +73,7 @@ extension FailoverCoordinator: PeerLifecycle {
     }
 
     func onReport(_ report: OutboxReport, from peer: LinkPeer) {
+        self.records.onLinked(NodeID(name: peer.name, epoch: peer.epoch), isDurable: report.isDurable)
         self.outbox?.onReport(report, from: peer)
     }
 
@@ -82,6 +90,7 @@ extension FailoverCoordinator: PeerLifecycle {
         let process: NodeID = NodeID(name: peer.name, epoch: peer.epoch)
         self.endStandIns(at: peer.name, hasLeft: isDead)
         self.meetStandIn(of: process)
+        self.records.onGone(peer.name, hasLeft: hasLeft)
         if hasLeft { self.outbox?.members.roster.onLeft(process) }
         if isDead { self.onProvenDead(process, hasLeft: hasLeft) }
         self.succession?.onGone(process, isDead: isDead, address: peer.outgoing.address)

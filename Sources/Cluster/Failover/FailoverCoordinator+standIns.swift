@@ -29,7 +29,9 @@ extension FailoverCoordinator {
         case .outdated: return self.dismissStandIns(at: host)
         }
         // It was promoted while its host was unreachable from here, and may have handed over sessions already.
-        if self.hub.peers[host]?.hasAnnouncedState == false, self.hub.gone[notice.owner.name]?.isPassedOn == false {
+        if self.hub.peers[host]?.hasAnnouncedState == false,
+            self.hub.gone[notice.owner.name]?.state.isHandedOver == false
+        {
             self.hub.collect(forGone: notice.owner.name)
             self.backlogs.redirect(self.hub.gone[notice.owner.name]?.sender, of: notice.owner)
         }
@@ -75,11 +77,14 @@ extension FailoverCoordinator {
         self.core.standIns[owner]?.isOver = true
         if isDone, self.hub.peers[owner.name]?.epoch != owner.epoch {
             self.core.note(known.notice.successor, of: owner.name, at: known.host)
+            self.records.update()
         }
         let wasLinked: Bool = (self.hub.peers[node.name]?.outgoing.connects ?? 0) > 0
         // No other stand-in will need what was kept for it.
         if isDone, self.orphaned[owner]?.outlet == nil { self.orphaned[owner] = nil }
-        if isDone, let gone = self.hub.gone[owner.name], gone.epoch == owner.epoch, gone.isDead, gone.outlet == nil {
+        if isDone, let gone = self.hub.gone[owner.name], gone.epoch == owner.epoch, gone.state.isDead,
+            gone.outlet == nil
+        {
             self.hub.gone[owner.name] = nil
         }
         // The host may hear of the owner's return before this node does. No client must go on with half a session then.
@@ -149,7 +154,7 @@ extension FailoverCoordinator {
 
     /// Nothing more comes from a stand-in.
     func loseStandIn(_ name: String) {
-        self.hub.gone[name]?.isDead = true
+        self.hub.gone[name]?.state.onProvenDead()
         self.hub.observer?.memberLost(name)
     }
 
@@ -163,6 +168,12 @@ extension FailoverCoordinator {
     func onSuccessors(_ successors: [String: LinkHello.Successor], from peer: String) {
         for (name, successor) in successors where self.hub.peers[name]?.epoch != successor.epoch {
             let owner: NodeID = NodeID(name: name, epoch: successor.epoch)
+            if name == self.hub.configuration.name {
+                self.broker?.onAdopted(epoch: successor.epoch, batch: successor.batch)
+            }
+            if let member: LinkPeer = self.hub.peers[name], member.outgoing.isLively, member.epoch < successor.epoch {
+                self.core.processOrders[name, default: ProcessOrder()].onEarlierProcess(successor.epoch)
+            }
             guard self.core.note(successor, of: name), self.core.standIns[owner] == nil else { continue }
             // The member has restarted, and will not deliver what was queued for its former sessions.
             self.backlogs.redirect(self.orphaned[owner]?.sender, of: owner, isOrphaned: true)
@@ -293,7 +304,7 @@ extension FailoverCoordinator {
         if isKept { self.hub.expect(owner.name) }
         guard let gone = self.hub.gone[owner.name] else { return nil }
         if isKept { self.hub.gone[owner.name]?.outlet = nil } else { self.hub.gone[owner.name] = nil }
-        self.hub.gone[owner.name]?.isPassedOn = true
+        self.hub.gone[owner.name]?.state.onInherited()
         return self.passOn(gone, of: owner, to: node)
     }
 
@@ -319,7 +330,7 @@ extension FailoverCoordinator {
     /// - Parameter known: the routes that the stand-in has itself.
     func additionalRoutes(of standIn: LinkPeer, besides known: [TableChange]) -> [TableChange] {
         guard let owner = standIn.outgoing.owner, let gone = self.hub.gone[owner.name], gone.epoch == owner.epoch,
-            !gone.isDead
+            !gone.state.isDead
         else { return [] }
         let filters = Set(known.map(\.filter))
         // The stand-in would have no member of a share group for such a message.
@@ -330,7 +341,7 @@ extension FailoverCoordinator {
     func applicableChanges(_ changes: [TableChange], of standIn: LinkPeer) -> [TableChange] {
         guard let owner = standIn.outgoing.owner,
             self.hub.gone[owner.name]?.epoch == owner.epoch,
-            self.hub.gone[owner.name]?.isDead == false
+            self.hub.gone[owner.name]?.state.isDead == false
         else { return changes }
         return changes.filter { change in
             change.isShared || (change.interest ?? 0) >= (standIn.ownerInterests[change.filter] ?? 0)
@@ -398,7 +409,7 @@ extension FailoverCoordinator {
             return self.hub.detach(outlet)
         }
         self.hub.gone[owner.name]?.outlet = outlet
-        self.hub.gone[owner.name]?.isPassedOn = false
+        self.hub.gone[owner.name]?.state.onReclaimed()
         // Both have counted the same messages since the outlet began to.
         self.hub.gone[owner.name]?.takenBefore = taken - min(taken, outlet.appended)
         // A stand-in gets QoS 0 too, but nobody wants it later.

@@ -21,6 +21,7 @@ final class FailoverCoordinator {
     var keeper: ReplicaKeeper?
     var succession: Succession?
     private(set) lazy var backlogs: FailoverBacklogs = FailoverBacklogs(self)
+    private(set) lazy var records = MemberRecordKeeper(self)
     /// Nil without a broker.
     private(set) var outbox: OutboxCoordinator?
     /// Set if this node is a promoted replica itself.
@@ -72,6 +73,7 @@ final class FailoverCoordinator {
 
     /// Members from before a restart count as absent until they are linked.
     func onStart(of broker: Broker) {
+        self.records.restore(broker.storedMemberRecords)
         let outbox = OutboxCoordinator(self, broker: broker)
         outbox.restore()
         self.outbox = outbox
@@ -97,6 +99,7 @@ final class FailoverCoordinator {
     func onLinkUp(_ name: String) {
         guard !self.isStandIn(name) else { return }
         self.core.onLinked(name)
+        self.records.onLinkUp(name)
         self.outbox?.onLinkUp(name)
     }
 
@@ -134,8 +137,8 @@ final class FailoverCoordinator {
 
     /// A member was declared dead before this node had proof of it.
     func confirmDeath(of node: NodeID) {
-        guard let gone = self.hub.gone[node.name], gone.epoch == node.epoch, !gone.isDead else { return }
-        self.hub.gone[node.name]?.isDead = true
+        guard let gone = self.hub.gone[node.name], gone.epoch == node.epoch, !gone.state.isDead else { return }
+        self.hub.gone[node.name]?.state.onProvenDead()
         self.onProvenDead(node)
         self.hub.observer?.memberLost(node.name)
         self.loseStandIns(at: node.name)
@@ -161,15 +164,17 @@ final class FailoverCoordinator {
         self.broker?.setClusterCondition(
             isHealthy: self.core.isHealthy(at: self.hub.loop.now),
             hasUnreachableMembers: self.hasSilentMembers || lacksMembers,
-            retainsHistory: self.core.retainsHistory
+            retainsHistory: self.core.retainsHistory || !self.records.absent.isEmpty
         )
+        self.records.update()
     }
 
     func onHeartbeat(now: NIODeadline) {
         for (owner, peer) in self.orphaned where peer.until <= now {
             self.orphaned[owner] = nil
-            self.hub.drop(peer, of: owner.name)
+            self.hub.discard(peer, of: owner.name)
         }
+        self.broker?.setPeerDates(leads: self.hub.peers.values.compactMap(\.clock.wallLead))
         self.backlogs.onHeartbeat()
         self.outbox?.review()
         for (epoch, due) in self.provenDeaths where due <= now && !self.isMerging() {
@@ -194,13 +199,14 @@ final class FailoverCoordinator {
     func forget(_ name: String) {
         guard self.hub.peers[name] == nil, !self.isStandIn(name) else { return }
         self.core.onForgotten(name)
+        self.records.onForgotten(name)
         self.succession?.onForgotten(name)
         self.outbox?.forget(name)
         if let successor = self.core.successors[name] { self.broker?.onProvenDead(bootEpoch: successor.epoch) }
         guard let gone = self.hub.gone[name] else { return }
         self.confirmDeath(of: NodeID(name: name, epoch: gone.epoch))
         // A replica that is being promoted right now still needs the backlog.
-        let isNeeded: Bool = !gone.isPassedOn && self.hasCopies(name)
+        let isNeeded: Bool = !gone.state.isHandedOver && self.hasCopies(name)
         self.hub.gone[name]?.until = self.hub.loop.now + (isNeeded ? Self.promotionPatience : .zero)
     }
 

@@ -29,6 +29,9 @@ final class StandIn: Sendable {
         var successors: [String: LinkHello.Successor]
         var open: [NodeID: LinkHello.Successor]
         var wantsSeveralReplicas: Bool = false
+        var processOrders: [String: ProcessOrder]
+        /// The host's current ones, which may have been rotated or renewed since it started.
+        var credentials: LinkCredentials
     }
 
     /// How long it waits for other nodes' subscriptions before it publishes wills and gives sessions out.
@@ -151,7 +154,7 @@ final class StandIn: Sendable {
         await self.cluster.stop()
         for task in tasks { await task.value }
         let stored: UInt64? = await self.cluster.run { [broker] in broker.storedMessageCount }
-        await self.broker.stop()
+        await self.broker.stopAndRelease()
         return stored ?? 0
     }
 
@@ -170,6 +173,8 @@ extension ClusterService {
             failover.standsInFor = owner
             failover.core.successors = view.successors
             failover.core.opening = view.open
+            failover.core.processOrders = view.processOrders
+            hub.credentials = view.credentials
             failover.wantsSeveralReplicas = view.wantsSeveralReplicas
             let names = Set(view.members.map(\.node.name))
             for peer in hub.peers.values where !names.contains(peer.name) && !failover.isStandIn(peer.name) {

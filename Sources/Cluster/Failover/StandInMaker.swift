@@ -45,7 +45,7 @@ struct LocalStandInMaker: StandInMaker {
             )
             return StandIn(copy, broker: broker, cluster: cluster, isOwnerDead: willsHeldSeconds == 0)
         } catch {
-            await broker.stop()
+            await broker.stopAndRelease()
             throw error
         }
     }

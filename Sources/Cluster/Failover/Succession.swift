@@ -103,7 +103,9 @@ final class Succession {
         if let owner = self.keeper.wholeOwners.first(where: { $0.name == node.name }) {
             if self.keeper.wasPromoted(node.name) {
                 self.salvage(owner)
-            } else if owner.epoch < node.epoch, self.lacks(self.keeper.batch(of: node.name), owner) {
+            } else if self.failover.core.isSuperseded(owner)
+                || owner.epoch < node.epoch && self.lacks(self.keeper.batch(of: node.name), owner)
+            {
                 goesOn = false
                 self.core.onGone(owner, isDead: true, now: self.hub.loop.now)
                 self.core.onClient(of: owner, now: self.hub.loop.now)
@@ -290,7 +292,9 @@ final class Succession {
             silent: silent,
             successors: self.failover.core.successors,
             open: self.failover.core.openCopies,
-            wantsSeveralReplicas: self.failover.wantsSeveralReplicas
+            wantsSeveralReplicas: self.failover.wantsSeveralReplicas,
+            processOrders: self.failover.core.processOrders,
+            credentials: self.hub.credentials
         )
     }
 

@@ -42,6 +42,8 @@ package struct LinkConfiguration: Sendable {
     package var stopTimeout = TimeAmount.seconds(1)
     /// What protects the links when the node starts. With `.none`, no peer at a public address is talked to.
     package var credentials = LinkCredentials.none
+    /// Shared by a node and its promoted replicas; nil to connect them through the transport.
+    var localLinks: LocalLinks?
     /// How many connections may be open before their openers are known to be members, in all and from one address.
     package var strangersMax = 64
     package var strangersOfAddressMax = 16

@@ -21,7 +21,8 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
     let logger: Logger
     unowned let hub: LinkHub
     unowned let failover: FailoverCoordinator
-    private let routes: RouteObserver
+    /// The broker retains it, or `ClusterHost.onFirstPeer` until then.
+    private unowned let routes: RouteObserver
     private var slots: [String: PeerSlot] = [:]
     /// Who has had each slot last. A stand-in has its owner's.
     private var names: [PeerSlot: String] = [:]

@@ -7,8 +7,10 @@ import NIOCore
 /// Owned by the link loop.
 final class RosterKeeper {
     private static let settingName: String = "members"
-    /// How long a member is waited for after its sessions were recovered from a replica that may have lacked some.
+    /// A member whose sessions were recovered from a replica that may have lacked some is awaited for this long, and then
+    /// for as long as the outbox is smaller than `recoveredBytesMax`.
     private static let recoveredPatience: TimeAmount = .hours(24)
+    private static let recoveredBytesMax: Int = 64 << 20
 
     private unowned let failover: FailoverCoordinator
     private var hub: LinkHub { self.failover.hub }
@@ -64,7 +66,10 @@ final class RosterKeeper {
             self.peersWithMessages.remove(peer.name)
         }
         for entry in report.absent where self.hub.peers[entry.node.name] == nil {
-            if entry.node.name != self.hub.configuration.name { self.roster.learn(entry) }
+            guard entry.node.name != self.hub.configuration.name, !self.failover.core.isSuperseded(entry.node) else {
+                continue
+            }
+            self.roster.learn(entry)
         }
     }
 
@@ -79,18 +84,27 @@ final class RosterKeeper {
         let earlier: [NodeID: NIODeadline] = exchange(&self.recoveredAt, with: [:])
         for entry in self.roster.all where entry.state != .released && self.hub.peers[entry.node.name] == nil {
             guard let successor: LinkHello.Successor = self.failover.core.successors[entry.node.name],
-                successor.epoch >= entry.node.epoch
+                self.failover.core.isRecovered(entry.node)
             else { continue }
             let since: NIODeadline = earlier[entry.node] ?? now
-            if successor.isOld, now < since + Self.recoveredPatience, !self.storage.isFull {
+            if successor.isOld, self.hasRoom(afterWaiting: now - since) {
                 self.recoveredAt[entry.node] = since
             } else {
-                self.roster.learn(MemberRoster.Entry(NodeID(name: entry.node.name, epoch: successor.epoch), .released))
+                if successor.isOld { self.failover.broker?.noteBudgetExceeded(by: "outbox") }
+                let process = NodeID(name: entry.node.name, epoch: max(successor.epoch, entry.node.epoch))
+                self.roster.learn(MemberRoster.Entry(process, .released))
             }
         }
         guard self.storage.isDurable, self.roster != self.stored else { return }
         self.stored = self.roster
         self.storage.set(Self.settingName, to: self.roster.text)
+    }
+
+    /// The adopted sessions receive the messages anyway, so the outbox must leave most of the disk to them.
+    private func hasRoom(afterWaiting time: TimeAmount) -> Bool {
+        let bytes: Int = self.failover.outbox?.queue.bytes ?? 0
+        return !self.storage.isFull && bytes <= self.storage.freeBytes / 2
+            && (time < Self.recoveredPatience || bytes < Self.recoveredBytesMax)
     }
 
     /// Reports to all peers if something has changed, and to a newly linked one in any case.

@@ -17,7 +17,7 @@ package struct FailoverCore: Sendable {
 
     /// How many completed failovers are remembered.
     private static let successorsMax: Int = 1_000
-    /// How long an absent member is expected to return with copies of sessions.
+    /// How long an absence counts here. `MemberRecords` has no such limit for members with a data directory.
     private static let absenceMax: TimeAmount = .hours(24)
     /// How long the cluster must be undisturbed to count as healthy. Sessions are merged within this time.
     package static let recoveryTime: TimeAmount = .minutes(1)
@@ -28,6 +28,8 @@ package struct FailoverCore: Sendable {
     package var outdatedStandIns: [String: Set<NodeID>] = [:]
     /// The last completed failover of each node, by name.
     package var successors: [String: LinkHello.Successor] = [:]
+    /// Only for the members whose boot epochs do not show the order of their processes.
+    package var processOrders: [String: ProcessOrder] = [:]
     /// The node that completed it, if this node witnessed that.
     package private(set) var adopters: [String: String] = [:]
     /// Replicas that this node is about to promote. In a promoted replica, all that its host knows to be promoted.
@@ -71,7 +73,10 @@ package struct FailoverCore: Sendable {
     @discardableResult
     package mutating func note(_ successor: LinkHello.Successor, of name: String, at host: String? = nil) -> Bool {
         let known: LinkHello.Successor? = self.successors[name]
-        guard known.map({ ($0.epoch, $0.batch) <= (successor.epoch, successor.batch) }) ?? true else { return false }
+        guard
+            known.map({ self.rank(name, $0.epoch, $0.batch) <= self.rank(name, successor.epoch, successor.batch) })
+                ?? true
+        else { return false }
         if known != successor || host != nil { self.adopters[name] = host }
         self.successors[name] = successor
         if self.successors.count > Self.successorsMax,
@@ -85,7 +90,18 @@ package struct FailoverCore: Sendable {
 
     /// Whether a completed failover has recovered everything that a primary had stored up to this batch.
     package func isRecovered(_ owner: NodeID, through batch: UInt64 = 0) -> Bool {
-        self.successors[owner.name].map { ($0.epoch, $0.batch) >= (owner.epoch, batch) } ?? false
+        guard let successor: LinkHello.Successor = self.successors[owner.name] else { return false }
+        return self.rank(owner.name, successor.epoch, successor.batch) >= self.rank(owner.name, owner.epoch, batch)
+    }
+
+    /// Whether the member has had another data directory since this process.
+    package func isSuperseded(_ process: NodeID) -> Bool {
+        self.processOrders[process.name]?.isSuperseded(process.epoch) == true
+    }
+
+    private func rank(_ name: String, _ epoch: UInt64, _ batch: UInt64) -> (Int, UInt64, UInt64) {
+        let (era, position): (Int, UInt64) = self.processOrders[name, default: ProcessOrder()].rank(epoch)
+        return (era, position, batch)
     }
 
     /// The replicas that are promoted at any node, or about to be at this one.
@@ -106,7 +122,8 @@ package struct FailoverCore: Sendable {
     /// What to tell a node that has restarted.
     package func successor(of name: String, before epoch: UInt64) -> LinkHello.Successor? {
         (self.openCopies.filter { $0.key.name == name }.map(\.value) + (self.successors[name].map { [$0] } ?? []))
-            .filter { $0.epoch < epoch }.max { ($0.epoch, $0.batch) < ($1.epoch, $1.batch) }
+            .filter { $0.epoch < epoch && !self.isSuperseded(NodeID(name: name, epoch: $0.epoch)) }
+            .max { ($0.epoch, $0.batch) < ($1.epoch, $1.batch) }
     }
 
     /// Whether a reachable member will promote the primary's replica as soon as it declares the primary dead.

@@ -32,6 +32,7 @@ extension LinkHelloAnswer.Verdict {
         case .wrongTarget: "the acceptor has restarted or is a different node"
         case .wrongStream: "invalid lane or stream number"
         case .stopping: "the acceptor is stopping"
+        case .retiredData: "the initiator's data directory was replaced or forgotten"
         }
     }
 }

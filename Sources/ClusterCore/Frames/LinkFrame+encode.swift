@@ -20,6 +20,7 @@ extension LinkFrame {
         case .completedJobs: LinkFrameType.completedJobs.rawValue
         case .waitingPublisher: LinkFrameType.waitingPublisher.rawValue
         case .verifiedPasswords: LinkFrameType.verifiedPasswords.rawValue
+        case .retiredDirectories: LinkFrameType.retiredDirectories.rawValue
         case .outbox: LinkFrameType.outbox.rawValue
         case .backpressure: LinkFrameType.backpressure.rawValue
         case .written: LinkFrameType.written.rawValue
@@ -128,6 +129,9 @@ extension LinkFrame {
         case .verifiedPasswords(let digests):
             body.writeLinkInteger(UInt64(digests.count))
             for digest in digests { body.writeInteger(digest) }
+        case .retiredDirectories(let directories):
+            body.writeLinkInteger(UInt64(directories.count))
+            for directory in directories { body.writeMultipleIntegers(directory.id, directory.epoch) }
         case .outbox(let report):
             report.encode(into: &body)
         case .backpressure(let filters):

@@ -36,6 +36,7 @@ package enum LinkFrameType: UInt8, CaseIterable, Sendable {
     case completedJobs = 136
     case waitingPublisher = 137
     case verifiedPasswords = 138
+    case retiredDirectories = 139
 
     /// From this number on, unknown frames are skipped, so that later releases can add frames that earlier ones may
     /// ignore.
@@ -150,6 +151,7 @@ package enum LinkFrame: Hashable, Sendable {
     case waitingPublisher
     /// Digests of passwords that clients have logged in with at the initiator. Only on an encrypted link.
     case verifiedPasswords([UInt128])
+    case retiredDirectories([RetiredDirectory])
     case checkRequest(UInt64)
     /// What people want to know of the called node.
     case question(number: UInt64, ByteBuffer)

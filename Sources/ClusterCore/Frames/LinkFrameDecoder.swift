@@ -130,6 +130,12 @@ package struct LinkFrameDecoder: Sendable {
             var digests: [UInt128] = []
             for _ in 0..<(try reader.count(bytesEach: 16)) { digests.append(try reader.integer()) }
             return .verifiedPasswords(digests)
+        case .retiredDirectories:
+            var directories: [RetiredDirectory] = []
+            for _ in 0..<(try reader.count(bytesEach: 16)) {
+                directories.append(RetiredDirectory(id: try reader.integer(), epoch: try reader.integer()))
+            }
+            return .retiredDirectories(directories)
         case .outbox:
             return .outbox(try OutboxReport(&reader))
         case .backpressure:

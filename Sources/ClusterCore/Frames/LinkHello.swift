@@ -48,7 +48,7 @@ package struct LinkHello: Hashable, Sendable {
     package var linkedCount: UInt16
 
     /// Another node has opened its copy of what the target had stored.
-    package struct Successor: Hashable, Sendable {
+    package struct Successor: Codable, Hashable, Sendable {
         /// The target's boot epoch then.
         package var epoch: UInt64
         /// The last batch in the copy.
@@ -118,6 +118,8 @@ package struct LinkHelloAnswer: Hashable, Sendable {
         case wrongStream = 5
         /// The called node is going away.
         case stopping = 6
+        /// The initiator's data directory was replaced or forgotten.
+        case retiredData = 7
     }
 
     package var verdict: Verdict

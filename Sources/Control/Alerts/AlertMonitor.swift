@@ -32,13 +32,15 @@ package final class AlertMonitor: Sendable {
     package func localAlerts(_ status: StatusQuestion.Answer, of node: StatusCollector) async -> [Alert] {
         var condition: NodeCondition = NodeCondition(status: status, time: Self.time)
         let members: [Member] = await node.ring?.members() ?? []
-        condition.dead = DeadMembers.Answer(members, self.replacements()).dead
+        condition.dead = await DeadMembers.Answer(ring: node.ring, cluster: node.cluster, self.replacements()).dead
         condition.suspect = members.filter { $0.state == .suspect && $0.tags["role"] == "dunlin" }.map { $0.name }
         condition.stopped = await node.ring?.stoppedMembers() ?? []
         condition.losses = node.broker.recentLosses
         condition.isMemoryShort = node.broker.isMemoryShort
         condition.ignoresUsers = node.broker.ignoresUsers
         condition.serviceOutages = node.broker.authenticationOutages
+        condition.retiredFolders = node.broker.retiredFolders.filter(FileManager.default.fileExists)
+        condition.exceededBudgets = node.broker.exceededBudgets
         condition.shortage = node.broker.shortage
         condition.lowDiskBytes = node.broker.lowDiskBytes
         if let links: ClusterStatus = await node.cluster?.status() {

@@ -22,6 +22,9 @@ struct NodeCondition: Sendable {
     var lowDiskBytes: Int?
     var isMemoryShort: Bool = false
     var shortage: Shortage?
+    var retiredFolders: [String] = []
+    /// The kinds of data that the node no longer keeps in full for absent members.
+    var exceededBudgets: [String] = []
     var linkCertificateExpiry: Int?
     var ignoresUsers: Bool = false
     /// The reasons, by the setting of the authentication service's URL.
@@ -147,6 +150,15 @@ struct NodeCondition: Sendable {
                 "Replace its disk or memory card, and restore a backup if data is missing. A restart clears this alert."
             )
         }
+        for folder in self.retiredFolders {
+            report(
+                .dataRetired,
+                .warning,
+                folder,
+                "Node \(self.name) was replaced or forgotten, and has set its old data aside in \(folder).",
+                "Delete that folder, unless you need its contents."
+            )
+        }
         if let free: Int = self.lowDiskBytes {
             report(
                 .diskPressure,
@@ -178,6 +190,15 @@ struct NodeCondition: Sendable {
     }
 
     private func checkOutbox(_ report: Report) {
+        for budget in self.exceededBudgets {
+            report(
+                .absenceLimit,
+                .warning,
+                budget,
+                "Node \(self.name) has reached the limit of the \(budget) that it keeps for absent nodes.",
+                "Bring the absent nodes back soon. If one has stopped running, remove it with '\(ProgramName.current) forget'."
+            )
+        }
         for part in self.status.links?.outbox ?? [] where part.waiting && part.messages > 0 {
             report(
                 .outboxWaiting,

@@ -135,6 +135,12 @@ package struct GossipConfiguration: Sendable {
         guard size <= SerfTags.bytesMax else { throw .tagsTooLarge(bytes: size) }
     }
 
+    /// Adds an optional tag, unless that would leave too little room for the tags that a running node adds.
+    package mutating func addTagIfItFits(_ name: String, _ value: String) {
+        let tags: [String: String] = self.tags.merging([name: value]) { $1 }
+        if SerfTags.encode(tags, bootEpoch: self.bootEpoch).count <= SerfTags.bytesMax - 64 { self.tags = tags }
+    }
+
     /// The packet size that leaves room for the largest message, with all that is put around it.
     package static func packetBytesLeast(isEncrypted: Bool, label: String) -> Int {
         1_000 + (isEncrypted ? KeyRing.overhead : 0) + (label.isEmpty ? 0 : 2 + label.utf8.count)

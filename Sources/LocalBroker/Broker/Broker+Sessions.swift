@@ -1,7 +1,13 @@
 /// Sessions of an earlier process, in a cluster where another node may have taken them over.
 extension Broker {
     /// The boot epoch of the last process that had the stored sessions; 0 for none.
-    package var lastBootEpoch: UInt64 { self.storage?.host.lastBootEpoch ?? 0 }
+    package var lastBootEpoch: UInt64 {
+        guard let storage: BrokerStorage = self.storage?.host else { return 0 }
+        if let (stored, announced) = storage.membership.renumbering, stored == storage.lastBootEpoch {
+            return announced
+        }
+        return storage.lastBootEpoch
+    }
 
     /// Loads the stored sessions. Call it once, before there are peers, if `make` has not done so.
     ///

@@ -1,4 +1,5 @@
 package import NIOCore
+import NIOPosix
 import Synchronization
 
 extension Broker {
@@ -46,6 +47,26 @@ extension Broker {
         return promoted
     }
 
+    /// Stops a promoted replica and frees its memory. Nothing may use it afterwards.
+    package func stopAndRelease() async {
+        // The shard leaves its event loop's thread only once that thread has ended.
+        struct StoppedShard: @unchecked Sendable {
+            let shard: Shard
+        }
+        // A simulated loop can still run tasks after it is shut down.
+        let hasThread: Bool = self.group is MultiThreadedEventLoopGroup
+        let stopped: StoppedShard? =
+            hasThread ? try? await self.linkLoop.submit { StoppedShard(shard: self.linkShard) }.get() : nil
+        await self.stop()
+        guard let stopped else { return }
+        stopped.shard.release()
+        self.shared.routes.removeCallbacks()
+        self.shared.observer.withLock { $0 = nil }
+        self.shared.sessionClaims.withLock { $0 = nil }
+        // Each failover leaves freed pages in other parts of the heap.
+        ProcessMemory.trim()
+    }
+
     /// How many wills a stand-in has published: it has only one shard. On the link loop.
     package var willCount: UInt64 { self.linkShard.willStore.publishedCount }
 
@@ -81,6 +102,7 @@ extension Broker {
             willsHeldSeconds: willsHeldSeconds,
             former: former,
             batch: batch,
+            unconfirmedDowntime: lastContact == nil ? self.shared.downtime.unconfirmedMilliseconds : 0,
             bridges: self.shared.bridges,
             access: OfflineAccess(self.shared.access, isPromoted: true, lastContact: lastContact)
         )
@@ -102,6 +124,8 @@ struct StandInSettings: Sendable {
     var former: FormerNodes
     /// The last batch in the replica.
     var batch: UInt64 = 0
+    /// The host's, in milliseconds, if the replica is from before its boot.
+    var unconfirmedDowntime: UInt64 = 0
     /// The host's, so that reloads apply here too.
     var bridges: BridgeRegistry?
     /// Nil if the host has no users.

@@ -16,7 +16,7 @@ import Synchronization
 public final class Broker: Sendable {
     let shared: BrokerShared
     let shards: [NIOLoopBound<Shard>]
-    private let group: any EventLoopGroup
+    let group: any EventLoopGroup
     package let identity: BrokerIdentity
     let storage: (host: BrokerStorage, task: Task<Void, Never>)?
     private let shardIndices: [ObjectIdentifier: Int]

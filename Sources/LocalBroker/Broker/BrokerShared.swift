@@ -30,6 +30,8 @@ final class BrokerShared: Sendable {
     /// The bridge sessions whose state is on its way to a new slot, by bridge name.
     let bridgeHandOvers: Mutex<[String: BridgeSessionStatus]> = Mutex([:])
     let reconciliation: ReconciliationState = ReconciliationState()
+    let absence = AbsenceState()
+    let downtime = DowntimeState()
     let wills: WillRegistry = WillRegistry()
     /// The first shard's stream of message identities. Those of the other shards follow.
     let firstStream: UInt64

@@ -35,6 +35,8 @@ package struct QueueScan: Sendable {
     package var topicFilter: String?
     /// Selects the messages that were queued before this time, in milliseconds since the Unix epoch.
     package var queuedBefore: UInt64?
+    /// Selects the messages that have expired by this time of the broker's clock.
+    var expiredBy: UInt64?
     package var purges: Bool
     /// How many messages to list.
     package var limit: Int
@@ -56,13 +58,16 @@ package struct QueueScan: Sendable {
         return isWholeGroup ? filter.starts(with: "\(name)/".utf8) : filter.elementsEqual(name.utf8)
     }
 
-    var needsRecords: Bool { !self.purges || self.topicFilter != nil || self.queuedBefore != nil }
+    private var isSelective: Bool { self.topicFilter != nil || self.queuedBefore != nil || self.expiredBy != nil }
+
+    var needsRecords: Bool { !self.purges || self.isSelective }
 
     /// - Parameter record: empty if the queue does not have it.
     func matches(_ record: UnsafeRawBufferPointer) -> Bool {
-        guard self.topicFilter != nil || self.queuedBefore != nil else { return true }
+        guard self.isSelective else { return true }
         guard let message: MessageView = MessageRecord.read(record) else { return false }
         if let limit: UInt64 = self.queuedBefore, PublicationTime.of(message) ?? .max >= limit { return false }
+        if let time: UInt64 = self.expiredBy, message.remainingExpiry(nowMilliseconds: time) != 0 { return false }
         guard let filter: String = self.topicFilter else { return true }
         return ClientID(text: filter).withBytes { TopicFilter.matches(filter: $0, topic: message.topic) }
     }

@@ -7,7 +7,7 @@ import NIOCore
 struct ClockWatch: Sendable {
     /// Larger steps than this are not those of normal time synchronisation.
     static let stepMin: Int64 = 1_000
-    /// How often to store the clocks. After a reboot nobody notices a wall clock that is behind by less than this.
+    /// How often an idle broker stores the clocks. A busy one stores them with its other changes.
     static let storingInterval: UInt64 = 3_600_000
 
     /// How far the wall clock is ahead of the broker's.
@@ -59,11 +59,15 @@ extension Shard {
         let outcome = self.clock.check(reading)
         if let step = outcome.step {
             self.logger.notice(
-                "system clock changed; remaining message and session lifetimes are not affected",
+                "system clock changed",
                 metadata: ["by": "\(step / 1_000) s"]
             )
         }
-        guard outcome.isStoringDue, self.shared.storage != nil else { return }
-        self.store(.put(.setting(StoredClock(reading, steadyMilliseconds: steady).setting)))
+        guard let date: UInt64 = self.reviewDowntime(date: reading.wallMilliseconds, steadyMilliseconds: steady) else {
+            return
+        }
+        let setting: Stored.Setting = StoredClock(reading, date: date, steadyMilliseconds: steady).setting
+        self.shared.storage?.includeInNextWrite(setting)
+        if outcome.isStoringDue { self.store(.put(.setting(setting))) }
     }
 }

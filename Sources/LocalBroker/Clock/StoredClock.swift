@@ -29,16 +29,20 @@ extension ClockReading {
 /// restart.
 ///
 /// Unless the machine was rebooted, its monotonic clock tells how long the broker was away, whatever the wall clock
-/// says. After a reboot only the wall clock can tell. If that is behind what it showed before, it is wrong, and no time
-/// counts as passed.
+/// says. After a reboot, `Downtime` decides.
 struct StoredClock: Sendable, Hashable {
     static let settingName = "clock"
 
     var reading: ClockReading
     var steadyMilliseconds: UInt64
 
-    init(_ reading: ClockReading, steadyMilliseconds: UInt64) {
-        self.reading = reading
+    /// - Parameter date: replaces the wall clock's time.
+    init(_ reading: ClockReading, date: UInt64? = nil, steadyMilliseconds: UInt64) {
+        self.reading = ClockReading(
+            boot: reading.boot,
+            uptime: reading.uptime,
+            wallMilliseconds: date ?? reading.wallMilliseconds
+        )
         self.steadyMilliseconds = steadyMilliseconds
     }
 
@@ -63,13 +67,22 @@ struct StoredClock: Sendable, Hashable {
         return Stored.Setting(name: Self.settingName, value: "\(reading.boot ?? "-") \(numbers)")
     }
 
+    private func isSameBoot(_ now: ClockReading) -> Bool {
+        now.boot != nil && now.boot == self.reading.boot && now.uptime >= self.reading.uptime
+    }
+
+    func downtime(until now: ClockReading) -> Downtime {
+        self.isSameBoot(now)
+            ? Downtime() : Downtime(lastDate: self.reading.wallMilliseconds, date: now.wallMilliseconds)
+    }
+
     /// The clock of a broker that starts now.
     func clock(goingOnAt now: ClockReading) -> SteadyClock {
         let away: UInt64
-        if let boot = now.boot, boot == self.reading.boot, now.uptime >= self.reading.uptime {
+        if self.isSameBoot(now) {
             away = UInt64((now.uptime - self.reading.uptime).nanoseconds) / 1_000_000
         } else {
-            away = now.wallMilliseconds - min(now.wallMilliseconds, self.reading.wallMilliseconds)
+            away = self.downtime(until: now).assumedMilliseconds
         }
         let (milliseconds, isOver) = self.steadyMilliseconds.addingReportingOverflow(away)
         return SteadyClock(startMilliseconds: isOver ? self.steadyMilliseconds : milliseconds, at: now.uptime)

@@ -215,7 +215,9 @@ extension Connection {
             }
             return false
         }
-        let expiry = message.remainingExpiry(nowMilliseconds: self.shard.nowMilliseconds)
+        let expiry: UInt32? =
+            message.expiry == 0
+            ? nil : message.remainingExpiry(nowMilliseconds: self.shard.expiryTime(ofMessage: entry.message))
         if expiry == 0, !isDuplicate {
             if entry.qos == .exactlyOnce, let session, session.bridge?.needsRelease() == true {
                 OwedReleases(shard: self.shard, session: session).insert(entry.packetID)

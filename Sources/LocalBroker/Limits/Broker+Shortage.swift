@@ -16,11 +16,11 @@ extension Broker {
 
     /// The free space of the data volume; nil unless it is running low.
     package var lowDiskBytes: Int? {
-        guard case .directory(let path) = self.shared.configuration.storage,
-            let space: DiskSpace = DiskSpace.volume(at: path), space.isLow
-        else { return nil }
-        return space.free
+        self.shared.volume.flatMap { $0.isLow ? $0.free : nil }
     }
+
+    /// The folders with data that was set aside, as of the start.
+    package var retiredFolders: [String] { self.storage?.host.retiredFolders ?? [] }
 
     /// Those that serve clients.
     package var eventLoops: [any EventLoop] { self.shards.map(\.eventLoop) }

@@ -24,6 +24,8 @@ package struct OutboxStorage {
 
     package var isFull: Bool { self.shard.shared.storage?.space?.isFull == true }
 
+    package var freeBytes: Int { self.shard.shared.volume?.free ?? .max }
+
     /// Returns what was loaded with the sessions, once.
     package func takeLoaded() -> StoredOutbox? { self.shard.loadedOutbox.take() }
 

@@ -50,13 +50,14 @@ extension Broker {
             state.retainsHistory.load(ordering: .relaxed) || state.hasUnreachableMembers.load(ordering: .relaxed)
         if isHealthy, !lacksMembers { self.shared.wills.forgetOldConnections(nowSeconds: self.linkLoop.now.seconds) }
         guard state.isEnabled.load(ordering: .relaxed) else { return }
-        if isHealthy { state.originals.withLock { $0.age() } }
+        if isHealthy, !lacksMembers { state.originals.withLock { $0.age() } }
         for mailbox in self.shared.mailboxes { mailbox.post(.command { $0.reconciler.sweep(isHealthy: isHealthy) }) }
     }
 
     /// The sessions that have recently ended here, encoded for `onEndedSessions`; nil if there are none.
     package var endedSessions: ByteBuffer? {
-        let ended: NumberRuns = self.shared.reconciliation.originals.withLock { $0 }.ended
+        var ended: NumberRuns = self.shared.reconciliation.originals.withLock { $0 }.ended
+        ended.formUnion(self.shared.absence.endedSessions.withLock { $0 }.all)
         guard !ended.isEmpty else { return nil }
         var buffer: ByteBuffer = ByteBuffer()
         ended.encode(into: &buffer)
@@ -70,6 +71,7 @@ extension Broker {
         var list: ByteBuffer = list
         guard let ended = NumberRuns.decode(&list), list.readableBytes == 0 else { return false }
         self.reviewProvisionalSessions { $0.onEndedElsewhere(ended) }
+        self.endLoadedSessions(in: ended)
         return true
     }
 

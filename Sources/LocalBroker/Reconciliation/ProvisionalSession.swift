@@ -12,6 +12,8 @@ final class ProvisionalSession: Sendable {
     static let remnantEpoch: UInt64 = 1
 
     private static let failoverSecondsMin: UInt32 = 60
+    /// The step by which an expired session is kept for longer while a member is absent.
+    static let extensionTime: TimeAmount = .minutes(1)
 
     let original: SessionHome
     let willPostponedSeconds: UInt32
@@ -136,11 +138,12 @@ extension SessionState {
         return own.sessionEpoch < (other.provisional?.sessionEpoch ?? UInt64.max)
     }
 
-    /// How long a provisional session goes on queueing messages after it has expired, in case the original is still in
-    /// use. No client can resume it during that time.
-    fileprivate var retentionSeconds: UInt64 {
-        self.expirySeconds > 0 && (self.provisional?.willPostponedSeconds ?? 0) > 0 ? 86_400 : 0
-    }
+    /// Whether the session goes on queueing messages after it has expired, because its original may still be in use. No
+    /// client can resume it during that time.
+    var awaitsOriginal: Bool { self.expirySeconds > 0 && (self.provisional?.willPostponedSeconds ?? 0) > 0 }
+
+    /// The minimum of that time. `SessionReconciler.extendIfAwaited` extends it.
+    fileprivate var retentionSeconds: UInt64 { self.awaitsOriginal ? 86_400 : 0 }
 
     /// How much longer than its expiry interval the session exists.
     var postponedEndSeconds: UInt64 { UInt64(self.provisional?.expiryPostponedSeconds ?? 0) + self.retentionSeconds }

@@ -195,6 +195,11 @@ final class SessionReconciler {
 
     /// A stored session has ended, so provisional copies of it must end too.
     func onEnded(_ session: Session, storedAs number: UInt64) {
+        let ownNumber: UInt64? = session.state.provisional == nil ? number : nil
+        let client: ClientID = session.clientID
+        for row in self.shard.shared.absence.endedSessions.withLock({ $0.add(client, storedAs: ownNumber) }) {
+            self.shard.store(row)
+        }
         let home: SessionHome = self.home(number)
         guard home.node != 0, session.state.provisional == nil else { return }
         let earlier: [SessionHome] = session.state.ledger?.homes ?? []
@@ -202,6 +207,17 @@ final class SessionReconciler {
             originals.onEnded(home)
             for home in earlier { originals.onEnded(home) }
         }
+    }
+
+    /// Keeps an expired provisional session while its original may be in use behind a partition, and the disk has room.
+    func extendIfAwaited(_ session: Session) {
+        let shared: BrokerShared = self.shard.shared
+        guard session.state.awaitsOriginal else { return }
+        guard shared.absence.awaitsMembers.load(ordering: .relaxed) || shared.configuration.standsIn != nil else {
+            return
+        }
+        guard shared.volume?.isLow != true else { return shared.noteBudgetExceeded(by: "expired sessions") }
+        session.endDue = self.shard.now + ProvisionalSession.extensionTime
     }
 
     func cancelWills(from node: UInt64) {

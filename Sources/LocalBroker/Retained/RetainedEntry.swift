@@ -19,6 +19,9 @@ package final class RetainedEntry: Sendable {
     private let topicLength: UInt16
     /// The topic was cleared, or its message has expired. Then the record is empty.
     package let isTombstone: Bool
+    /// A tombstone that is kept beyond its lifetime for an absent member. It adds nothing to the digests, so nodes that have
+    /// already removed it still count as equal.
+    let isDormant: Bool
 
     private var topicCount: Int { Int(self.topicLength) }
 
@@ -35,6 +38,7 @@ package final class RetainedEntry: Sendable {
         stamp: HybridTimestamp,
         expiryMilliseconds: UInt64?,
         isTombstone: Bool,
+        isDormant: Bool = false,
         writer: AcceptedConnection? = nil
     ) {
         let count = topic.count + (isTombstone ? 0 : record.count)
@@ -53,7 +57,8 @@ package final class RetainedEntry: Sendable {
         // Tombstones with the same stamp are equal, whether a publish or an expiry made them.
         let content = isTombstone ? 0 : MessageRecord.withoutOrigin(record) { StableHash.hash($0) }
         let version = StableHash.combine(topicHash, stamp.rawValue)
-        self.digest = StableHash.combine(version, content)
+        self.digest = isDormant ? 0 : StableHash.combine(version, content)
+        self.isDormant = isDormant
         self.isTombstone = isTombstone
         self.writerEpoch = writer?.epoch ?? 0
         self.writerClient = UInt32(truncatingIfNeeded: writer?.client ?? 0)
@@ -69,7 +74,7 @@ package final class RetainedEntry: Sendable {
     /// Makes the tombstone that replaces the entry when it expires.
     ///
     /// - Parameter end: when the tombstone is forgotten.
-    func makeTombstone(until end: UInt64) -> RetainedEntry {
+    func makeTombstone(until end: UInt64, isDormant: Bool = false) -> RetainedEntry {
         self.withTopic { topic in
             RetainedEntry(
                 topic: topic,
@@ -77,7 +82,8 @@ package final class RetainedEntry: Sendable {
                 record: UnsafeRawBufferPointer(start: nil, count: 0),
                 stamp: self.stamp,
                 expiryMilliseconds: end,
-                isTombstone: true
+                isTombstone: true,
+                isDormant: isDormant
             )
         }
     }

@@ -4,10 +4,12 @@ package struct RetainedLimits: Sendable, Equatable {
     package var countMax: Int
     /// How many bytes the topics and records of all entries may have. Each entry takes about 150 bytes more.
     package var bytesMax: Int
-    /// How long a tombstone is kept. A node that was away for longer may bring back a cleared value.
+    /// How long a tombstone is kept while no member is absent.
     package var tombstoneMilliseconds: UInt64
     /// The same for expired messages. It can be short, as they expire on all nodes at nearly the same time.
     package static let expiredTombstoneMilliseconds: UInt64 = 60_000
+    /// How many tombstones are kept beyond their lifetime for absent members.
+    static let dormantMax: Int = 100_000
 
     package init(
         countMax: Int = 1_000_000,

@@ -24,6 +24,13 @@ struct RetainedState {
     private var expiries: Heap<RetainedDeadline> = Heap()
     /// Tombstones by when they are forgotten.
     private var tombstones: Heap<RetainedDeadline> = Heap()
+    /// Tombstones that have outlived that time.
+    private var dormant: Heap<RetainedDeadline> = Heap()
+    private var dormantCount: Int = 0
+    /// Whether tombstones become dormant instead of being removed.
+    var keepsTombstones: Bool = false
+    /// A limit has removed a tombstone that should have been kept.
+    var hasDroppedTombstones: Bool = false
     private(set) var digests = [UInt64](repeating: 0, count: RetainedState.bucketCount)
     /// How many messages there are, without tombstones.
     private(set) var count = 0
@@ -95,16 +102,29 @@ struct RetainedState {
     ///
     /// A tombstone with a message's own stamp says that the message has expired elsewhere. It counts only if the
     /// message has expired here too, because the other node's clock may be wrong.
-    mutating func apply(_ new: RetainedEntry, origin: RetainedOrigin, nowMilliseconds: UInt64) -> RetainedOutcome {
+    ///
+    /// - Parameter isCorrection: it is the present entry with an earlier expiry.
+    mutating func apply(
+        _ new: RetainedEntry,
+        origin: RetainedOrigin,
+        isCorrection: Bool = false,
+        nowMilliseconds: UInt64
+    ) -> RetainedOutcome {
         // Purging more than one entry for each change keeps the store free of outdated ones.
         _ = self.purge(nowMilliseconds: nowMilliseconds, limit: Self.purgedPerChange)
+        while self.dormantCount > 0, !new.isTombstone, self.bytes + new.bytes > self.limits.bytesMax {
+            self.hasDroppedTombstones = self.keepsTombstones
+            self.removeOldestDormant()
+        }
+        var new: RetainedEntry = new
+        if new.isTombstone, new.isExpired(nowMilliseconds: nowMilliseconds) { new = self.makeDormant(new) ?? new }
         let position = new.withTopic { self.positionByHash(new.topicHash, $0) }
         let slot = new.withTopic { self.slot(at: position, of: $0, hash: new.topicHash) }
         let old = slot.map { self.occupant($0) }
-        if let old, !Self.wins(new, over: old) || Self.isPremature(new, old, nowMilliseconds) {
+        if let old, !isCorrection, !Self.wins(new, over: old) || Self.isPremature(new, old, nowMilliseconds) {
             return .superseded
         }
-        if new.isTombstone, new.isExpired(nowMilliseconds: nowMilliseconds) {
+        if new.isTombstone, !new.isDormant, new.isExpired(nowMilliseconds: nowMilliseconds) {
             // Handle it as if it had come in time and been purged since.
             if let slot {
                 self.remove(slot)
@@ -128,7 +148,7 @@ struct RetainedState {
             return new.stamp > old.stamp
         }
         if new.isTombstone || old.isTombstone {
-            return !old.isTombstone
+            return !old.isTombstone || old.isDormant && new.isTombstone && !new.isDormant
         }
         return new.withComparedRecord { newRecord in
             old.withComparedRecord { oldRecord in oldRecord.lexicographicallyPrecedes(newRecord) }
@@ -203,7 +223,9 @@ struct RetainedState {
     private mutating func account(_ entry: RetainedEntry, by sign: Int) {
         self.digests[entry.bucket] ^= entry.digest
         self.bytes += sign * entry.bytes
-        if entry.isTombstone {
+        if entry.isDormant {
+            self.dormantCount += sign
+        } else if entry.isTombstone {
             self.tombstoneCount += sign
         } else {
             self.count += sign
@@ -214,7 +236,11 @@ struct RetainedState {
     // MARK: Deadlines
 
     private mutating func noteDeadline(_ slot: UInt32, _ entry: RetainedEntry) {
-        if entry.isTombstone {
+        if entry.isDormant {
+            self.dormant.insert(
+                RetainedDeadline(deadline: entry.expiryMilliseconds ?? 0, slot: slot, stamp: entry.stamp)
+            )
+        } else if entry.isTombstone {
             let end = entry.expiryMilliseconds ?? .max
             self.tombstones.insert(RetainedDeadline(deadline: end, slot: slot, stamp: entry.stamp))
             while self.tombstoneCount > self.limits.countMax, self.tombstones.count > 0 {
@@ -227,11 +253,16 @@ struct RetainedState {
     }
 
     /// Whether the entry's version that the item was made for is still there.
-    private static func isCurrent(_ item: RetainedDeadline, in slots: [RetainedEntry?], isTombstone: Bool) -> Bool {
+    private static func isCurrent(
+        _ item: RetainedDeadline,
+        in slots: [RetainedEntry?],
+        isTombstone: Bool,
+        isDormant: Bool = false
+    ) -> Bool {
         guard let entry = slots[Int(item.slot)] else {
             return false
         }
-        return entry.stamp == item.stamp && entry.isTombstone == isTombstone
+        return entry.stamp == item.stamp && entry.isTombstone == isTombstone && entry.isDormant == isDormant
     }
 
     /// Turns expired messages into tombstones, and removes outdated tombstones.
@@ -255,7 +286,7 @@ struct RetainedState {
             let end =
                 item.deadline + min(self.limits.tombstoneMilliseconds, RetainedLimits.expiredTombstoneMilliseconds)
             if end <= nowMilliseconds {
-                self.remove(item.slot)
+                self.retire(item.slot)
             } else {
                 self.replace(item.slot, with: entry.makeTombstone(until: end))
             }
@@ -267,7 +298,34 @@ struct RetainedState {
             remaining -= 1
             self.forgetOldestTombstone()
         }
+        while !self.keepsTombstones, !self.dormant.isEmpty {
+            if remaining == 0 { return false }
+            remaining -= 1
+            self.removeOldestDormant()
+        }
         return true
+    }
+
+    /// Ends the lifetime of a tombstone or an expired message.
+    private mutating func retire(_ slot: UInt32) {
+        guard let dormant: RetainedEntry = self.makeDormant(self.occupant(slot)) else { return self.remove(slot) }
+        self.replace(slot, with: dormant)
+    }
+
+    /// At the limit, the oldest are kept: their topics are the most likely to have had a value when the member left.
+    private mutating func makeDormant(_ entry: RetainedEntry) -> RetainedEntry? {
+        guard self.keepsTombstones else { return nil }
+        let isKept: Bool = entry.withTopic { self.entry($0)?.isDormant == true }
+        guard isKept || self.dormantCount < min(self.limits.countMax, RetainedLimits.dormantMax) else {
+            self.hasDroppedTombstones = true
+            return nil
+        }
+        return entry.makeTombstone(until: entry.expiryMilliseconds ?? 1, isDormant: true)
+    }
+
+    private mutating func removeOldestDormant() {
+        guard let item: RetainedDeadline = self.dormant.popMin() else { return }
+        if Self.isCurrent(item, in: self.slots, isTombstone: true, isDormant: true) { self.remove(item.slot) }
     }
 
     private mutating func forgetOldestTombstone() {
@@ -275,7 +333,7 @@ struct RetainedState {
             return
         }
         if Self.isCurrent(item, in: self.slots, isTombstone: true) {
-            self.remove(item.slot)
+            self.retire(item.slot)
         }
     }
 
@@ -284,6 +342,9 @@ struct RetainedState {
         let slots = self.slots
         if self.expiries.count > 2 * self.expiringCount + 64 {
             self.expiries.removeAll { !Self.isCurrent($0, in: slots, isTombstone: false) }
+        }
+        if self.dormant.count > 2 * self.dormantCount + 64 {
+            self.dormant.removeAll { !Self.isCurrent($0, in: slots, isTombstone: true, isDormant: true) }
         }
         if self.tombstones.count > 2 * self.tombstoneCount + 64 {
             self.tombstones.removeAll { !Self.isCurrent($0, in: slots, isTombstone: true) }

@@ -38,6 +38,16 @@ package final class RetainedStore: Sendable {
         self.state.withLock { ($0.limits.countMax, $0.limits.bytesMax) = (limits.countMax, limits.bytesMax) }
     }
 
+    /// While it is true, tombstones outlast their lifetime, so that an absent member cannot bring their values back.
+    func setKeepsTombstones(_ keeps: Bool) {
+        self.state.withLock { $0.keepsTombstones = keeps }
+    }
+
+    /// Whether a limit has prevented that since the last call.
+    func takeHasDroppedTombstones() -> Bool {
+        self.state.withLock { exchange(&$0.hasDroppedTombstones, with: false) }
+    }
+
     /// Stores a retained message.
     ///
     /// - Parameters:
@@ -79,7 +89,10 @@ package final class RetainedStore: Sendable {
         )
         return self.state.withLock { (state) -> RetainedOutcome in
             if let expected, state.entry(topic) !== expected { return .superseded }
-            return state.apply(entry, origin: origin, nowMilliseconds: nowMilliseconds)
+            let isCorrection: Bool =
+                !isTombstone && stamp == expected?.stamp
+                && expiryMilliseconds ?? .max < expected?.expiryMilliseconds ?? 0
+            return state.apply(entry, origin: origin, isCorrection: isCorrection, nowMilliseconds: nowMilliseconds)
         }
     }
 

@@ -92,6 +92,14 @@ package final class RoutingTable: @unchecked Sendable {
         }
     }
 
+    /// Releases the closures of `limitSteps` and `observe`, which may retain the table.
+    func removeCallbacks() {
+        self.writer.withLock { writer in
+            writer.onMore = {}
+            _ = writer.observe { _ in }
+        }
+    }
+
     /// The way in for one event loop. Precondition: each index is used by one thread only.
     package func reader(_ index: Int) -> RoutingReader {
         RoutingReader(table: self, state: self.readers[index])

@@ -151,6 +151,7 @@ final class Session {
     var sourceSyncedAt: NIODeadline = .distantPast
     /// The client is connected here, and its other session is being fetched from another node.
     var isUniting = false
+    var origin: SessionOrigin = .created
     /// It only stands for the application as a publisher, and is in no slot.
     var isApplication = false
     /// Its slot may be given to another session.

@@ -425,6 +425,7 @@ extension Shard {
         {
             session.delayedWill?.id.markPresumed()
         }
+        if self.now >= session.endDue { self.reconciler.extendIfAwaited(session) }
         if self.now >= session.endDue {
             self.statistics.sessionsExpired += 1
             self.end(session, .expired)

@@ -117,6 +117,7 @@ extension Shard {
     func adopt(_ loaded: LoadedSession, owner: SessionDirectory.Owner) -> [RouteOperation] {
         let session = self.makeSession(loaded.clientID, owner: owner, phase: .present)
         session.state = loaded.state
+        session.origin = loaded.wasConnected ? .loadedConnected : .loadedOffline
         session.lacksEarlier(self.shared)
         session.since = self.wallTime(ago: self.nowMilliseconds - min(loaded.disconnectedAt, self.nowMilliseconds))
         session.wasSubscribed = !loaded.state.subscriptions.isEmpty
@@ -128,6 +129,9 @@ extension Shard {
         }
         self.reconciler.onLoaded(session, identifiers: loaded.identifiers)
         if let endsAt = loaded.endsAt { session.endDue = self.due(at: endsAt) }
+        if session.state.awaitsOriginal {
+            session.endDue = max(session.endDue, self.now + ProvisionalSession.extensionTime)
+        }
         if let (will, dueAt) = loaded.will {
             session.delayedWill = will
             session.storedWill = WillStore.Record(number: loaded.state.storedNumber)

@@ -39,7 +39,8 @@ final class Shard {
     var isDraining = false
 
     let reader: RoutingReader
-    private(set) lazy var delivery = Delivery(self)
+    var delivery: Delivery { self.ownDelivery ?? self.makeDelivery() }
+    @exclusivity(unchecked) private var ownDelivery: Delivery?
     private(set) lazy var pressure = PressureMonitor(self)
     private(set) lazy var jobs = JobDispatcher(self)
     private(set) lazy var busyMembers = BusyMemberWatch(self)
@@ -100,6 +101,20 @@ final class Shard {
         let bound = NIOLoopBound(self, eventLoop: eventLoop)
         self.tickEnd = { bound.value.endTick() }
         shared.mailboxes[index].open { bound.value.drainMailbox() }
+    }
+
+    @inline(never)
+    private func makeDelivery() -> Delivery {
+        let delivery = Delivery(self)
+        self.ownDelivery = delivery
+        return delivery
+    }
+
+    /// Breaks the reference cycles that spare a running shard weak references. Its event loop must have ended.
+    func release() {
+        self.ownDelivery = nil
+        self.tickEnd = {}
+        self.shared.mailboxes[self.index].close()
     }
 
     // MARK: Connections

@@ -37,6 +37,11 @@ final class ShardMailbox: Sendable {
         if mustWake { self.eventLoop.execute(drain) }
     }
 
+    /// Drops the shard, and whatever it has not taken.
+    func close() {
+        _ = self.state.withLockedValue { exchange(&$0, with: State()) }
+    }
+
     func post(_ message: ShardMessage) {
         let drain = self.state.withLockedValue { state in
             state.messages.append(message)

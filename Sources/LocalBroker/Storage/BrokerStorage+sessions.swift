@@ -41,6 +41,7 @@ extension BrokerStorage {
     ) async throws -> Int {
         let nowMilliseconds = self.clock.startMilliseconds
         var wallLead = Int64(clamping: shared.wallClock()) - Int64(clamping: nowMilliseconds)
+        wallLead -= Int64(clamping: self.downtime.disbelievedMilliseconds)
         if shared.configuration.standsIn != nil { wallLead -= StandInSettings.clockError }
         let standsIn: StandInSettings? = shared.configuration.standsIn
         var histories: StoredHistories = StoredHistories()
@@ -54,6 +55,7 @@ extension BrokerStorage {
                 fingerprints.add(setting)
                 releases.add(setting)
                 outbox.add(setting)
+                shared.absence.endedSessions.withLock { $0.load(setting) }
             }
             guard case .setting(let mark) = value, mark.name.hasPrefix(ProvisionalSession.settingPrefix) else { return }
             marks[mark.name] = mark.value
@@ -217,6 +219,7 @@ extension BrokerStorage {
                 shard.value.loadedOutbox = outbox
             }.get()
         }
+        shared.downtime.begin(self.downtime, lastMessage: last)
         self.noteUse()
         return goneCount
     }
@@ -404,7 +407,14 @@ extension BrokerStorage {
                 )
             }
             if let provisional = session.state.provisional { session.state.epoch = provisional.sessionEpoch }
-            guard session.endsAt.map({ $0 > nowMilliseconds }) ?? true else {
+            let unconfirmed: UInt64 = standsIn?.unconfirmedDowntime ?? self.downtime.unconfirmedMilliseconds
+            if unconfirmed > 0, !session.wasConnected, stored.expirySeconds != .max {
+                // `Shard.countDowntime` takes this time off again once the date is confirmed.
+                session.disconnectedAt = min(session.disconnectedAt + unconfirmed, nowMilliseconds)
+                stored.disconnectedAt = session.disconnectedAt
+                self.submit(.put(.session(stored)))
+            }
+            guard session.state.awaitsOriginal || session.endsAt ?? .max > nowMilliseconds else {
                 expired[stored.number] = stored
                 return
             }

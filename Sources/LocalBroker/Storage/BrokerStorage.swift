@@ -1,3 +1,4 @@
+import DunlinClusterTypes
 import Logging
 import NIOConcurrencyHelpers
 import NIOCore
@@ -55,10 +56,15 @@ struct BrokerStorage: Sendable {
     let identity: BrokerIdentity
     /// Continues the clock of the process before.
     let clock: SteadyClock
+    let downtime: Downtime
     /// How far the process before had followed its peers.
     let peerPositions: [PeerPosition]
     /// The cluster members that the process before had met.
     let knownMembers: [KnownMember]
+    let membership: StoredMembership
+    let directoryID: DataDirectoryID?
+    /// The folders with data that was set aside, as of the start.
+    let retiredFolders: [String]
     /// The temporary bans that were stored at the start.
     let keptOut: [StoredKeepOut]
     /// The number of the last batch that an earlier process has stored for copies; 0 for none.
@@ -107,6 +113,12 @@ struct BrokerStorage: Sendable {
             switch configuration.storage {
             case .none: return nil
             case .directory(let path):
+                if let folder: String = try RetiredData.moveIfRequested(in: path) {
+                    configuration.logger.warning(
+                        "this node was replaced or forgotten; its old data is set aside, and it starts empty",
+                        metadata: ["folder": "\(folder)"]
+                    )
+                }
                 let storage = try await SQLiteStorage.open(directory: path)
                 storage.logFindings(in: path, to: configuration.logger)
                 // Loading the sessions comes first.
@@ -167,8 +179,10 @@ struct BrokerStorage: Sendable {
         )
         var identity = BrokerIdentity(configuration, nowMilliseconds: now.wallMilliseconds)
         var clock = SteadyClock(startMilliseconds: now.wallMilliseconds, at: now.uptime)
+        var downtime = Downtime()
         var positions: [PeerPosition] = []
         var knownMembers: [KnownMember] = []
+        var membership = StoredMembership()
         var lastBatch: BatchPosition?
         var lastBootEpoch: UInt64 = 0
         var keptOut: [StoredKeepOut] = []
@@ -185,12 +199,15 @@ struct BrokerStorage: Sendable {
                     lastBootEpoch = UInt64(setting.value) ?? 0
                     identity.bootEpoch = BrokerIdentity.bootEpoch(after: lastBootEpoch, at: now)
                 case Self.nameName: identity.name = configuration.name ?? setting.value
-                case StoredClock.settingName: clock = StoredClock(setting)?.clock(goingOnAt: now) ?? clock
+                case StoredClock.settingName:
+                    guard let stored = StoredClock(setting) else { break }
+                    (clock, downtime) = (stored.clock(goingOnAt: now), stored.downtime(until: now))
                 case KnownMember.settingName: knownMembers = KnownMember.read(setting)
                 case Self.sessionsName: use = SessionsUse(setting.value)
                 case Stored.Setting.incompleteMarkName: isIncomplete = true
                 case BatchPosition.settingName: lastBatch = BatchPosition(setting)
                 default:
+                    membership.add(setting)
                     if let position = PeerPosition(setting) { positions.append(position) }
                     if let row = StoredKeepOut(setting) { keptOut.append(row) }
                 }
@@ -201,25 +218,44 @@ struct BrokerStorage: Sendable {
         let stale = positions.dropFirst(Self.peerPositionsMax)
         positions.removeLast(stale.count)
         self.clock = clock
+        self.downtime = downtime
         self.hasDirectory = hasDirectory
         self.peerPositions = positions
         self.keptOut = keptOut
         self.knownMembers = knownMembers
+        // A repaired database may have lost the sessions that it had adopted, so their former node must not discard them.
+        if isIncomplete { membership.records = nil }
+        self.membership = membership
+        if let announced: UInt64 = membership.renumbering?.announced {
+            identity.bootEpoch = max(identity.bootEpoch, BrokerIdentity.bootEpoch(after: announced, at: now))
+        }
+        if case .directory(let path) = configuration.storage {
+            self.directoryID = membership.directoryID(for: identity.name)
+            self.retiredFolders = RetiredData.folders(in: path)
+        } else {
+            self.directoryID = nil
+            self.retiredFolders = []
+        }
         self.lastBatch = lastBatch?.last(after: lastBootEpoch) ?? 0
         self.hasHadCopies = lastBatch != nil
         let lastUse = use.flatMap { $0.latest == lastBootEpoch ? $0.last : nil } ?? lastBootEpoch
         self.lastBootEpoch = lastUse
         self.isIncomplete = isIncomplete
         self.lastPosition = lastBatch?.bootEpoch == lastUse && !isIncomplete ? lastBatch : nil
-        let settings = [
+        var settings = [
             Stored.Setting(name: Self.bootEpochName, value: "\(identity.bootEpoch)"),
             Stored.Setting(name: Self.nameName, value: identity.name),
-            StoredClock(now, steadyMilliseconds: clock.startMilliseconds).setting,
+            StoredClock(
+                now,
+                date: downtime.dateToStore(now.wallMilliseconds, peerDates: []),
+                steadyMilliseconds: clock.startMilliseconds
+            ).setting,
             Stored.Setting(
                 name: Self.sessionsName,
                 value: SessionsUse(last: lastUse, latest: identity.bootEpoch).value
             ),
         ]
+        if let directoryID { settings.append(StoredMembership.setting(directoryID, of: identity.name)) }
         let isStored = try await self.writer.begin(
             settings.map { .put(.setting($0)) } + stale.map { .delete(.setting($0.setting.name)) }
         )
@@ -249,6 +285,7 @@ struct BrokerStorage: Sendable {
     ///
     /// - Throws: `BrokerError` if they cannot be read.
     func loadRetained(into shared: BrokerShared) async throws {
+        shared.setAwaitsMembers(self.membership.records != nil)
         try await self.forEach(.retained) { value in
             guard case .retained(let value) = value else { return }
             self.load(value, into: shared)
@@ -360,6 +397,9 @@ struct BrokerStorage: Sendable {
                 } else {
                     guard var message = MessageRecord.read(record) else { return nil }
                     expiry = message.expiry == 0 ? nil : message.expiry
+                    if expiry != nil, self.downtime.isOpen {
+                        shared.downtime.onLoaded(expiringTopic: value.topic, stamp: stamp)
+                    }
                     message.expiry = 0
                     MessageRecord.append(message, qos: message.qos, to: &undated, keepsOrigin: true)
                 }

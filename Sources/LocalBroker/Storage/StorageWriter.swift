@@ -102,6 +102,8 @@ final class StorageWriter: Sendable {
         self.state = Mutex(State(schedule: schedule, submissions: SubmissionQueue(shards: shards)))
     }
 
+    private let includedSetting: Mutex<Stored.Setting?> = Mutex(nil)
+
     private var now: NIODeadline { self.state.withLock { $0.now } }
     var statistics: StorageStatistics { self.state.withLock { $0.statistics } }
     /// Something could not be stored, and nothing has been stored since; or the disk has no space for new messages.
@@ -128,6 +130,11 @@ final class StorageWriter: Sendable {
             self.onFailure(error)
             return false
         }
+    }
+
+    /// Stores a setting of a data directory together with the next changes, without causing a write. It replaces the previous one.
+    func includeInNextWrite(_ setting: Stored.Setting) {
+        if self.space != nil { self.includedSetting.withLock { $0 = setting } }
     }
 
     /// Has all changes wait until `release`: stored messages must be counted before anything is deleted.
@@ -362,7 +369,12 @@ final class StorageWriter: Sendable {
         do {
             // A ticket may have no changes left, if all of them were undone before they were written.
             if !changes.isEmpty || (isDurable && self.sync != .always) {
-                try await self.storage.write(changes, isDurable: isDurable)
+                let setting: Stored.Setting? =
+                    changes.isEmpty || self.isFailing ? nil : self.includedSetting.withLock { $0.take() }
+                try await self.storage.write(
+                    setting.map { changes + [.put(.setting($0))] } ?? changes,
+                    isDurable: isDurable
+                )
             }
             self.pending.withLock { $0.onWritten() }
             self.space?.onWritten()

@@ -74,6 +74,12 @@ enum SQLiteBackup {
         _ = try copy.text("PRAGMA journal_mode = DELETE")
         let replay = ChangeLogReplay(changeLog, generation: try ChangeLogTable.generation(of: copy))
         try ChangeLogTable.fold(replay.writes, into: copy)
+        let idName: String = Stored.Setting.directoryIDName
+        var changes: [StorageChange] = [.delete(.setting(idName)), .delete(.setting(Stored.Setting.memberRecordsName))]
+        if let id: String = try copy.text("SELECT value FROM setting WHERE name = '\(idName)'") {
+            changes.append(.put(.setting(Stored.Setting(name: Stored.Setting.directoryOriginName, value: id))))
+            try ChangeLogTable.fold([changes], into: copy)
+        }
         // Wills would say that clients are gone which may still be connected. And with old receipts, a new message with
         // the same packet identifier would be taken for a repeated one and dropped.
         for table in ["will", "receipt"] + (keepsRetained ? [] : ["retained"]) {

@@ -63,7 +63,7 @@ struct InterruptedFailoverTests {
             hub.peers["primary"]?.hasAnnouncedState = obstacle != .absentPrimary
             hub.peers["host"]?.hasAnnouncedState = obstacle != .absentHost
             hub.failover.core.heldReplicas["host"] = obstacle == .heldReplica ? [primary] : []
-            hub.gone[name]?.isDead = obstacle != .unprovenDeath
+            if obstacle != .unprovenDeath { hub.gone[name]?.state.onProvenDead() }
             hub.failover.backlogs.onHeartbeat()
             return State(
                 unsafeMessages: hub.failover.backlogs.unsafeMessages,

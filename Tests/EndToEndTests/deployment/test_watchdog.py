@@ -54,7 +54,7 @@ def test_any_event_loop_that_hangs_stops_the_feeding(cluster, manager):
     def is_starved():
         return not (select.select([manager], [], [], TIMEOUT)[0] and manager.recv(100))
 
-    node = cluster.node(flags=["--console-port", "off"], environment=variables(manager))
+    node = cluster.node(flags=["--console-port", "off", "--control-socket", "off"], environment=variables(manager))
     until(lambda: manager.recv(100) == b"READY=1", "the node is ready")
     threads = pathlib.Path(f"/proc/{node.process.pid}/task").iterdir()
     loops = [int(thread.name) for thread in threads if (thread / "comm").read_text().startswith("NIO-ELT")]

@@ -70,9 +70,12 @@ def test_an_unplugged_standby_reports_no_device_dead(cluster, network, tmp_path,
             until(lambda: all(retained(node) == values for node in nodes), "the retained values are restored")
         watchers.append(stack.enter_context(Watcher(active, "offline")))
         for watcher in watchers:
-            assert states(watcher, nodes) == online
+            # A third node may repeat a restored value for its subscribers.
+            assert {name: sorted(set(values)) for name, values in states(watcher, nodes).items()} == online
         for name, device in zip(DEVICES, devices, strict=True):
             device.expect_ping()
             device.reset()
             for watcher in watchers:
-                assert watcher.wait_for(name, len(online.get(name, [])) + 1)[-1] == DEVICES[name][1].decode()
+                while (last := watcher.wait_for(name, len(watcher.states.get(name, [])) + 1)[-1]) == "online":
+                    assert others
+                assert last == DEVICES[name][1].decode()

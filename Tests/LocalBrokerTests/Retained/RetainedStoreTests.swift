@@ -136,6 +136,18 @@ struct RetainedExpiryTests {
         #expect(self.store.topics("a", now: 100) == [])
     }
 
+    @Test("a tombstone that is kept for an absent member blocks old values without changing the digests")
+    func dormant() {
+        self.store.setKeepsTombstones(true)
+        self.store.set("cleared", "", stamp: 2)
+        self.store.set(octets("expired"), "x", stamp: self.stamp(5), expiry: 100)
+        #expect(self.store.digests(nowMilliseconds: 1_000_000) == RetainedStore().digests(nowMilliseconds: 0))
+        for topic in ["cleared", "expired"] { #expect(self.store.set(topic, "old", stamp: 1) == .superseded) }
+        self.store.setKeepsTombstones(false)
+        #expect(self.store.purge(nowMilliseconds: 1_000_000))
+        #expect(self.store.bytes == 0)
+    }
+
     @Test("purging removes the message and keeps its stamp for a while")
     func purgesExpired() {
         self.store.set(octets("a"), "a long value", stamp: self.stamp(1), expiry: 100)

@@ -16,6 +16,15 @@ protocol LinkAdmission: AnyObject {
     /// Whether an otherwise acceptable link is refused for now.
     func mustWait(_ hello: LinkHello) -> Bool
 
+    /// Whether a process is refused because its data directory was replaced or forgotten.
+    func hasRetiredData(_ node: NodeID) -> Bool
+
+    /// A peer has refused this node for that reason.
+    func onOwnDataRetired()
+
+    /// A peer has sent the retired directories that it knows.
+    func onRetired(_ directories: [RetiredDirectory])
+
     /// Whether a peer is a cluster member. Other peers run inside a member's process.
     func isMember(_ name: String) -> Bool
 

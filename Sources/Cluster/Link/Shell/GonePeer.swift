@@ -17,12 +17,7 @@ struct GonePeer {
     /// that outlet began to count.
     var outlet: PeerOutlet?
     var takenBefore: UInt64 = 0
-    /// Its process is proven dead, or has left.
-    var isDead = false
-    /// Its stand-in has been given all that `sender` has.
-    var isPassedOn = false
-    /// Other nodes have adopted its sessions, and receive everything that is collected for it.
-    var isAdopted: Bool = false
+    var state = AbsentPeerState()
     /// How many messages of `sender` the statistics have counted as unsafe.
     var unsafeCounted: UInt64 = 0
     /// Set for a stand-in: the member whose place it has taken.
@@ -31,6 +26,6 @@ struct GonePeer {
 
     /// It may be alive behind a broken network.
     var isSilent: Bool {
-        self.owner == nil && !self.isDead && self.sender != nil && self.until < .distantFuture
+        self.owner == nil && !self.state.isDead && self.sender != nil && self.until < .distantFuture
     }
 }

@@ -229,6 +229,8 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
             self.hub.host.noteWaitingPublisher(now: self.hub.loop.now)
         case .verifiedPasswords(let digests):
             if self.hub.credentials.isProtected { self.hub.host.noteVerifiedPasswords(digests) }
+        case .retiredDirectories(let directories):
+            self.hub.admission?.onRetired(directories)
         case .outbox(let report):
             self.hub.lifecycle?.onReport(report, from: peer)
         case .checkRequest(let request):

@@ -90,7 +90,7 @@ extension LinkHub {
         guard !self.isStopping, let known = self.peers[name], known.epoch <= epoch else { return }
         self.forget(known)
         let isDead = hasLeft || known.isDead
-        self.gone[name]?.isDead = isDead
+        if isDead { self.gone[name]?.state.onProvenDead() }
         if isDead { self.observer?.memberLost(name) }
         self.lifecycle?.peerGone(known, isDead: isDead, hasLeft: hasLeft)
     }
@@ -249,24 +249,23 @@ extension LinkHub {
         self.lifecycle?.peerExpired(name, peer)
         if !self.isStopping { self.observer?.memberLost(name) }
         let process = NodeID(name: name, epoch: peer.epoch)
-        guard peer.isPassedOn, !peer.isAdopted, self.lifecycle?.isReplaced(process) == true else {
-            return self.drop(peer, of: name)
-        }
-        // Its replacement has all of it: nothing is lost, and nobody else must get what is for share groups.
-        self.past.sender.add(peer.sender?.counters ?? LinkSender.Counters())
+        self.discard(peer, of: name, isReplaced: self.lifecycle?.isReplaced(process) == true)
     }
 
-    /// What is kept for a peer is not needed any more.
-    func drop(_ peer: GonePeer, of name: String) {
+    /// Discards a backlog, and counts the messages that exist nowhere else as lost.
+    func discard(_ peer: GonePeer, of name: String, isReplaced: Bool = false) {
         if let outlet = peer.outlet { self.detach(outlet) }
         guard var sender = peer.sender else { return }
-        // The outbox goes on waiting for the member.
-        guard peer.outlet?.backing == nil else { return self.past.sender.add(sender.counters) }
-        // As long as the member might have come back, nobody else could get these.
+        defer { self.past.sender.add(sender.counters) }
+        let disposal: AbsentPeerState.Disposal = peer.state.disposal(
+            isReplaced: isReplaced,
+            isInOutbox: peer.outlet?.backing != nil
+        )
+        guard disposal != .storedElsewhere else { return }
+        // While the member might have returned, no other group member could receive these.
         let shares = self.takeShares(of: &sender, all: true)
         if shares.readableBytes > 0, !self.isStopping { self.host.redispatch(shares) }
-        if !peer.isAdopted { OutgoingLink.report(lost: sender.onPeerGone(), for: name, self.logger) }
-        self.past.sender.add(sender.counters)
+        if disposal == .lost { OutgoingLink.report(lost: sender.onPeerGone(), for: name, self.logger) }
     }
 
     /// The counters for members that are gone.

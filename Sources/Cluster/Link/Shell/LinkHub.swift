@@ -109,15 +109,17 @@ package final class LinkHub {
                 bound.value.server = channel
                 guard let local = channel.localAddress else { throw ChannelError.unknownLocalAddress }
                 bound.value.ownAddress = local.reachable
+                bound.value.configuration.localLinks?.add(bound.value)
                 return local
             }
     }
 
-    private func onAccepted(_ channel: any Channel) throws {
-        guard !self.isStopping, let address = channel.remoteAddress else {
+    /// - Parameter isLocal: the connection comes from `LocalLinks`.
+    func onAccepted(_ channel: any Channel, isLocal: Bool = false) throws {
+        guard !self.isStopping, let address = isLocal ? self.ownAddress : channel.remoteAddress else {
             throw LinkError(.refused, "the node is stopping")
         }
-        guard self.credentials.isProtected || AddressRule.isPrivate(address) else {
+        guard isLocal || self.credentials.isProtected || AddressRule.isPrivate(address) else {
             let error = LinkError(
                 .strangerAddress,
                 """
@@ -141,7 +143,7 @@ package final class LinkHub {
         self.lastIncoming += 1
         let link = IncomingLink(hub: self, number: self.lastIncoming, source: source)
         self.incoming[link.number] = link
-        if let context = self.credentials.called {
+        if !isLocal, let context = self.credentials.called {
             try channel.pipeline.syncOperations.addHandler(LinkOpeningHandler(link: link))
             try channel.pipeline.syncOperations.addHandler(NIOSSLServerHandler(context: context))
         }
@@ -159,6 +161,7 @@ package final class LinkHub {
         self.stopped = promise
         self.heartbeat?.cancel()
         self.server?.close(promise: nil)
+        self.configuration.localLinks?.remove(self.configuration.name)
         self.finishFirstSync(false)
         self.requestHandler?.onStopping()
         for peer in self.peers.values { peer.outgoing.stopGracefully() }
@@ -293,6 +296,9 @@ package final class LinkHub {
         if self.isStopping { return .stopping }
         if hello.target != self.configuration.name || hello.targetEpoch != self.configuration.epoch {
             return .wrongTarget
+        }
+        if self.admission?.hasRetiredData(NodeID(name: hello.origin, epoch: hello.originEpoch)) == true {
+            return .retiredData
         }
         guard let peer, hello.originEpoch <= peer.epoch else { return .unknownMember }
         if hello.originEpoch < peer.epoch { return .staleOrigin }

@@ -26,6 +26,8 @@ package protocol LinkTransport {
 
 /// Makes links of TCP connections.
 struct SocketTransport: LinkTransport {
+    static let waterMarks = ChannelOptions.Types.WriteBufferWaterMark(low: 128 << 10, high: 512 << 10)
+
     let loop: any EventLoop
     let logger: Logger
 
@@ -53,7 +55,7 @@ struct SocketTransport: LinkTransport {
         ClientBootstrap(group: self.loop)
             .connectTimeout(timeout)
             .channelOption(.tcpOption(.tcp_nodelay), value: 1)
-            .channelOption(.writeBufferWaterMark, value: .init(low: 128 << 10, high: 512 << 10))
+            .channelOption(.writeBufferWaterMark, value: Self.waterMarks)
             .channelInitializer { channel in channel.eventLoop.makeCompletedFuture { try initialize(channel) } }
             .connect(to: address)
     }

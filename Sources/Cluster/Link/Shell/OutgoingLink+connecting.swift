@@ -32,11 +32,17 @@ extension OutgoingLink {
         if self.phase == .waiting { self.phase = .connecting }
         let handler = OutgoingLinkHandler(link: self, via: nil)
         self.dialing = handler
-        self.credentials = self.hub.credentials
+        let local: EventLoopFuture<any Channel>? = self.hub.configuration.localLinks?.connect(
+            to: self.name,
+            on: self.hub.loop,
+            handler: handler
+        )
+        self.credentials = local == nil ? self.hub.credentials : .none
         let opening = self.opening
-        self.hub.open(to: self.address) {
-            try LinkCredentials.protection(opening) + [handler]
-        }.whenFailure { [weak self] error in
+        let connection: EventLoopFuture<any Channel>.Isolated =
+            local?.assumeIsolated()
+            ?? self.hub.open(to: self.address) { try LinkCredentials.protection(opening) + [handler] }
+        connection.whenFailure { [weak self] error in
             guard let self, self.dialing === handler else { return }
             self.hub.failureCounts.count(.unreachable)
             let ending: LinkConnector.Ending = Self.isRefusal(error) ? .connectionRefused : .other

@@ -319,6 +319,7 @@ package final class OutgoingLink: LinkOpener {
 
     private func refusal(_ answer: LinkHelloAnswer) -> LinkError {
         self.lastRefusal = answer.verdict
+        if answer.verdict == .retiredData { self.hub.admission?.onOwnDataRetired() }
         // The same name with another epoch: the peer has been restarted, and the process that is meant here is dead.
         if answer.verdict == .wrongTarget, answer.name != self.name || answer.epoch == self.epoch {
             self.lastRefusal = nil

@@ -1,0 +1,171 @@
+import DunlinClusterCore
+import DunlinClusterTypes
+import LocalBroker
+import Logging
+import NIOCore
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// Keeps the `MemberRecords` up to date and stores them. `docs/internals/absent-members.md` describes the rules.
+///
+/// Owned by the link loop.
+final class MemberRecordKeeper {
+    /// How long a member that has returned gets to fetch what was kept for it.
+    private static let catchUpTime: TimeAmount = .hours(1)
+    /// How long a new data directory must be in use before it counts as permanent.
+    private static let establishTime: TimeAmount = .hours(24)
+    /// Each costs two stored rows for every session that ends.
+    private static let watchedMembersMax: Int = 4
+
+    private unowned let failover: FailoverCoordinator
+    private var hub: LinkHub { self.failover.hub }
+    private var records = MemberRecords()
+    private var stored = MemberRecords()
+    /// The directories that gossip has announced. They are recorded only once an authenticated link is up.
+    private var announced: [String: DataDirectoryID] = [:]
+    private var refused: [String: UInt64] = [:]
+    private var replacedAt: [String: NIODeadline] = [:]
+    private var awaitedUntil: NIODeadline = .distantPast
+    private var hasRenewedID: Bool = false
+    /// Called at most once.
+    var onOwnDataRetired: (() -> Void)?
+
+    init(_ failover: FailoverCoordinator) {
+        self.failover = failover
+    }
+
+    /// The recorded members that have no working link, which includes those that only gossip can reach.
+    private var unlinked: [String: MemberRecords.Record] {
+        self.records.members.filter { self.hub.peers[$0.key]?.incoming == nil }
+    }
+
+    var absent: [String: MemberRecords.Record] { self.records.members.filter { self.hub.peers[$0.key] == nil } }
+
+    func restore(_ text: String?) {
+        guard let text, let records = try? JSONDecoder().decode(MemberRecords.self, from: Data(text.utf8)) else {
+            return
+        }
+        self.stored = records
+        self.records = records
+        self.records.remove(self.hub.configuration.name)
+        self.failover.core.successors = self.records.members.compactMapValues(\.successor)
+        self.failover.core.processOrders = self.records.members.compactMapValues(\.order)
+    }
+
+    // MARK: Admission
+
+    /// Returns false if the member must set its data aside before it may link.
+    func admit(_ node: NodeID, directory: DataDirectoryID?) -> Bool {
+        guard let directory, self.hub.peers[node.name]?.epoch != node.epoch,
+            self.records.isRetired(directory, usedBy: node)
+        else {
+            self.refused[node.name] = nil
+            self.announced[node.name] = directory
+            return true
+        }
+        if self.refused.count >= MemberRecords.countMax { self.refused = [:] }
+        guard self.refused.updateValue(node.epoch, forKey: node.name) != node.epoch else { return false }
+        self.hub.logger.warning(
+            "a node has returned with a data directory that was replaced or forgotten; not linking until it starts empty",
+            metadata: ["peer": "\(node.name)"]
+        )
+        return false
+    }
+
+    func isRefused(_ node: NodeID) -> Bool { self.refused[node.name] == node.epoch }
+
+    func onRetired(_ directories: [RetiredDirectory]) {
+        self.records.learn(directories) { self.hub.peers[$0] != nil }
+        // This node was forgotten while it was running, and has rejoined. Its next process must be admitted too.
+        if !self.hasRenewedID, directories.contains(where: { $0.id == self.failover.broker?.directoryID?.value }) {
+            self.hasRenewedID = true
+            self.failover.broker?.renewDirectoryID()
+        }
+        self.update()
+    }
+
+    // MARK: Members
+
+    /// Call it before anything is decided about a new peer.
+    func onProcess(_ node: NodeID) {
+        let core: FailoverCore = self.failover.core
+        let replicas: [NodeID] = (self.failover.keeper?.wholeOwners ?? []) + core.openCopies.keys
+        let recorded: [UInt64] = [self.records.members[node.name]?.epoch, core.successors[node.name]?.epoch].compactMap
+        { $0 }
+        var order: ProcessOrder = core.processOrders[node.name] ?? ProcessOrder()
+        order.onProcess(
+            node.epoch,
+            after: Set(recorded + replicas.filter { $0.name == node.name }.map(\.epoch)),
+            hasOtherDirectory: self.records.isOtherDirectory(self.announced[node.name], of: node.name)
+        )
+        if order != ProcessOrder() { self.failover.core.processOrders[node.name] = order }
+        for epoch in recorded where epoch != node.epoch && self.hub.gone[node.name]?.sender == nil {
+            self.failover.onProvenDead(NodeID(name: node.name, epoch: epoch))
+        }
+    }
+
+    func onLinkUp(_ name: String) {
+        if !self.records.retired.isEmpty {
+            self.hub.peers[name]?.outgoing.send(.retiredDirectories(self.records.retired))
+        }
+    }
+
+    func onLinked(_ node: NodeID, isDurable: Bool) {
+        let directory: DataDirectoryID? = self.announced[node.name]
+        if self.records.isOtherDirectory(directory, of: node.name) { self.replacedAt[node.name] = nil }
+        if isDurable {
+            self.records.onLinked(node, directory: directory, ownEpoch: self.hub.configuration.epoch)
+        } else {
+            self.records.remove(node.name)
+        }
+        self.update()
+    }
+
+    func onGone(_ name: String, hasLeft: Bool) {
+        self.announced[name] = nil
+        if hasLeft { self.records.onLeft(name) }
+        self.update()
+    }
+
+    func onForgotten(_ name: String) {
+        self.records.onForgotten(name)
+        self.update()
+    }
+
+    /// Stores any changes, and tells the broker what to keep for absent members.
+    func update() {
+        guard let broker: Broker = self.failover.broker, !self.hub.isStopping,
+            !OutboxStorage(of: broker).isPromotedReplica
+        else { return }
+        let now: NIODeadline = self.hub.loop.now
+        self.replacedAt = self.records.members.reduce(into: [:]) { times, member in
+            if member.value.replaced != nil { times[member.key] = self.replacedAt[member.key] ?? now }
+        }
+        self.records.update(from: self.failover.core) { now - (self.replacedAt[$0] ?? now) >= Self.establishTime }
+        let unlinked: [MemberRecords.Record] = self.unlinked.values.sorted {
+            ($0.ownEpoch, $0.epoch) > ($1.ownEpoch, $1.epoch)
+        }
+        if !unlinked.isEmpty || self.failover.core.retainsHistory { self.awaitedUntil = now + Self.catchUpTime }
+        broker.setAbsentMembers(
+            unlinked.prefix(Self.watchedMembersMax).map { LastContact(memberEpoch: $0.epoch, ownEpoch: $0.ownEpoch) },
+            areAwaited: now < self.awaitedUntil
+        )
+        guard self.records != self.stored else { return }
+        let before: MemberRecords = exchange(&self.stored, with: self.records)
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = .sortedKeys
+        // Encoding integers and strings cannot fail.
+        if let data: Data = try? encoder.encode(self.records) {
+            broker.storeMemberRecords(String(decoding: data, as: UTF8.self))
+        }
+        guard before.retired != self.records.retired else { return }
+        for name in self.hub.peers.keys.sorted() { self.onLinkUp(name) }
+    }
+}
+
+@available(*, unavailable)
+extension MemberRecordKeeper: Sendable {}

@@ -1,0 +1,113 @@
+package import DunlinClusterTypes
+
+/// A data directory that was replaced or forgotten, and must not bring its contents back into the cluster.
+package struct RetiredDirectory: Codable, Hashable, Sendable {
+    package var id: UInt64
+    /// The last process that used it. If that is still running, it was only partitioned and its data is current.
+    package var epoch: UInt64
+
+    package init(id: UInt64, epoch: UInt64) {
+        self.id = id
+        self.epoch = epoch
+    }
+}
+
+/// What a node stores about the members that have a data directory. A record lasts until its member is forgotten.
+///
+/// A value without I/O or clock. `MemberRecordKeeper` drives it.
+package struct MemberRecords: Codable, Hashable, Sendable {
+    package struct Record: Codable, Hashable, Sendable {
+        /// The boot epochs of the member and of this node when they last linked.
+        package var epoch: UInt64
+        package var ownEpoch: UInt64
+        /// Nil for a member that runs release 0.4.0.
+        package var directory: UInt64?
+        package var hasLeft: Bool = false
+        /// Its last completed failover.
+        package var successor: LinkHello.Successor?
+        package var order: ProcessOrder?
+        /// Its previous directory, until that is retired.
+        package var replaced: RetiredDirectory?
+    }
+
+    /// The limit for members, and for retired directories. The oldest are dropped first.
+    package static let countMax: Int = 256
+
+    package private(set) var members: [String: Record] = [:]
+    package private(set) var retired: [RetiredDirectory] = []
+
+    package init() {}
+
+    package func isRetired(_ directory: DataDirectoryID, usedBy process: NodeID) -> Bool {
+        let entries: [RetiredDirectory] = self.retired.filter { $0.id == directory.value }
+        return !entries.isEmpty && !entries.contains { $0.epoch == process.epoch }
+    }
+
+    package func isOtherDirectory(_ directory: DataDirectoryID?, of name: String) -> Bool {
+        guard let directory, let known: UInt64 = self.members[name]?.directory else { return false }
+        return !directory.continues(known)
+    }
+
+    package mutating func onLinked(_ node: NodeID, directory: DataDirectoryID?, ownEpoch: UInt64) {
+        var record: Record = self.members[node.name] ?? Record(epoch: node.epoch, ownEpoch: ownEpoch)
+        if self.isOtherDirectory(directory, of: node.name), let id: UInt64 = record.directory {
+            record.replaced = RetiredDirectory(id: id, epoch: record.epoch)
+        }
+        record.epoch = node.epoch
+        record.ownEpoch = ownEpoch
+        record.directory = directory?.value
+        record.hasLeft = false
+        if self.members[node.name] == nil, self.members.count >= Self.countMax,
+            let oldest: String = self.members.min(by: {
+                ($0.value.ownEpoch, $0.value.epoch) < ($1.value.ownEpoch, $1.value.epoch)
+            })?.key
+        {
+            self.members[oldest] = nil
+        }
+        self.members[node.name] = record
+    }
+
+    package mutating func onLeft(_ name: String) {
+        self.members[name]?.hasLeft = true
+    }
+
+    /// The member now runs without a data directory.
+    package mutating func remove(_ name: String) {
+        self.members[name] = nil
+    }
+
+    package mutating func onForgotten(_ name: String) {
+        guard let record: Record = self.members.removeValue(forKey: name) else { return }
+        if let replaced: RetiredDirectory = record.replaced { self.retire(replaced) }
+        if let id: UInt64 = record.directory { self.retire(RetiredDirectory(id: id, epoch: record.epoch)) }
+    }
+
+    /// Adds a peer's list. A full list takes no more, so that two nodes cannot displace each other's entries forever.
+    package mutating func learn(_ directories: [RetiredDirectory], isPresent: (String) -> Bool) {
+        for directory in directories where !self.retired.contains(directory) && self.retired.count < Self.countMax {
+            self.retired.append(directory)
+            self.members = self.members.filter { $0.value.directory != directory.id || isPresent($0.key) }
+        }
+    }
+
+    /// Records the failovers, and retires the replaced directories whose sessions were recovered.
+    ///
+    /// - Parameter isEstablished: whether a member's new directory has been in use for long. Until then, the previous one
+    ///   may merely have failed to mount, and may return with messages that an old replica lacked.
+    package mutating func update(from core: FailoverCore, isEstablished: (String) -> Bool) {
+        for (name, record) in self.members {
+            self.members[name]?.successor = core.successors[name]
+            self.members[name]?.order = core.processOrders[name]
+            guard let replaced: RetiredDirectory = record.replaced,
+                let successor: LinkHello.Successor = core.successors[name],
+                successor.epoch == replaced.epoch && !successor.isOld || isEstablished(name)
+            else { continue }
+            self.members[name]?.replaced = nil
+            self.retire(replaced)
+        }
+    }
+
+    private mutating func retire(_ directory: RetiredDirectory) {
+        if !self.retired.contains(directory) { self.retired = self.retired.suffix(Self.countMax - 1) + [directory] }
+    }
+}

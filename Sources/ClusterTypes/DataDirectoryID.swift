@@ -1,0 +1,25 @@
+/// Identifies a data directory, whatever the date was when it was created.
+package struct DataDirectoryID: Hashable, Sendable, LosslessStringConvertible {
+    /// A random number.
+    package var value: UInt64
+    /// The directory whose data this one continues, as a restored backup does.
+    package var origin: UInt64?
+
+    package init(value: UInt64, origin: UInt64? = nil) {
+        self.value = value
+        self.origin = origin
+    }
+
+    package init?(_ text: String) {
+        let parts: [UInt64?] = text.split(separator: ".").map { UInt64($0, radix: 36) }
+        guard (1...2).contains(parts.count), !parts.contains(nil), let value: UInt64 = parts[0] else { return nil }
+        self.init(value: value, origin: parts.count == 2 ? parts[1] : nil)
+    }
+
+    package var description: String {
+        [self.value, self.origin].compactMap { $0 }.map { String($0, radix: 36) }.joined(separator: ".")
+    }
+
+    /// Whether this is the other directory, or continues its data.
+    package func continues(_ other: UInt64) -> Bool { self.value == other || self.origin == other }
+}

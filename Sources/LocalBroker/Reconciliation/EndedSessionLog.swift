@@ -1,0 +1,71 @@
+import DunlinClusterTypes
+import DunlinStorage
+import Support
+
+/// The processes that were running when this node last had a link with a member that is now absent.
+package struct LastContact: Hashable, Sendable {
+    let memberEpoch: UInt64
+    let ownEpoch: UInt64
+
+    package init(memberEpoch: UInt64, ownEpoch: UInt64) {
+        self.memberEpoch = memberEpoch
+        self.ownEpoch = ownEpoch
+    }
+}
+
+/// The stored list of the sessions that have ended here while a member was absent.
+///
+/// The member can return with two kinds of copies. Those in its replica of this node are identified by this node's boot
+/// epoch and the session number. Those in its own database are identified by its boot epoch and the client.
+struct EndedSessionLog: Sendable {
+    private struct Row: Hashable, Sendable {
+        let stream: UInt64
+        let number: UInt64
+
+        var name: String { "\(EndedSessionLog.prefix)\(self.stream)/\(self.number)" }
+    }
+
+    private static let prefix: String = "ended/"
+
+    var contacts: [LastContact] = []
+    private var rows: Set<Row> = []
+
+    /// The oldest rows are kept, because later sessions are less likely to have existed when the member left.
+    var isFull: Bool { self.rows.count >= NumberRuns.runsMax }
+
+    var all: NumberRuns {
+        self.rows.sorted { $0.number < $1.number }.reduce(into: NumberRuns()) { $0.insert($1.number, in: $1.stream) }
+    }
+
+    /// Whether a peer's list has a session that this process of a member had stored itself.
+    static func list(_ list: NumberRuns, contains client: ClientID, storedBy epoch: UInt64) -> Bool {
+        let row: Row = Self.row(client, storedBy: epoch)
+        return list.contains(row.number, in: row.stream)
+    }
+
+    /// No boot epoch has the highest bit set.
+    private static func row(_ client: ClientID, storedBy epoch: UInt64) -> Row {
+        Row(stream: epoch | 1 << 63, number: client.withBytes { StableHash.hash($0) })
+    }
+
+    /// Ignores other settings.
+    mutating func load(_ setting: Stored.Setting) {
+        guard setting.name.hasPrefix(Self.prefix) else { return }
+        let fields: [UInt64] = setting.name.split(separator: "/").compactMap { UInt64($0) }
+        if fields.count == 2 { self.rows.insert(Row(stream: fields[0], number: fields[1])) }
+    }
+
+    /// - Parameter number: nil for a provisional session.
+    mutating func add(_ client: ClientID, storedAs number: UInt64?) -> [JournalEntry] {
+        guard !self.isFull else { return [] }
+        var rows: [Row] = self.contacts.map { Self.row(client, storedBy: $0.memberEpoch) }
+        if let number { rows += self.contacts.map { Row(stream: $0.ownEpoch, number: number) } }
+        return rows.filter { self.rows.insert($0).inserted }.map {
+            .put(.setting(Stored.Setting(name: $0.name, value: "")))
+        }
+    }
+
+    mutating func removeAll() -> [JournalEntry] {
+        exchange(&self.rows, with: []).map { .delete(.setting($0.name)) }
+    }
+}

@@ -1,0 +1,73 @@
+package import DunlinClusterTypes
+import DunlinStorage
+import NIOCore
+
+/// The stored settings by which a cluster recognizes a data directory, and the node recognizes the other members.
+struct StoredMembership: Sendable {
+    private static let announcedEpochName: String = "announced-epoch"
+
+    /// Encoded by the cluster.
+    var records: String?
+    private var id: String?
+    private var origin: String?
+    /// Gossip has raised the boot epoch of an earlier process, whose date was behind.
+    private(set) var renumbering: (stored: UInt64, announced: UInt64)?
+
+    /// Ignores other settings.
+    mutating func add(_ setting: Stored.Setting) {
+        switch setting.name {
+        case Stored.Setting.memberRecordsName: self.records = setting.value
+        case Stored.Setting.directoryIDName: self.id = setting.value
+        case Stored.Setting.directoryOriginName: self.origin = setting.value
+        case Self.announcedEpochName:
+            let epochs: [UInt64] = setting.value.split(separator: " ").compactMap { UInt64($0) }
+            if epochs.count == 2 { self.renumbering = (epochs[0], epochs[1]) }
+        default: break
+        }
+    }
+
+    /// The stored ID, or a new one. An ID belongs to a node name, so that cloned disks get different ones.
+    func directoryID(for name: String) -> DataDirectoryID {
+        func parse(_ value: String?) -> DataDirectoryID? {
+            let fields: [Substring] = value?.split(separator: " ", maxSplits: 1) ?? []
+            return fields.count == 2 && fields[1] == name ? DataDirectoryID(String(fields[0])) : nil
+        }
+        return parse(self.id) ?? DataDirectoryID(value: .random(in: 0 ... .max), origin: parse(self.origin)?.value)
+    }
+
+    static func setting(_ id: DataDirectoryID, of name: String) -> Stored.Setting {
+        Stored.Setting(name: Stored.Setting.directoryIDName, value: "\(id) \(name)")
+    }
+
+    fileprivate static func setting(epoch: UInt64, announcedAs announced: UInt64) -> Stored.Setting {
+        Stored.Setting(name: Self.announcedEpochName, value: "\(epoch) \(announced)")
+    }
+}
+
+/// The methods are for the link loop only.
+extension Broker {
+    /// Nil without a data directory.
+    package var directoryID: DataDirectoryID? { self.storage?.host.directoryID }
+
+    /// The member records that were stored at startup.
+    package var storedMemberRecords: String? { self.storage?.host.membership.records }
+
+    package func storeMemberRecords(_ text: String) {
+        self.storeIfDurable(Stored.Setting(name: Stored.Setting.memberRecordsName, value: text))
+    }
+
+    /// Other nodes know this process by a higher boot epoch than its own.
+    package func storeAnnouncedEpoch(_ epoch: UInt64) {
+        self.storeIfDurable(StoredMembership.setting(epoch: self.identity.bootEpoch, announcedAs: epoch))
+    }
+
+    /// Gives the data directory a new ID from the next start on.
+    package func renewDirectoryID() {
+        let id = DataDirectoryID(value: .random(in: 0 ... .max), origin: self.directoryID?.value)
+        self.storeIfDurable(StoredMembership.setting(id, of: self.identity.name))
+    }
+
+    private func storeIfDurable(_ setting: Stored.Setting) {
+        if OutboxStorage(of: self).isDurable { self.linkShard.store(.put(.setting(setting))) }
+    }
+}

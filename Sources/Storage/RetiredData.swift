@@ -1,0 +1,53 @@
+import DunlinFiles
+
+#if canImport(Glibc)
+import Glibc
+#elseif canImport(Musl)
+import Musl
+#else
+import Darwin
+#endif
+
+/// Sets aside the contents of a data directory that its cluster has replaced or forgotten.
+///
+/// The running node only creates an empty folder. The next start moves the files into it and then renames it, so a power
+/// loss in between cannot leave a part of the old data in use.
+package enum RetiredData {
+    private static let pendingName: String = "retiring"
+    private static let prefix: String = "retired-"
+    private static let contents: [String] =
+        ["", "-wal", "-shm"].map { SQLiteStorage.fileName + $0 } + [ChangeFile.name, "copies"]
+
+    package static func request(in directory: String) throws {
+        guard mkdir("\(directory)/\(Self.pendingName)", 0o750) == 0 || errno == EEXIST else {
+            throw SystemCallError.last
+        }
+        try DurableFile.syncDirectory(directory)
+    }
+
+    /// - Returns: the folder that now has the data; nil if that was not requested.
+    package static func moveIfRequested(in directory: String) throws -> String? {
+        let pending: String = "\(directory)/\(Self.pendingName)"
+        guard access(pending, F_OK) == 0 else { return nil }
+        let lock = try DirectoryLock(directory)
+        defer { lock.release() }
+        for name in Self.contents where access("\(directory)/\(name)", F_OK) == 0 {
+            try DurableFile.move("\(directory)/\(name)", to: "\(pending)/\(name)")
+        }
+        try DurableFile.syncDirectory(pending)
+        try DurableFile.syncDirectory(directory)
+        var number: Int = 1
+        while access("\(directory)/\(Self.prefix)\(number)", F_OK) == 0 { number += 1 }
+        let folder: String = "\(directory)/\(Self.prefix)\(number)"
+        try DurableFile.move(pending, to: folder)
+        try DurableFile.syncDirectory(directory)
+        return folder
+    }
+
+    /// The paths of the folders with data that was set aside.
+    package static func folders(in directory: String) -> [String] {
+        ((try? FileCopy.names(directory)) ?? []).filter { $0.hasPrefix(Self.prefix) }.sorted().map {
+            "\(directory)/\($0)"
+        }
+    }
+}

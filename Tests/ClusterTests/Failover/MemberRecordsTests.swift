@@ -1,0 +1,66 @@
+import DunlinClusterCore
+import DunlinClusterTypes
+import Testing
+
+@Suite("Member records")
+struct MemberRecordsTests {
+    private let old = DataDirectoryID(value: 1)
+
+    private func process(_ epoch: UInt64) -> NodeID { NodeID(name: "b", epoch: epoch) }
+
+    @Test("a failover covers no process of a later directory, whatever its epoch", arguments: [50, 200] as [UInt64])
+    func order(epoch: UInt64) {
+        var core = FailoverCore()
+        let former = LinkHello.Successor(epoch: 100, batch: 900)
+        core.note(former, of: "b")
+        core.processOrders["b", default: ProcessOrder()].onProcess(epoch, after: [100], hasOtherDirectory: true)
+        #expect(core.isRecovered(self.process(100)) && !core.isRecovered(self.process(epoch)))
+        #expect(core.successor(of: "b", before: 300) == nil)
+        core.note(LinkHello.Successor(epoch: epoch, batch: 1), of: "b")
+        core.note(former, of: "b")
+        #expect(core.successor(of: "b", before: 300)?.epoch == epoch)
+        #expect(core.isRecovered(self.process(100), through: 900))
+    }
+
+    @Test("a replaced directory is retired only when its sessions are safe", arguments: [nil, false, true], [false, true])
+    func replacement(isOld: Bool?, isEstablished: Bool) {
+        var core = FailoverCore()
+        if let isOld { core.note(LinkHello.Successor(epoch: 100, batch: 1, isOld: isOld), of: "b") }
+        var records = MemberRecords()
+        records.onLinked(self.process(100), directory: self.old, ownEpoch: 1)
+        records.onLinked(self.process(200), directory: DataDirectoryID(value: 2), ownEpoch: 1)
+        records.update(from: core) { _ in isEstablished }
+        #expect(records.isRetired(self.old, usedBy: self.process(300)) == (isOld == false || isOld == true && isEstablished))
+    }
+
+    @Test("forgetting spreads to peers, and spares a running process and a restored backup")
+    func forgetting() {
+        var records = MemberRecords()
+        records.onLinked(self.process(100), directory: self.old, ownEpoch: 1)
+        var peer = records
+        records.onForgotten("b")
+        peer.learn(records.retired) { _ in false }
+        #expect(peer.members.isEmpty)
+        #expect(peer.isRetired(self.old, usedBy: self.process(200)))
+        #expect(!peer.isRetired(self.old, usedBy: self.process(100)))
+        #expect(!peer.isRetired(DataDirectoryID(value: 2, origin: 1), usedBy: self.process(200)))
+    }
+
+    @Test("a malformed directory tag is ignored", arguments: ["", ".", "a.b.c", "a.!", "zzzzzzzzzzzzzzz"])
+    func malformed(text: String) {
+        #expect(DataDirectoryID(text) == nil)
+    }
+
+    @Test("a discarded backlog counts as lost unless its messages are elsewhere")
+    func disposal() {
+        var state = AbsentPeerState()
+        #expect(state.disposal(isReplaced: false, isInOutbox: true) == .storedElsewhere)
+        state.onInherited()
+        #expect(state.disposal(isReplaced: true, isInOutbox: false) == .storedElsewhere)
+        #expect(state.disposal(isReplaced: false, isInOutbox: false) == .lost)
+        state.onReclaimed()
+        #expect(state.disposal(isReplaced: true, isInOutbox: false) == .lost)
+        state.onAdopted()
+        #expect(state.disposal(isReplaced: true, isInOutbox: false) == .delivered)
+    }
+}
