@@ -297,7 +297,7 @@
 # Maximum QoS 1 and 2 messages in flight to each client.
 #max-inflight: 1000
 
-# Queue limits for each client.
+# Queue limits for each client. Unless they are set, stored queues follow the free disk space.
 #max-queued-messages: 100000
 #max-queued-bytes: 64M
 

@@ -53,7 +53,7 @@ package struct ControlDirectory: Equatable {
                 )
             } catch {
                 // Another node that is starting may have just created it.
-if self.owner == nil { throw ControlFailure("cannot create \(self.path): \(Self.reason(error))") }
+                if self.owner == nil { throw ControlFailure("cannot create \(self.path): \(Self.reason(error))") }
             }
         }
         try self.judge(userID: userID)

@@ -6,7 +6,7 @@ package struct DiskSpace: Sendable, Equatable {
     package var total: Int
     package var free: Int
     /// The size of the database, including pages that exist only in the write-ahead log (WAL).
-    var database: Int = 0
+    package var database: Int = 0
     /// Unused pages within the database.
     package var reusable: Int = 0
     var databaseFile: Int = 0

@@ -22,6 +22,7 @@ final class FailoverCoordinator {
     var succession: Succession?
     private(set) lazy var backlogs: FailoverBacklogs = FailoverBacklogs(self)
     private(set) lazy var records = MemberRecordKeeper(self)
+    private lazy var volumes = VolumeReporter(self)
     /// Nil without a broker.
     private(set) var outbox: OutboxCoordinator?
     /// Set if this node is a promoted replica itself.
@@ -100,6 +101,7 @@ final class FailoverCoordinator {
         guard !self.isStandIn(name) else { return }
         self.core.onLinked(name)
         self.records.onLinkUp(name)
+        self.volumes.onLinkUp(name)
         self.outbox?.onLinkUp(name)
     }
 
@@ -175,6 +177,7 @@ final class FailoverCoordinator {
             self.hub.discard(peer, of: owner.name)
         }
         self.broker?.setPeerDates(leads: self.hub.peers.values.compactMap(\.clock.wallLead))
+        self.volumes.update()
         self.backlogs.onHeartbeat()
         self.outbox?.review()
         for (epoch, due) in self.provenDeaths where due <= now && !self.isMerging() {

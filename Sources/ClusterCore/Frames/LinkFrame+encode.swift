@@ -21,6 +21,7 @@ extension LinkFrame {
         case .waitingPublisher: LinkFrameType.waitingPublisher.rawValue
         case .verifiedPasswords: LinkFrameType.verifiedPasswords.rawValue
         case .retiredDirectories: LinkFrameType.retiredDirectories.rawValue
+        case .volume: LinkFrameType.volume.rawValue
         case .outbox: LinkFrameType.outbox.rawValue
         case .backpressure: LinkFrameType.backpressure.rawValue
         case .written: LinkFrameType.written.rawValue
@@ -132,6 +133,9 @@ extension LinkFrame {
         case .retiredDirectories(let directories):
             body.writeLinkInteger(UInt64(directories.count))
             for directory in directories { body.writeMultipleIntegers(directory.id, directory.epoch) }
+        case .volume(let volume):
+            body.writeLinkInteger(UInt64(volume.capacity))
+            body.writeLinkInteger(UInt64(volume.used))
         case .outbox(let report):
             report.encode(into: &body)
         case .backpressure(let filters):

@@ -37,6 +37,7 @@ package enum LinkFrameType: UInt8, CaseIterable, Sendable {
     case waitingPublisher = 137
     case verifiedPasswords = 138
     case retiredDirectories = 139
+    case volume = 140
 
     /// From this number on, unknown frames are skipped, so that later releases can add frames that earlier ones may
     /// ignore.
@@ -152,6 +153,8 @@ package enum LinkFrame: Hashable, Sendable {
     /// Digests of passwords that clients have logged in with at the initiator. Only on an encrypted link.
     case verifiedPasswords([UInt128])
     case retiredDirectories([RetiredDirectory])
+    /// The initiator's data volume, without the acceptor's replica.
+    case volume(VolumeUse)
     case checkRequest(UInt64)
     /// What people want to know of the called node.
     case question(number: UInt64, ByteBuffer)

@@ -136,6 +136,13 @@ package struct LinkFrameDecoder: Sendable {
                 directories.append(RetiredDirectory(id: try reader.integer(), epoch: try reader.integer()))
             }
             return .retiredDirectories(directories)
+        case .volume:
+            return .volume(
+                VolumeUse(
+                    capacity: Int(clamping: try reader.linkInteger()),
+                    used: Int(clamping: try reader.linkInteger())
+                )
+            )
         case .outbox:
             return .outbox(try OutboxReport(&reader))
         case .backpressure:

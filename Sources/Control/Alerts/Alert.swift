@@ -30,6 +30,8 @@ package struct Alert: Codable, Equatable, Sendable {
         case bridgeDeadLetters = "bridge_dead_letters"
         case bridgeDropped = "bridge_dropped"
         case messagesDropped = "messages_dropped"
+        case queueRejecting = "queue_rejecting"
+        case queueFilling = "queue_filling"
         case certificateExpiring = "certificate_expiring"
         case clockSkew = "clock_skew"
         case checkFailed = "check_failed"

@@ -41,6 +41,7 @@ package final class AlertMonitor: Sendable {
         condition.serviceOutages = node.broker.authenticationOutages
         condition.retiredFolders = node.broker.retiredFolders.filter(FileManager.default.fileExists)
         condition.exceededBudgets = node.broker.exceededBudgets
+        condition.fillingQueues = await node.broker.fillingQueues()
         condition.shortage = node.broker.shortage
         condition.lowDiskBytes = node.broker.lowDiskBytes
         if let links: ClusterStatus = await node.cluster?.status() {

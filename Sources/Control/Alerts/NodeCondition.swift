@@ -16,6 +16,7 @@ struct NodeCondition: Sendable {
     var suspect: [String] = []
     var stopped: [String] = []
     var losses: [RecentLosses.Entry] = []
+    var fillingQueues: [FillingQueue] = []
     var linkLosses: CounterIncrease?
     var bridgeRejections: [String: CounterIncrease] = [:]
     /// The free bytes of the data volume; nil unless they are low.
@@ -44,6 +45,7 @@ struct NodeCondition: Sendable {
         self.checkReplicas(report)
         self.checkOutbox(report)
         self.checkLosses(report)
+        self.checkQueues(report)
         self.checkCertificates(report)
         for peer in self.status.links?.peers ?? [] { self.check(peer, report) }
         for bridge in self.status.bridges ?? [] {
@@ -232,7 +234,9 @@ struct NodeCondition: Sendable {
             if loss.queueFull > 0 {
                 reasons.append("the queue was full")
                 advice.append("Reconnect or speed up the client, or end its session if it is no longer used.")
-                advice.append("For longer queues, raise --max-queued-messages and --max-queued-bytes.")
+                advice.append(
+                    "For longer queues, add disk space, or raise --max-queued-messages and --max-queued-bytes."
+                )
             }
             if loss.tooLarge > 0 {
                 reasons.append("the client's maximum packet size was exceeded")
@@ -254,6 +258,22 @@ struct NodeCondition: Sendable {
                 "",
                 "Node \(self.name) dropped \(Self.messages(lost)) on links to other nodes.",
                 "Look for unreachable or overloaded nodes, and give all nodes the same --max-packet-size."
+            )
+        }
+    }
+
+    private func checkQueues(_ report: Report) {
+        for queue in self.fillingQueues
+        where queue.isRejecting || !self.losses.contains(where: { $0.clientID == queue.clientID }) {
+            let state: String =
+                queue.isRejecting
+                ? "full, so publishers to its topics are refused" : queue.isFull ? "full" : "more than half full"
+            report(
+                queue.isRejecting ? .queueRejecting : .queueFilling,
+                queue.isRejecting ? .critical : .warning,
+                queue.clientID,
+                "The queue of client \(queue.clientID.logged) on \(self.name) has \(Self.messages(queue.messages)) and is \(state).",
+                "Reconnect or speed up the client, or end its session if it is no longer used."
             )
         }
     }

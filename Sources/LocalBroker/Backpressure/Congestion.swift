@@ -16,9 +16,6 @@ struct Congestion {
     private var takenBefore: UInt64 = 0
     private var isGivenUp = false
 
-    /// The result of the last `update`.
-    var isSlowing: Bool { self.since != nil && !self.isGivenUp }
-
     /// Returns whether to slow down publishers, which begins at a quarter of the limit.
     @inline(__always)
     mutating func update(

@@ -33,17 +33,18 @@ final class PressureMonitor {
 
     /// Whether a full queue takes further messages, because publishers are being slowed down or rejected instead.
     func allowsExcess(in session: Session) -> Bool {
-        let configuration: BrokerConfiguration = self.shard.configuration
-        guard session.state.log.byteCount - Self.excessBytesMax < configuration.maximumQueuedBytes,
+        guard session.state.log.byteCount - Self.excessBytesMax < self.shard.bytesMax(of: session),
             self.shard.limits.memoryLevel == 0 || session.state.log.tail.count > 0
         else { return false }
-        return configuration.rejectsWhenQueueFull || session.state.expirySeconds > 0 && self.isSlow(session)
+        let hasPeers: Bool = self.shard.shared.peerCount.load(ordering: .relaxed) > 0
+        return self.shard.rejectsWhenFull(session)
+            || hasPeers && session.state.expirySeconds > 0 && self.isSlow(session)
     }
 
     /// The message has found the session slow or full.
     @inline(never)
     func watch(_ session: Session, receiving message: MessageView) {
-        guard self.shard.configuration.rejectsWhenQueueFull || self.isSlow(session) else { return }
+        guard self.shard.rejectsWhenFull(session) || self.isSlow(session) else { return }
         var isNew: Bool = self.entries[session.slot]?.session !== session
         if isNew { self.entries[session.slot] = Entry(session: session) }
         if !session.readsAll, let count: Int = self.entries[session.slot]?.topics.count, count < Self.topicsMax {
@@ -54,13 +55,14 @@ final class PressureMonitor {
         self.scheduleReview(in: .zero)
     }
 
-    /// Without peers, `Delivery` reaches every publisher directly.
+    /// With one shard and no peers, `Delivery` reaches every publisher directly.
     private func isSlow(_ session: Session) -> Bool {
-        session.connection?.progress.slowsPublishers == true && self.shard.shared.peerCount.load(ordering: .relaxed) > 0
+        session.connection?.progress.pacing.isSlowing == true
+            && (self.shard.shared.shardCount > 1 || self.shard.shared.peerCount.load(ordering: .relaxed) > 0)
     }
 
     private func condition(of session: Session) -> PressuredFilter.Condition? {
-        if self.shard.configuration.rejectsWhenQueueFull, !self.shard.hasRoom(for: 0, in: session) {
+        if self.shard.rejectsWhenFull(session), !self.shard.hasRoom(for: 0, in: session) {
             return .full
         }
         return self.isSlow(session) ? .slow : nil

@@ -7,14 +7,11 @@ struct ReceiverProgress {
     /// When it last took something that was written to it.
     private(set) var lastTaken: NIODeadline
     private(set) var messages: UInt64 = 0
-    private var messageCongestion = Congestion()
+    var pacing = QueuePacing()
 
     init(now: NIODeadline) {
         self.lastTaken = now
     }
-
-    /// The result of the last `update`.
-    var slowsPublishers: Bool { self.byteCongestion.isSlowing || self.messageCongestion.isSlowing }
 
     mutating func onTaken(bytes: Int, now: NIODeadline) {
         self.bytes &+= UInt64(bytes)
@@ -34,34 +31,5 @@ struct ReceiverProgress {
             lastTaken: last,
             now: now
         )
-    }
-
-    /// Returns whether the session's queue calls for backpressure.
-    ///
-    /// - Parameter isWriting: bytes will be written at the end of this tick. That counts as progress, so that a client
-    ///   that was idle before a burst does not seem to be stuck.
-    @inline(__always)
-    mutating func update(
-        queued: (bytes: Int, count: Int),
-        limit: (bytes: Int, count: Int),
-        isWriting: @autoclosure () -> Bool,
-        now: NIODeadline
-    ) -> Bool {
-        let last: NIODeadline = self.lastTaken
-        let hasManyBytes: Bool = self.byteCongestion.update(
-            backlog: queued.bytes,
-            limit: limit.bytes,
-            taken: self.bytes,
-            lastTaken: isWriting() ? now : last,
-            now: now
-        )
-        let hasManyMessages: Bool = self.messageCongestion.update(
-            backlog: queued.count,
-            limit: limit.count,
-            taken: self.messages,
-            lastTaken: isWriting() ? now : last,
-            now: now
-        )
-        return hasManyBytes || hasManyMessages
     }
 }

@@ -2,7 +2,7 @@ import NIOCore
 
 /// Why a publisher is not read from for a while.
 enum StallReason {
-    /// A receiver has too much waiting, but still takes some. Bounded in time: see `Congestion`.
+    /// A receiver has too much waiting, but still takes some. Bounded in time: see `Congestion` and `QueuePacing`.
     case slowConsumer
     /// The link to a peer that must get the messages is full. Lasts until there is room, or the peer is gone.
     case congestedLink

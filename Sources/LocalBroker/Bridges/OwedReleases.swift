@@ -1,19 +1,40 @@
+import NIOCore
+import Synchronization
+
 /// The packet identifiers for which a session owes a PUBREL without having a message. Used on the shard's event loop.
 ///
-/// Those of a bridge are stored: its remote would otherwise mistake a later message for a duplicate after a restart.
+/// They are stored, because the client would otherwise mistake a later message for a duplicate after a restart.
 /// Nothing here accesses the session's queue, which the caller may be modifying.
 struct OwedReleases {
+    private static let attemptsMax: Int = 3
+
     let shard: Shard
     let session: Session
 
-    private var isStored: Bool { self.session.isBridge && self.session.state.storedNumber != 0 }
+    private var isStored: Bool { self.session.state.storedNumber != 0 }
+
+    /// Gives up on a PUBREL that many connections have left unanswered. Some clients disconnect if they do not know its
+    /// identifier, and would never get past it.
+    func onConnected() {
+        guard self.session.state.owedReleases.count > 0, !self.session.isBridge else { return }
+        let (key, now): (UInt64, NIODeadline) = (self.clientKey, self.shard.now)
+        guard self.shard.shared.unansweredReleases.withLock({ $0.add(key, now: now).count }) > Self.attemptsMax else {
+            return
+        }
+        for packetID in self.session.state.owedReleases.all { self.remove(packetID) }
+    }
+
+    private var clientKey: UInt64 { self.session.clientID.withBytes { StableHash.hash($0) } }
 
     func insert(_ packetID: UInt16) {
         if self.session.state.owedReleases.insert(packetID), self.isStored { self.store(packetID) }
     }
 
     func remove(_ packetID: UInt16) {
-        if self.session.state.owedReleases.remove(packetID), self.isStored { self.deleteStored(packetID) }
+        guard self.session.state.owedReleases.remove(packetID) else { return }
+        let key: UInt64 = self.clientKey
+        self.shard.shared.unansweredReleases.withLock { $0.remove(key) }
+        if self.isStored { self.deleteStored(packetID) }
     }
 
     func storeAll() {
@@ -68,10 +89,9 @@ struct StoredReleases: Sendable {
         return identifiers
     }
 
-    /// - Parameter client: an earlier version may have reused the session number for an ordinary client.
-    mutating func take(session: UInt64, client: ClientID) -> PacketIDSet {
+    mutating func take(session: UInt64) -> PacketIDSet {
         var owed: PacketIDSet = PacketIDSet()
-        guard let packetIDs = self.sessions.removeValue(forKey: session), client.isBridge else { return owed }
+        guard let packetIDs = self.sessions.removeValue(forKey: session) else { return owed }
         for packetID in packetIDs {
             _ = owed.insert(packetID)
             self.unusedNames.remove(Self.name(session: session, packetID: packetID))

@@ -103,6 +103,7 @@ extension Broker {
             former: former,
             batch: batch,
             unconfirmedDowntime: lastContact == nil ? self.shared.downtime.unconfirmedMilliseconds : 0,
+            hasDisk: self.shared.storage?.space != nil,
             bridges: self.shared.bridges,
             access: OfflineAccess(self.shared.access, isPromoted: true, lastContact: lastContact)
         )
@@ -126,6 +127,8 @@ struct StandInSettings: Sendable {
     var batch: UInt64 = 0
     /// The host's, in milliseconds, if the replica is from before its boot.
     var unconfirmedDowntime: UInt64 = 0
+    /// The replica is in a data directory.
+    var hasDisk: Bool = false
     /// The host's, so that reloads apply here too.
     var bridges: BridgeRegistry?
     /// Nil if the host has no users.

@@ -101,7 +101,9 @@ public final class Broker: Sendable {
 
     private static func load(_ configuration: BrokerConfiguration, loadsSessions: Bool) async throws -> Broker {
         var configuration = configuration
-        configuration.maximumQueuedBytes = min(configuration.maximumQueuedBytes, BrokerConfiguration.bytesMax)
+        if configuration.maximumQueuedBytes > BrokerConfiguration.bytesMax {
+            configuration.maximumQueuedBytes = BrokerConfiguration.bytesMax
+        }
         let access = try AccessControl(configuration)
         let start = ClockReading.now
         let storage = try await BrokerStorage.open(configuration, at: start)

@@ -59,10 +59,15 @@ public struct BrokerConfiguration: Sendable {
     /// none. (MQTT 5, section 3.2.2.3.15)
     public var responseInformation: String?
     /// How many QoS 1 and 2 messages may wait for one client. Beyond that `queueFullPolicy` decides.
-    public var maximumQueuedMessages = 100_000
+    /// Until it is assigned, it does not apply to persistent sessions in a data directory.
+    public var maximumQueuedMessages = 100_000 { didSet { self.hasQueueCountLimit = true } }
     /// How many bytes may wait for one client, in its queue and in its connection each. Beyond that `queueFullPolicy`
     /// decides.
-    public var maximumQueuedBytes = 64 * 1024 * 1024
+    /// Until it is assigned, the queues of persistent sessions in a data directory follow the free disk space instead.
+    public var maximumQueuedBytes = 64 * 1024 * 1024 { didSet { self.hasQueueByteLimit = true } }
+    /// Whether those two limits were set, even if to their default values.
+    package var hasQueueCountLimit: Bool = false
+    package var hasQueueByteLimit: Bool = false
     /// With storage: how much memory the messages that wait for one client may take, in bytes. While it is connected,
     /// 256 times as much. Further messages wait in the storage only. A client with shared subscriptions keeps all in
     /// memory.

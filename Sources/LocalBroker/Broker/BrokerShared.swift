@@ -45,6 +45,8 @@ final class BrokerShared: Sendable {
     let pressure = PressureTable()
     let busyMembers = BusyMembers()
     let completedJobs = CompletedJobs()
+    let failingJobs = FailingJobs()
+    let unansweredReleases: Mutex<AttemptCounts> = Mutex(AttemptCounts())
     let waitingPublishers = WaitingPublishers()
     let retainedConflicts = RetainedConflicts()
     /// Peers that are members but have no link from here.

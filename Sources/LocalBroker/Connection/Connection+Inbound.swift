@@ -169,6 +169,7 @@ extension Connection {
 
     @inline(__always)
     private func countReceived(_ message: MessageView) {
+        self.inbound.floor.onMessage(bytes: message.payload.count)
         self.shard.statistics.messagesReceived &+= 1
         self.shard.statistics.payloadBytesReceived &+= UInt64(message.payload.count)
     }

@@ -123,7 +123,9 @@ extension Connection {
 
     /// Moves queued messages into the connection, as far as the client's window and the socket allow.
     func pump() {
-        guard let session = self.session, self.core.phase == .connected, !session.pausesForJobs else { return }
+        guard let session = self.session, self.core.phase == .connected, !session.pausesForJobs,
+            session.jobsInTransit == nil
+        else { return }
         while self.isTaking, session.state.log.canSendAgain(window: session.window) {
             session.state.log.sendNextAgain { entry, record in self.sendAgain(entry, record) }
         }
@@ -134,6 +136,7 @@ extension Connection {
             if self.isBridgeLink { session.state.log.updateGaps() }
             if session.mayBeReplaying { self.advanceWillGate(by: 1, of: session) }
         }
+        if !self.withheldJobs.isEmpty { self.unblockQueue(of: session) }
         if self.authorization.queueFilter != nil, !session.state.log.hasUnsent { self.authorization.onQueueDrained() }
         if session.state.carriedIdentifiers.count > 0 { self.releaseCarriedIdentifiers(of: session) }
         self.shard.storeChanges(of: session)
@@ -157,7 +160,7 @@ extension Connection {
     private func releaseCarriedIdentifiers(of session: Session) {
         guard !session.state.log.hasUnsent, session.sink == nil else { return }
         let remaining: PacketIDSet = exchange(&session.state.carriedIdentifiers, with: PacketIDSet())
-        session.state.owedReleases.formUnion(remaining)
+        for packetID in remaining.all { OwedReleases(shard: self.shard, session: session).insert(packetID) }
         self.sendOwedReleases()
     }
 
@@ -240,6 +243,7 @@ extension Connection {
         {
             return false
         }
+        if entry.share != 0, entry.qos == .atLeastOnce, self.withholds(message, entry) { return true }
         guard self.passesLedger(message, entry, isDuplicate: isDuplicate) else { return false }
         let isCarried: Bool =
             entry.qos == .exactlyOnce && self.session?.state.carriedIdentifiers.contains(entry.packetID) == true

@@ -6,10 +6,25 @@ extension Connection {
     @inline(__always)
     @discardableResult
     func updateCongestion(of session: Session) -> Bool {
-        self.progress.update(
-            queued: (session.state.log.byteCount, session.state.log.waitingCount),
+        let isLong: Bool =
+            session.state.log.byteCount > self.shard.limits.queuedBytesMax / 4
+            || session.state.log.waitingCount > self.shard.configuration.maximumQueuedMessages / 4
+        if isLong { self.onLongQueue(of: session) } else { self.progress.pacing.onShortQueue() }
+        return isLong && self.progress.pacing.isSlowing
+    }
+
+    @inline(never)
+    private func onLongQueue(of session: Session) {
+        guard self.shard.isNearLimit(session) else { return self.progress.pacing.onShortQueue() }
+        // Bytes that will be written in this tick count as progress, or a client that was idle would seem stuck.
+        let lastTaken: NIODeadline = self.isWritable && self.backlog > 0 ? self.shard.now : self.progress.lastTaken
+        let taken: QueuePacing.Amount = (Int(clamping: self.progress.bytes), Int(clamping: self.progress.messages))
+        self.progress.pacing.onLongQueue(
+            (session.state.log.byteCount, session.state.log.waitingCount),
             limit: (self.shard.limits.queuedBytesMax, self.shard.configuration.maximumQueuedMessages),
-            isWriting: self.isWritable && self.backlog > 0,
+            isFull: !self.shard.hasRoom(for: 0, in: session),
+            taken: taken,
+            lastTaken: lastTaken,
             now: self.shard.now
         )
     }
@@ -17,7 +32,12 @@ extension Connection {
     /// Stops reading from a publisher whose messages cannot be delivered now. Tries again in a moment.
     func stall(_ reason: StallReason) {
         guard !self.isStalled else { return }
-        self.stall(reason, for: self.inbound.backoff.next(for: reason, isFanOutQueueFull: self.delivery.isFull))
+        let limit: TimeAmount = reason == .slowConsumer ? self.inbound.floor.delay(at: self.shard.now) : .hours(1)
+        guard limit > .zero else { return }
+        self.stall(
+            reason,
+            for: min(limit, self.inbound.backoff.next(for: reason, isFanOutQueueFull: self.delivery.isFull))
+        )
     }
 
     /// Stops reading from a publisher for a time.

@@ -63,6 +63,8 @@ final class Connection: ChannelInboundHandler {
     /// Identifiers without a message for which the client was sent PUBREL. Its PUBCOMP may come when a new message has
     /// the identifier.
     var releasedUnknown = PacketIDSet()
+    /// Jobs that count as in flight without having been sent, and when they are queued again.
+    var withheldJobs: [WithheldJob] = []
     @exclusivity(unchecked) var acknowledgements = PendingAcknowledgements()
     @exclusivity(unchecked) var releases = PendingReleases()
     /// Nil unless some of the client's messages wait for the end of a fault.
@@ -297,8 +299,10 @@ final class Connection: ChannelInboundHandler {
             self.connect.receivedLimit =
                 session.state.received.count + Int(self.shard.shared.configuration.receiveMaximum)
         }
+        OwedReleases(shard: self.shard, session: session).onConnected()
         self.sendOwedReleases()
         if !self.isEnding { self.pump() }
+        if !session.state.shares.isEmpty { self.shard.busyMembers.onJobs(for: session, areMoved: false) }
         self.resume()
         if self.isEnding { self.closeWhenDecided() }
     }

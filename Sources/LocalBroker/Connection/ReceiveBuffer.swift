@@ -9,6 +9,7 @@ struct ReceiveBuffer {
     /// Packets wait here, because the client's messages cannot be taken now.
     var isStalled: Bool = false
     var backoff = StallBackoff()
+    var floor = PublisherFloor()
     private(set) var unparsed = ByteBuffer()
     /// The first buffer that NIO reads into. While it is held here, NIO asks for the shard's buffer instead: see
     /// `ReadBufferPool`.

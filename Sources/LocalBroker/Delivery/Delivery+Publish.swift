@@ -196,6 +196,12 @@ extension Delivery {
             context.awaits.storage = true
             self.shard.journal.awaitedShards |= bit
         }
+        // The other shard's own request to stall would come after many more messages have been read.
+        if context.touchedShards == 0, receiver.qos != .atMostOnce, self.pressure.has(.slow, for: message),
+            context.stall == nil
+        {
+            context.stall = .slowConsumer
+        }
         let isFirst = context.touchedShards & bit == 0
         context.touchedShards |= bit
         self.outbox(shard) { outbox in

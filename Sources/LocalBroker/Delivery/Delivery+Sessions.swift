@@ -246,8 +246,10 @@ extension Delivery {
         _ share: UInt16,
         _ context: inout PublishContext
     ) -> Bool {
-        // The queue checks a QoS 2 job against `CompletedJobs`.
-        guard let connection = session.connection, share == 0 || qos != .exactlyOnce else { return false }
+        // The queue checks jobs against `CompletedJobs` and `FailingJobs`.
+        guard let connection = session.connection,
+            share == 0 || qos != .exactlyOnce && !self.shared.failingJobs.isAnyDelayed(at: self.shard.now)
+        else { return false }
         let header = PublishHeader(
             version: connection.version,
             qos: qos,

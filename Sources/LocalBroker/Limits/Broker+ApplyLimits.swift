@@ -67,6 +67,8 @@ extension BrokerConfiguration {
         self.maximumInflight = new.maximumInflight
         self.maximumQueuedMessages = new.maximumQueuedMessages
         self.maximumQueuedBytes = min(new.maximumQueuedBytes, Self.bytesMax)
+        self.hasQueueCountLimit = new.hasQueueCountLimit
+        self.hasQueueByteLimit = new.hasQueueByteLimit
         self.queueFullPolicy = new.queueFullPolicy
         self.rejectsWhenQueueFull = new.rejectsWhenQueueFull
         self.queuesAtMostOnce = new.queuesAtMostOnce

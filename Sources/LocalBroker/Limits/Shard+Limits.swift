@@ -52,80 +52,6 @@ extension Shard {
         self.note(.sessions, connection.metadata)
     }
 
-    // MARK: Queues
-
-    /// A session's queue is full: applies the policy.
-    ///
-    /// - Returns: whether the message may be queued now.
-    func makeRoom(for size: Int, in session: Session) -> Bool {
-        let configuration = self.configuration
-        switch configuration.queueFullPolicy {
-        case .dropNewest: break
-        case .dropOldest:
-            self.dropOldest(of: session) { !self.hasRoom(for: size, in: session) }
-            self.readTail(of: session)
-            // The oldest messages may be in the storage. Then they are dropped when they are read.
-            if session.state.log.tail.count > 0 || self.hasRoom(for: size, in: session) { return true }
-        case .disconnect:
-            // It is not the client's fault if memory is short.
-            if self.limits.memoryLevel == 0 { session.connection?.condemn() }
-        }
-        // A message that the client gets at once takes no memory for long.
-        if self.limits.memoryLevel > 0, session.state.log.waitingCount == 0, session.connection?.isTaking == true {
-            return true
-        }
-        self.statistics.droppedQueueFull += 1
-        self.noteDroppedFromQueue(of: session)
-        return false
-    }
-
-    /// Drops messages beyond the limits, after a part of the tail was read into memory.
-    func trim(_ session: Session) {
-        if let queue = BridgeQueue(session, shard: self) { return queue.trim() }
-        let configuration = self.configuration
-        guard configuration.queueFullPolicy == .dropOldest, !self.pressure.allowsExcess(in: session) else { return }
-        self.dropOldest(of: session) {
-            let (count, bytes): (Int, Int) = session.countedQueue
-            return count > configuration.maximumQueuedMessages || bytes > configuration.maximumQueuedBytes
-        }
-    }
-
-    private func dropOldest(of session: Session, while isFull: () -> Bool) {
-        while isFull(), session.state.log.dropOldestWaiting() {
-            // The dropped message may be a restated value, whose original must then be delivered.
-            session.state.restated = RestatedValues()
-            self.statistics.droppedQueueFull += 1
-            self.storeChanges(of: session)
-            self.noteDroppedFromQueue(of: session)
-        }
-    }
-
-    private func noteDroppedFromQueue(of session: Session) {
-        self.noteDropped(of: session, .queueFull)
-        session.connection?.traffic.droppedMessages += 1
-        session.connection?.logDrop("its queue is full")
-    }
-
-    @inline(__always)
-    func hasRoom(for size: Int, in session: Session) -> Bool {
-        session.state.log.waitingCount < self.configuration.maximumQueuedMessages
-            && (session.state.log.byteCount + size < self.limits.queuedBytesMax
-                || self.hasRoomInTail(for: size, in: session))
-            || self.hasRoomOnCredit(for: size, in: session)
-    }
-
-    @inline(never)
-    private func hasRoomOnCredit(for size: Int, in session: Session) -> Bool {
-        let (count, bytes): (Int, Int) = session.countedQueue
-        return count < self.configuration.maximumQueuedMessages && bytes + size < self.limits.queuedBytesMax
-    }
-
-    /// Messages of the tail take no memory, so a shortage of it is no reason to drop them.
-    private func hasRoomInTail(for size: Int, in session: Session) -> Bool {
-        session.state.log.tail.count > 0
-            && session.state.log.byteCount + size < self.configuration.maximumQueuedBytes
-    }
-
     // MARK: Memory
 
     /// The memory level has changed.
@@ -156,18 +82,5 @@ extension Shard {
         let bound = NIOLoopBound(self, eventLoop: self.eventLoop)
         // Pause, as a loop reads its sockets only when no task is ready.
         self.eventLoop.scheduleTask(in: .microseconds(50)) { bound.value.shedSome() }
-    }
-}
-
-extension Session {
-    /// The part of the queue that counts towards its limits. Duplicates are dropped only when their turn comes, and must
-    /// not displace other messages until then.
-    fileprivate var countedQueue: (count: Int, bytes: Int) {
-        let credit: RetainedCredit = self.state.retainedCredit
-        let copies: Int = self.state.ledger?.mayHaveDuplicates == true ? 2 : 1
-        return (
-            (self.state.log.waitingCount - Int(credit.count)) / copies,
-            (self.state.log.byteCount - credit.bytes) / copies
-        )
     }
 }

@@ -19,6 +19,8 @@ struct ShardLimits {
     private(set) var refusesClients = false
     /// How many bytes may wait for a client in its session, and as many again in its connection.
     private(set) var queuedBytesMax: Int = 0
+    /// Whether stored queues are limited by the disk instead of by the default limits.
+    private(set) var usesDisk: Bool = false
     /// Log lines about each limit.
     private var limitLines = [Allowance](repeating: Allowance(in: .seconds(10)), count: Limit.allCases.count)
     /// Log lines about what clients do, however many they are.
@@ -35,6 +37,11 @@ struct ShardLimits {
 
     mutating func apply(_ configuration: BrokerConfiguration) {
         self.configuredBytes = configuration.maximumQueuedBytes
+        if case .directory = configuration.storage {
+            self.usesDisk = true
+        } else {
+            self.usesDisk = configuration.standsIn?.hasDisk == true
+        }
         self.setMemory(level: self.memoryLevel, refusesClients: self.refusesClients)
         self.queuesAtMostOnce = configuration.queuesAtMostOnce
         self.uncheckedTopicBytes = min(

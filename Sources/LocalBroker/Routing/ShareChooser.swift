@@ -46,6 +46,9 @@ struct ShareChooser {
         self.start = UInt32(truncatingIfNeeded: start)
     }
 
+    /// With these strategies, a busy member must not lose its messages to another one.
+    var hasAffinity: Bool { [.sticky, .hashClient, .hashTopic].contains(self.strategy) }
+
     /// - Parameters:
     ///   - keepsUp: whether a member takes its messages in time, as far as is known.
     ///   - hashes: called only if needed.

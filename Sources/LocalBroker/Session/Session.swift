@@ -152,6 +152,11 @@ final class Session {
     /// The client is connected here, and its other session is being fetched from another node.
     var isUniting = false
     var origin: SessionOrigin = .created
+    /// `BusyMemberWatch` polls this member, and has not yet told `JobDispatcher` of its latest job.
+    var isWatchedMember: Bool = false
+    var hasUnofferedJobs: Bool = false
+    /// How much of the oldest messages `QueueFullPolicy.dropOldest` has yet to drop.
+    var displacement: (count: Int, bytes: Int) = (0, 0)
     /// It only stands for the application as a publisher, and is in no slot.
     var isApplication = false
     /// Its slot may be given to another session.

@@ -268,6 +268,7 @@ extension Shard {
         let staysPostponed: Bool = request.isTransfer && (session.state.provisional?.willPostponedSeconds ?? 0) > 0
         let ends = request.discards || session.state.expirySeconds == 0 && !staysPostponed
         if let connection = session.connection {
+            connection.noteUnfinishedJob(of: session)
             session.connection = nil
             connection.onTakenOver(session, continues: !ends, by: request.newcomer)
         } else if ends || session.heldWillDue <= self.now && !staysPostponed {
@@ -392,6 +393,7 @@ extension Shard {
 
     /// The client has disconnected. Its will and the end of its session are due now, later, or never.
     func onDisconnected(_ session: Session, will: StoredWill?) {
+        session.connection?.noteUnfinishedJob(of: session)
         session.connection = nil
         session.disconnects += 1
         session.since = self.shared.wallClock()

@@ -24,7 +24,8 @@ extension Shard {
         }
         let memory: Int =
             session.connection == nil
-            ? self.offlineQueueBytes : self.shared.configuration.queueMemoryBytes * Self.connectedFactor
+            ? self.offlineQueueBytes
+            : min(self.shared.configuration.queueMemoryBytes * Self.connectedFactor, self.limits.queuedBytesMax)
         return session.state.log.continuesInTail(memory: memory)
     }
 

@@ -173,7 +173,7 @@ extension BrokerStorage {
                 let claim = shared.directory.claim(session.clientID, shard: shard, userName: session.state.userName)
             {
                 session.state.fingerprints = fingerprints.take(session: number, client: session.clientID)
-                session.state.owedReleases = releases.take(session: number, client: session.clientID)
+                session.state.owedReleases = releases.take(session: number)
                 parts[shard].append((session, claim.owner))
                 if let mark = session.state.provisional?.setting(ofSession: number, client: session.clientID),
                     marks.removeValue(forKey: mark.name) != mark.value

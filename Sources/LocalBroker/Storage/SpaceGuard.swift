@@ -1,4 +1,5 @@
 import Logging
+import NIOCore
 import Synchronization
 
 /// Keeps new messages out of the disk reserve. This is the shell around `SpaceBudget` and `StorageBacklog`.
@@ -18,6 +19,11 @@ final class SpaceGuard: Sendable {
     /// A copy of the budget's credit that shards read without locking.
     private let credit: Atomic<Int> = Atomic(Int.max)
 
+    private let queueSpace: Mutex<QueueSpace> = Mutex(QueueSpace())
+    /// Copies of its limits. Until the volume has been measured, they are the default of `maximumQueuedBytes`.
+    private let offlineQueueBytes: Atomic<Int> = Atomic(64 << 20)
+    private let connectedQueueBytes: Atomic<Int> = Atomic(64 << 20)
+
     init(storage: SQLiteStorage, logger: Logger) {
         self.storage = storage
         self.logger = logger
@@ -28,6 +34,28 @@ final class SpaceGuard: Sendable {
 
     @inline(__always)
     func fits(bytes: Int) -> Bool { bytes <= self.credit.load(ordering: .relaxed) }
+
+    /// The disk space that one queue may take. Safe on any thread.
+    @inline(__always)
+    func queueBytesMax(isConnected: Bool) -> Int {
+        isConnected
+            ? self.connectedQueueBytes.load(ordering: .relaxed) : self.offlineQueueBytes.load(ordering: .relaxed)
+    }
+
+    /// Safe on any thread.
+    @discardableResult
+    func updateQueueSpace(_ change: (inout QueueSpace) -> Void) -> QueueSpace {
+        self.queueSpace.withLock { (space) -> QueueSpace in
+            var changed: QueueSpace = space
+            change(&changed)
+            space = changed
+            guard changed.capacity > 0 else { return changed }
+            let limits: QueueSpace.Limits = changed.limits
+            self.offlineQueueBytes.store(limits.offline, ordering: .relaxed)
+            self.connectedQueueBytes.store(limits.connected, ordering: .relaxed)
+            return changed
+        }
+    }
 
     func onRefused(bytes: Int) {
         self.update { $0.onRefused(bytes: bytes, now: .now) }
@@ -45,6 +73,9 @@ final class SpaceGuard: Sendable {
     func measureIfDue(hasPendingChanges: Bool) async {
         guard self.budget.withLock({ $0.needsMeasurement(now: .now) }) else { return }
         guard let space = await self.storage.maintainReserve() else { return }
+        self.updateQueueSpace {
+            $0.onDatabase(size: space.database, used: space.database - space.reusable, free: space.free, now: .now())
+        }
         self.update { budget in
             if !hasPendingChanges { budget.onWritten() }
             budget.onMeasured(space, now: .now)

@@ -27,36 +27,57 @@ final class BusyMembers: Sendable {
     }
 }
 
-/// Keeps one shard's part of `BusyMembers` up to date. It polls, so that acknowledgements cost nothing extra.
+/// Keeps one shard's part of `BusyMembers` up to date, and offers the unsent jobs of saturated members to the others. It
+/// polls, so that acknowledgements cost nothing extra.
 ///
 /// Owned by the shard's event loop.
 final class BusyMemberWatch {
+    private struct Member {
+        let session: Session
+        /// Since when it has had no room for another job.
+        let since: NIODeadline
+        var isBusy: Bool = false
+    }
+
     private static let waitingMax: Int = 32
     private static let bytesMax: Int = 4 << 20
+    /// A member that catches up within this time keeps its jobs.
+    private static let patience: TimeAmount = .milliseconds(500)
 
     private unowned let shard: Shard
-    private var sessions: [Session] = []
+    private var members: [Member] = []
     private var timer = BackoffTimer()
 
     init(_ shard: Shard) {
         self.shard = shard
     }
 
-    /// A connected member has got a job that had been queued for another one.
-    func onJob(for session: Session) {
-        guard self.isBusy(session), !self.sessions.contains(where: { $0 === session }) else { return }
-        self.sessions.append(session)
-        let groups: [[UInt8]] = session.state.shares.all.map(\.filter)
-        self.shard.shared.busyMembers.update([(session.subscriberID, groups)], on: self.shard)
+    /// A connected member has got jobs.
+    ///
+    /// - Parameter areMoved: they had been queued for another member, and more follow unless this one is busy.
+    func onJobs(for session: Session, areMoved: Bool) {
+        guard session.isSaturated else { return }
+        session.hasUnofferedJobs = true
+        if !exchange(&session.isWatchedMember, with: true) {
+            self.members.append(Member(session: session, since: self.shard.now))
+            if self.members.count == 1 { self.schedule() }
+        }
+        guard areMoved, self.hasEnough(session),
+            let index: Int = self.members.firstIndex(where: { $0.session === session }),
+            !exchange(&self.members[index].isBusy, with: true)
+        else { return }
+        self.shard.shared.busyMembers.update(
+            [(session.subscriberID, session.state.shares.all.map(\.filter))],
+            on: self.shard
+        )
         self.timer.reset()
         self.schedule()
     }
 
-    private func isBusy(_ session: Session) -> Bool {
+    private func hasEnough(_ session: Session) -> Bool {
         let limits: BrokerConfiguration = self.shard.configuration
-        return session.connection != nil
-            && (session.state.log.waitingCount > min(Self.waitingMax, limits.maximumQueuedMessages / 4)
-                || session.state.log.byteCount > min(Self.bytesMax, limits.maximumQueuedBytes / 4))
+        return session.state.log.waitingCount > min(Self.waitingMax, limits.maximumQueuedMessages / 4)
+            || session.state.log.byteCount > min(Self.bytesMax, limits.maximumQueuedBytes / 4)
     }
 
     private func schedule() {
@@ -64,15 +85,30 @@ final class BusyMemberWatch {
     }
 
     private func review() {
-        let ready: [Session] = self.sessions.filter { !self.isBusy($0) }
-        self.sessions.removeAll { !self.isBusy($0) }
-        // A slot may have been reused by a member that is busy.
-        let freed: Set<SubscriberID> = Set(ready.map(\.subscriberID)).subtracting(self.sessions.map(\.subscriberID))
-        // Also without changes, because another member may have connected.
-        self.shard.shared.busyMembers.update(freed.map { ($0, nil) }, on: self.shard)
-        if !self.sessions.isEmpty { self.schedule() }
+        // The oldest members come first, so one that has reused a slot has the last word.
+        var changes: [(member: SubscriberID, groups: [[UInt8]]?)] = []
+        for var member in exchange(&self.members, with: []) {
+            let session: Session = member.session
+            session.isWatchedMember = session.isSaturated
+            let isBehind: Bool = session.isSaturated && self.shard.now - member.since >= Self.patience
+            let isBusy: Bool = isBehind || session.isSaturated && self.hasEnough(session)
+            if exchange(&member.isBusy, with: isBusy) || isBusy {
+                changes.append((session.subscriberID, isBusy ? session.state.shares.all.map(\.filter) : nil))
+            }
+            if isBehind, exchange(&session.hasUnofferedJobs, with: false) { self.shard.jobs.offerUnsent(of: session) }
+            if session.isWatchedMember { self.members.append(member) }
+        }
+        if !changes.isEmpty { self.shard.shared.busyMembers.update(changes, on: self.shard) }
+        if !self.members.isEmpty { self.schedule() }
     }
 }
 
 @available(*, unavailable)
 extension BusyMemberWatch: Sendable {}
+
+extension Session {
+    /// Whether the client is connected, but another message would have to wait.
+    var isSaturated: Bool {
+        self.connection != nil && (self.state.log.waitingCount > 0 || self.state.log.unfinishedCount >= self.window)
+    }
+}

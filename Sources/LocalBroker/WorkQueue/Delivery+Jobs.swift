@@ -42,8 +42,7 @@ extension Delivery {
     ) -> Route? {
         var candidates: [Route] = self.connected(self.reader.members(ofGroup: group))
         candidates.removeAll { $0.subscriber == holder || question.isOwnOnly && $0.subscriber.isPeer }
-        // With these strategies, a busy member must not lose its messages to another one.
-        let hasAffinity: Bool = [.sticky, .hashClient, .hashTopic].contains(self.shareChooser.strategy)
+        let hasAffinity: Bool = self.shareChooser.hasAffinity
         if !hasAffinity { candidates.removeAll { !self.isReady($0, filter) } }
         let route: Route? = self.choose(
             among: candidates,
@@ -142,8 +141,8 @@ extension Delivery {
         )
         if session.connection == nil {
             self.shard.jobs.onJob(receiver.share, for: session)
-        } else if message.stamp != 0 {
-            self.shard.busyMembers.onJob(for: session)
+        } else if session.isSaturated {
+            self.shard.busyMembers.onJobs(for: session, areMoved: message.stamp != 0)
         }
     }
 

@@ -2,7 +2,7 @@ import NIOCore
 import Protocol
 import Synchronization
 
-/// Moves jobs from one shard's offline and revoked members to the other members of their groups, one page at a time.
+/// Moves jobs from one shard's offline, revoked and saturated members to the others in their groups, a page at a time.
 /// `docs/internals/session-recovery.md` describes the rules.
 ///
 /// Owned by the shard's event loop.
@@ -10,7 +10,7 @@ final class JobDispatcher {
     /// A session whose jobs may have to move.
     private final class Holder {
         let session: Session
-        let due: NIODeadline
+        var due: NIODeadline
         /// The shared subscriptions that may have jobs.
         var shares: [UInt16] = []
         /// For each of them, the message up to which the tail has none.
@@ -70,11 +70,22 @@ final class JobDispatcher {
         holder.shares.append(share)
     }
 
+    /// A connected member does not keep up, so members with room may take the jobs that it has not been sent.
+    func offerUnsent(of session: Session) {
+        guard session.state.log.waitingCount > 0, !self.shard.delivery.shareChooser.hasAffinity else { return }
+        for share in session.state.shares.all.map(\.number).sorted() { self.onJob(share, for: session) }
+    }
+
     private func holder(of session: Session) -> Holder? {
         // A promoted replica leaves this to the node that adopts its sessions.
         guard self.shard.shared.configuration.standsIn == nil, session.feed == nil else { return nil }
-        if let holder: Holder = self.holders[session.slot], holder.session === session { return holder }
-        let isUrgent: Bool = Self.isUrgent(session)
+        if let holder: Holder = self.holders[session.slot], holder.session === session {
+            if session.connection == nil, !session.clientID.holdsJobs, holder.due == .distantPast {
+                holder.due = self.shard.now + Self.grace
+            }
+            return holder
+        }
+        let isUrgent: Bool = session.connection != nil || session.clientID.holdsJobs
         let holder = Holder(session, due: isUrgent ? .distantPast : self.shard.now + Self.grace)
         self.holders[session.slot] = holder
         self.turns.append(holder)
@@ -84,7 +95,9 @@ final class JobDispatcher {
     }
 
     /// Whether the session will never deliver the jobs itself, so that even an offline member is better.
-    private static func isUrgent(_ session: Session) -> Bool { session.connection != nil || session.clientID.holdsJobs }
+    private static func isUrgent(_ session: Session) -> Bool {
+        session.connection != nil && session.pausesForJobs || session.clientID.holdsJobs
+    }
 
     // MARK: Taking turns
 
@@ -132,15 +145,18 @@ final class JobDispatcher {
         let isUrgent: Bool = Self.isUrgent(session)
         for share in holder.shares {
             guard let filter: [UInt8] = session.state.shares.filter(share),
-                session.connection == nil || session.state.suspendedShares.contains(FilterKey(filter))
+                session.connection == nil
+                    || (isUrgent
+                        ? session.state.suspendedShares.contains(FilterKey(filter))
+                        : session.state.log.waitingCount > 0)
             else {
                 holder.shares.removeAll { $0 == share }
                 continue
             }
             let demand: Delivery.GroupDemand =
-                (isUrgent ? nil : demands[filter])
+                (isUrgent || session.connection != nil ? nil : demands[filter])
                 ?? self.shard.delivery.demand(ofGroup: filter, besides: session.subscriberID)
-            if !isUrgent { demands[filter] = demand }
+            if !isUrgent, session.connection == nil { demands[filter] = demand }
             if demand == .noMembers, isUrgent, self.hasGroupEnded(for: holder) {
                 holder.shares.removeAll { $0 == share }
             }
@@ -193,6 +209,7 @@ final class JobDispatcher {
         let onRead: ([StoredMessage]) -> Void = { messages in
             session.isReadingTail = false
             guard self.isAvailable(session), session.state.storedNumber == number else {
+                session.connection?.pump()
                 return self.endPage(hasProgress: false)
             }
             page.add(messages)
@@ -214,6 +231,7 @@ final class JobDispatcher {
     private func move(_ page: JobPage, _ onMoved: @escaping (_ firstKept: UInt64?) -> Void) {
         page.move(toOfflineMembers: Self.isUrgent(page.session)) { count, firstKept in
             onMoved(firstKept)
+            page.session.connection?.pump()
             self.endPage(hasProgress: count > 0 || page.isEmpty)
         }
     }

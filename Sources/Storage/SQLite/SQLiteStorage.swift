@@ -314,6 +314,16 @@ public final class SQLiteStorage: Storage {
         }
     }
 
+    /// The size of the database and of its pages in use, in bytes; nil if it is closed or unreadable.
+    package func pageUse() async -> (size: Int, used: Int)? {
+        try? await self.withChangeLog { _, database -> (size: Int, used: Int) in
+            let pageSize: Int = try database.integer("PRAGMA page_size") ?? 0
+            let pages: Int = try database.integer("PRAGMA page_count") ?? 0
+            let unused: Int = try database.integer("PRAGMA freelist_count") ?? 0
+            return (pages * pageSize, (pages - unused) * pageSize)
+        }
+    }
+
     /// The connection. A read-only one is replaced as soon as there is room.
     private func accessToWrite() throws -> DatabaseAccess {
         let access = self.access

@@ -206,7 +206,10 @@ struct MosquittoTranslation {
         self.node.set("max-queued-messages", from: broker["max_queued_messages"]) { $0.limit ?? "\(Int32.max)" }
         self.node.set("max-queued-bytes", from: broker["max_queued_bytes"], \.limit)
         if !self.node.has("max-queued-bytes") {
-            self.node.note(broker["max_queued_bytes"], "max-queued-bytes is 64M unless you set it")
+            self.node.note(
+                broker["max_queued_bytes"],
+                "max-queued-bytes is 64M unless you set it; stored queues then follow the free disk space"
+            )
         }
         self.node.set("max-connections", from: broker["global_max_connections"], \.limit)
         self.node.set("topic-alias-maximum", from: broker["max_topic_alias"], \.word)

@@ -38,7 +38,7 @@ struct LimitOptions: ParsableArguments {
 
     @Option(
         help: .number(
-            "Maximum QoS 1 and 2 messages queued for each client.",
+            "Maximum QoS 1 and 2 messages queued for each client. Unless set, stored queues have no such limit.",
             "count",
             default: \.maximumQueuedMessages
         ),
@@ -47,7 +47,11 @@ struct LimitOptions: ParsableArguments {
     var maxQueuedMessages = BrokerConfiguration.standard.maximumQueuedMessages
 
     @Option(
-        help: .number("Maximum bytes queued for each client.", "bytes", default: \.maximumQueuedBytes),
+        help: .number(
+            "Maximum bytes queued for each client. Unless set, stored queues follow the free disk space.",
+            "bytes",
+            default: \.maximumQueuedBytes
+        ),
         transform: Number.bytes(1024...BrokerConfiguration.bytesMax)
     )
     var maxQueuedBytes = BrokerConfiguration.standard.maximumQueuedBytes
@@ -187,6 +191,9 @@ struct LimitOptions: ParsableArguments {
         }
     }
 
+    /// The keys of the settings that do not come from the defaults.
+    var givenKeys: [String] = []
+
     func apply(to configuration: inout BrokerConfiguration) {
         configuration.shards = self.shards
         configuration.maximumConnections = self.maxConnections
@@ -205,8 +212,13 @@ struct LimitOptions: ParsableArguments {
         configuration.connectTimeoutSeconds = self.connectTimeout
         configuration.maximumPacketSize = self.maxPacketSize
         configuration.maximumInflight = self.maxInflight
-        configuration.maximumQueuedMessages = self.maxQueuedMessages
-        configuration.maximumQueuedBytes = self.maxQueuedBytes
+        let standard: BrokerConfiguration = .standard
+        if self.givenKeys.contains("max-queued-messages") || self.maxQueuedMessages != standard.maximumQueuedMessages {
+            configuration.maximumQueuedMessages = self.maxQueuedMessages
+        }
+        if self.givenKeys.contains("max-queued-bytes") || self.maxQueuedBytes != standard.maximumQueuedBytes {
+            configuration.maximumQueuedBytes = self.maxQueuedBytes
+        }
         configuration.maximumSubscriptions = self.maxSubscriptions
         configuration.maximumSubscriptionBytes = self.maxSubscriptionBytes
         configuration.maximumConnectSize = self.maxConnectSize

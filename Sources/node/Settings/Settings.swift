@@ -57,6 +57,7 @@ struct Settings {
         }
         self.options = try NodeOptions.parse(merged)
         self.options.listed = list?.listeners ?? []
+        self.options.limits.givenKeys = Array(self.sources.keys)
         self.listenerItems = list?.rows ?? []
         self.problems += list?.problems ?? []
         self.problems += self.options.conflicts(given: Set(self.sources.keys))

@@ -22,7 +22,7 @@ struct MemberRecordsTests {
         #expect(core.isRecovered(self.process(100), through: 900))
     }
 
-    @Test("a replaced directory is retired only when its sessions are safe", arguments: [nil, false, true], [false, true])
+    @Test("a replaced directory is retired once its sessions are safe", arguments: [nil, false, true], [false, true])
     func replacement(isOld: Bool?, isEstablished: Bool) {
         var core = FailoverCore()
         if let isOld { core.note(LinkHello.Successor(epoch: 100, batch: 1, isOld: isOld), of: "b") }
@@ -30,7 +30,8 @@ struct MemberRecordsTests {
         records.onLinked(self.process(100), directory: self.old, ownEpoch: 1)
         records.onLinked(self.process(200), directory: DataDirectoryID(value: 2), ownEpoch: 1)
         records.update(from: core) { _ in isEstablished }
-        #expect(records.isRetired(self.old, usedBy: self.process(300)) == (isOld == false || isOld == true && isEstablished))
+        let isSafe = isOld == false || isOld == true && isEstablished
+        #expect(records.isRetired(self.old, usedBy: self.process(300)) == isSafe)
     }
 
     @Test("forgetting spreads to peers, and spares a running process and a restored backup")

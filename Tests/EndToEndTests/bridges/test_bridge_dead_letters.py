@@ -86,7 +86,8 @@ def test_message_that_exceeds_a_quota_blocks_no_other(cluster, tmp_path):
         send(remote, "other", b"x", retain=True)
         inbox = Inbox(remote, "plant/a")
         uplink.fail()
-        node = start_gateway(cluster, tmp_path, uplink.url)
+        # A fallback to MQTT 3.1.1 during the outage would hide the refusal.
+        node = start_gateway(cluster, tmp_path, uplink.url, version=5)
         send(node, "plant/config", b"abc", retain=True)
         send_numbers(node, "plant/a", range(3_000), 1)
         uplink.restore()

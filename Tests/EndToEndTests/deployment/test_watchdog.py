@@ -71,7 +71,9 @@ def test_a_hung_disk_does_not_stop_the_feeding_during_or_after_the_start(cluster
     disk = Disk(tmp_path / "power")
     disk.set(SYNC_DELAY, STALLED)
     with ThreadPoolExecutor(1) as pool:
-        start = pool.submit(cluster.node, flags=["--data", disk.data], environment=disk.environment | variables(manager))
+        start = pool.submit(
+            cluster.node, flags=["--data", disk.data], environment=disk.environment | variables(manager)
+        )
         until(lambda: disk.control[SYNCS_BEGUN], "the start waits for the disk")
         expect_feeding(manager)
         disk.set(SYNC_DELAY, 0)

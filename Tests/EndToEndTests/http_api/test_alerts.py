@@ -82,8 +82,8 @@ def test_a_peers_alert_is_shown_but_fails_only_a_strict_check(cluster):
     first, second = pair(cluster, flags=SHORT_QUEUE)
     leave_session(second)
     send_numbers(second, "plant/a", range(3), 1)
-    (alert,) = until(lambda: [item for item in alerts(first) if item["subject"] == CLIENT], "the peer's alert arrives")
-    assert alert["node"] == second.name
+    (alert,) = until(lambda: [item for item in alerts(first) if item["kind"] == "messages_dropped"], "an alert arrives")
+    assert (alert["node"], alert["subject"]) == (second.name, CLIENT)
     text = f"critical: {alert['message']}\n  {alert['advice']}\n"
     until(lambda: (done := check(first)).returncode == 0 and text in done.stdout, "the check passes with the alert")
     assert "<img" not in ask(second, "/metrics")[1]

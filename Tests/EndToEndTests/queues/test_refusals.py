@@ -177,7 +177,9 @@ def test_traffic_resumes_when_the_reason_ends(cluster, tmp_path, name, lasts):
             until(lambda: status(site.node)["broker"]["publishes_received"] >= before + 80, "the windows are full")
             until(has_effect, "the fault has had its effect")
             if lasts:
-                until(lambda: all(s.connections > 1 or not s.unanswered for s in sensors.values()), "all have an answer")
+                until(
+                    lambda: all(s.connections > 1 or not s.unanswered for s in sensors.values()), "all have an answer"
+                )
             if lasts or reason.refuses:
                 until(lambda: sensors["v5q1"].refused, "an MQTT 5 message is refused")
         for sensor in sensors.values():

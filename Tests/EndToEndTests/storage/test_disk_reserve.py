@@ -31,7 +31,9 @@ def disk(tmp_path: Path) -> Iterator[SmallDisk]:
 
 def start(cluster: Cluster, disk: SmallDisk, *flags: str) -> Node:
     """Starts a node with an offline subscriber."""
-    node = cluster.node(flags=["--data", disk.data, "--shards", "2", "--refusal-delay", "0", *flags])
+    # With the default limits, a queue cannot fill the disk.
+    own = ["--shards", "2", "--refusal-delay", "0", "--max-queued-bytes", "64M"]
+    node = cluster.node(flags=["--data", disk.data, *own, *flags])
     with Flow(node, "reader") as reader:
         reader.subscribe("queue/#", 2)
     return node

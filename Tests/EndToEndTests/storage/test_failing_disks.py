@@ -135,8 +135,9 @@ def test_a_volume_that_returns_does_not_replace_the_newer_replica(cluster, tmp_p
     shutil.rmtree(volume)
     (tmp_path / "unmounted").rename(volume)
     first.join, second.join = [], [first]
-    first.start_anywhere()
+    start = first.start().log_length()
     second.start_anywhere()
+    first.wait_for_log(r"its old data is set aside[\s\S]*accepting clients:", start)
     wait_for_backup(first, second)
     later.expect_all(second)
     earlier.expect_all(second)

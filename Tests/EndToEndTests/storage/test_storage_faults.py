@@ -31,8 +31,8 @@ def disk(tmp_path):
     return Disk(tmp_path / "power")
 
 
-def start(cluster, disk):
-    return cluster.node("n", flags=["--data", disk.data, "--shards", "2"], environment=disk.environment)
+def start(cluster, disk, *flags):
+    return cluster.node("n", flags=["--data", disk.data, "--shards", "2", *flags], environment=disk.environment)
 
 
 def session(node, client_id, version=5, keeps=False):
@@ -46,7 +46,7 @@ def session(node, client_id, version=5, keeps=False):
 @pytest.mark.parametrize("which, error", WRITE_FAULTS)
 @pytest.mark.matrix(every=2)
 def test_what_cannot_be_stored_is_not_acknowledged_and_all_else_goes_on(cluster, disk, which, error):
-    node = start(cluster, disk)
+    node = start(cluster, disk, "--refusal-delay", "0")
     with Flow(node, "away") as flow:
         flow.subscribe("kept/#", 1)
     free, new = session(node, "free"), session(node, "new")
@@ -71,12 +71,12 @@ def test_what_cannot_be_stored_is_not_acknowledged_and_all_else_goes_on(cluster,
             assert (first, body[:2]) == (PUBACK if qos == 1 else PUBREC, u16(3))
         first, body = free.packet()
         assert (first >> 1 & 3, body[-1:]) == (qos, str(qos).encode())
-    # MQTT 3 has no word for it: the next that the publisher hears is of its next message.
+    # MQTT 3 has no refusal, so its acknowledgements wait for the end of the fault.
     changer.send(subscribe("changed", options=1))
     old.send(publish("kept/old", b"1", 1, 1, version=4))
     old.send(publish("free", b"old", 1, 2, version=4))
-    assert old.packet() == (PUBACK, u16(2))
     assert free.packet()[1].endswith(b"old")
+    old.expect_ping()
     # No SUBACK so far.
     changer.expect_ping()
     assert node.log(begin).count("storage write failed") == 1
@@ -84,8 +84,7 @@ def test_what_cannot_be_stored_is_not_acknowledged_and_all_else_goes_on(cluster,
     disk.set(which, 0)
     node.wait_for_log(WORKS, begin)
     assert changer.packet() == (SUBACK, u16(1) + b"\x00\x01")
-    old.send(publish("kept/old", b"1", 1, 1, dup=True, version=4))
-    assert old.packet() == (PUBACK, u16(1))
+    assert {old.packet(), old.packet()} == {(PUBACK, u16(1)), (PUBACK, u16(2))}
     new.send(publish("kept/new", b"3", 1, 1))
     assert new.packet() == (PUBACK, u16(1))
     node.kill()

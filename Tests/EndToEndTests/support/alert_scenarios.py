@@ -241,7 +241,7 @@ def corrupt_database(cluster: Any, directory: Path) -> Iterator[Expected]:
         size = file.seek(0, os.SEEK_END)
         file.seek(4096)
         file.write(b"\xff" * (size - 4096))
-    yield Expected(node.start(), "storage_damaged", "warning", "corrupt database")
+    yield Expected(node.start(), "storage_damaged", "warning", "found corrupt data")
 
 
 def low_memory(cluster: Any, _directory: Path) -> Iterator[Expected]:

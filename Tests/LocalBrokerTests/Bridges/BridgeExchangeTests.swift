@@ -86,7 +86,7 @@ struct BridgeExchangeTests {
         }
     }
 
-    @Test("stored releases are replicated, and deleted unless a bridge owns them")
+    @Test("stored releases are replicated, and deleted unless a session owns them")
     func storedReleases() {
         var stored = StoredReleases()
         for name in ["pubrel/1/5", "pubrel/1/0", "pubrel/2/5", "pubrel/3/5"] {
@@ -94,10 +94,8 @@ struct BridgeExchangeTests {
             #expect(setting.isReplicated)
             stored.add(setting)
         }
-        let bridge = stored.take(session: 1, client: ClientID(text: "$bridge/hq"))
-        let client = stored.take(session: 2, client: ClientID(text: "sensor"))
+        let bridge = stored.take(session: 1)
         #expect(bridge.all == [5])
-        #expect(client.all.isEmpty)
         #expect(stored.unusedNames == ["pubrel/1/0", "pubrel/2/5", "pubrel/3/5"])
     }
 

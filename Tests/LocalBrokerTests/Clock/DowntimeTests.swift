@@ -13,9 +13,15 @@ struct DowntimeTests {
         let date = self.last + 400 * self.day
         var downtime = Downtime(lastDate: self.last, date: date)
         #expect(downtime.onTime(elapsed: 1_000, date: date + 1_000, peerDates: []) == .init())
-        #expect(downtime.onTime(elapsed: self.brief, date: date + self.brief, peerDates: [self.last + self.brief]) == .init())
+        #expect(
+            downtime.onTime(elapsed: self.brief, date: date + self.brief, peerDates: [self.last + self.brief])
+                == .init()
+        )
         let rest = 400 * self.day - self.brief
-        #expect(downtime.onTime(elapsed: self.brief, date: date + self.brief, peerDates: [0]) == .init(messages: rest, sessions: rest))
+        #expect(
+            downtime.onTime(elapsed: self.brief, date: date + self.brief, peerDates: [0])
+                == .init(messages: rest, sessions: rest)
+        )
     }
 
     @Test("a correction counts only on the first day", arguments: [false, true])

@@ -231,6 +231,8 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
             if self.hub.credentials.isProtected { self.hub.host.noteVerifiedPasswords(digests) }
         case .retiredDirectories(let directories):
             self.hub.admission?.onRetired(directories)
+        case .volume(let volume):
+            peer.volume = volume
         case .outbox(let report):
             self.hub.lifecycle?.onReport(report, from: peer)
         case .checkRequest(let request):

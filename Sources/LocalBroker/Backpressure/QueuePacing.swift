@@ -1,0 +1,60 @@
+import NIOCore
+
+/// Decides whether publishers wait for a connected client whose queue is near its limit.
+///
+/// They wait for a client that reads about as fast as `PublisherFloor` allows them to publish, and through its pauses.
+/// Waiting for a slower one would delay other subscribers without saving its messages.
+struct QueuePacing {
+    typealias Amount = (bytes: Int, count: Int)
+
+    private static let interval: TimeAmount = .milliseconds(500)
+    /// A steady client reads one of these in each interval, or 1/64 of a smaller limit.
+    private static let steadyAmount: Amount = (bytes: 512 << 10, count: 50)
+    private static let pauseMax: TimeAmount = .seconds(5)
+    /// Only bulk publishers queue this much within `bulkPauseMax`, so they also wait for a client whose pace is unknown.
+    private static let bulkAmount: Amount = (bytes: 8 << 20, count: 10_000)
+    private static let bulkPauseMax: TimeAmount = .seconds(2)
+
+    /// The result of the last event.
+    private(set) var isSlowing: Bool = false
+    /// A backlog from before the connection causes no backpressure while it is shrinking. 0 once the queue was short.
+    private var ceiling: Int = .max
+    private var wasShort: Bool = true
+    private var waitsUntil: NIODeadline = .distantPast
+    private var sample: (taken: Amount, at: NIODeadline) = ((0, 0), .distantPast)
+
+    @inline(__always)
+    mutating func onShortQueue() {
+        (self.isSlowing, self.wasShort, self.ceiling) = (false, true, 0)
+    }
+
+    /// - Parameter taken: what the client has read since it connected.
+    mutating func onLongQueue(
+        _ queued: Amount,
+        limit: Amount,
+        isFull: Bool,
+        taken: Amount,
+        lastTaken: NIODeadline,
+        now: NIODeadline
+    ) {
+        if exchange(&self.wasShort, with: false) {
+            if now - lastTaken < Congestion.silence { self.waitsUntil = max(self.waitsUntil, now + Self.interval) }
+            if queued.bytes >= Self.bulkAmount.bytes || queued.count >= Self.bulkAmount.count {
+                self.waitsUntil = max(self.waitsUntil, lastTaken + Self.bulkPauseMax)
+            }
+            if now >= self.sample.at + Self.interval * 2 { self.sample = (taken, now) }
+        }
+        if now >= self.sample.at + Self.interval {
+            let intervals = Int((now - self.sample.at).nanoseconds / Self.interval.nanoseconds)
+            let isSteady: Bool =
+                (taken.count - self.sample.taken.count) / intervals
+                >= min(Self.steadyAmount.count, max(1, limit.count / 64))
+                || (taken.bytes - self.sample.taken.bytes) / intervals
+                    >= min(Self.steadyAmount.bytes, max(1, limit.bytes / 64))
+            if isSteady { self.waitsUntil = now + Self.pauseMax }
+            self.sample = (taken, now)
+        }
+        self.ceiling = min(self.ceiling, queued.count + queued.count / 16)
+        self.isSlowing = now < self.waitsUntil && (queued.count > self.ceiling || isFull)
+    }
+}

@@ -1,0 +1,180 @@
+import NIOCore
+
+/// A persistent session whose queue is close to its limit.
+package struct FillingQueue: Sendable {
+    package let clientID: String
+    package let messages: Int
+    package let isFull: Bool
+    /// Publishers to its topics are refused.
+    package let isRejecting: Bool
+}
+
+/// The limits of a session's queue, and what happens when it reaches them.
+extension Shard {
+    /// So short a queue always has room on the disk, which spares most messages the calculation.
+    private static let shortQueueBytes: Int = 16 << 10
+
+    private func isOnDisk(_ session: Session) -> Bool { self.limits.usesDisk && session.state.storedNumber != 0 }
+
+    private func followsDisk(_ session: Session) -> Bool {
+        self.isOnDisk(session) && !self.configuration.hasQueueByteLimit
+    }
+
+    func countMax(of session: Session) -> Int {
+        self.isOnDisk(session) && !self.configuration.hasQueueCountLimit
+            ? .max : self.configuration.maximumQueuedMessages
+    }
+
+    /// The limit for `OutboundLog.byteCount`, unless memory is short.
+    func bytesMax(of session: Session) -> Int {
+        guard self.followsDisk(session) else { return self.configuration.maximumQueuedBytes }
+        // A queue that is moving takes its space twice for a while.
+        guard session.phase == .present, session.sink == nil, !session.isUniting else { return .max }
+        guard session.connection != nil else { return self.diskBytesMax(of: session, isConnected: false) }
+        return max(self.diskBytesMax(of: session, isConnected: true), self.configuration.maximumQueuedBytes)
+    }
+
+    private func diskBytesMax(of session: Session, isConnected: Bool) -> Int {
+        // The sessions of a promoted replica are about to move.
+        guard let bytes: Int = self.shared.storage?.space?.queueBytesMax(isConnected: isConnected) else { return .max }
+        return max(Self.shortQueueBytes, bytes - session.state.log.waitingCount * QueueSpace.rowBytes)
+    }
+
+    @inline(__always)
+    func hasRoom(for size: Int, in session: Session) -> Bool {
+        let bytes: Int = session.state.log.byteCount + size
+        return session.state.log.waitingCount < self.configuration.maximumQueuedMessages
+            && bytes < self.limits.queuedBytesMax && (bytes < Self.shortQueueBytes || session.connection != nil)
+            || self.hasRoomInLongQueue(for: size, in: session)
+    }
+
+    @inline(never)
+    private func hasRoomInLongQueue(for size: Int, in session: Session) -> Bool {
+        let (count, bytes): (Int, Int) = session.countedQueue
+        // Messages of the tail take no memory, so a shortage of it is no reason to drop them.
+        let takesMemory: Bool = session.state.log.tail.count == 0 && !self.followsDisk(session)
+        return count < self.countMax(of: session)
+            && bytes + size < (takesMemory ? self.limits.queuedBytesMax : self.bytesMax(of: session))
+    }
+
+    /// Whether a connected client's queue is long enough for backpressure. The rest of the limit is for messages that are
+    /// already under way. Call it only if the queue exceeds a quarter of a configured limit.
+    func isNearLimit(_ session: Session) -> Bool {
+        let bytes: Int =
+            self.followsDisk(session)
+            ? max(self.diskBytesMax(of: session, isConnected: false), self.configuration.maximumQueuedBytes / 4)
+            : self.limits.queuedBytesMax / 4
+        return session.state.log.byteCount > bytes || session.state.log.waitingCount > self.countMax(of: session) / 4
+    }
+
+    /// Whether publishers are refused while the session's queue is full.
+    func rejectsWhenFull(_ session: Session) -> Bool {
+        self.configuration.rejectsWhenQueueFull && (session.state.expirySeconds > 0 || session.phase != .present)
+    }
+
+    /// A session's queue is full: applies the policy.
+    ///
+    /// - Returns: whether the message may be queued now.
+    func makeRoom(for size: Int, in session: Session) -> Bool {
+        switch self.configuration.queueFullPolicy {
+        case .dropNewest: break
+        case .dropOldest:
+            session.displacement = (session.displacement.count + 1, session.displacement.bytes + size)
+            self.dropOldest(of: session) { !self.hasRoom(for: size, in: session) }
+            self.readTail(of: session)
+            // The oldest messages may be in the storage. Then they are dropped when they are read.
+            if session.state.log.tail.count > 0 || session.displacement == (0, 0) { return true }
+            session.displacement = (0, 0)
+        case .disconnect:
+            // It is not the client's fault if memory is short.
+            if self.limits.memoryLevel == 0 { session.connection?.condemn() }
+        }
+        // A message that the client gets at once takes no memory for long.
+        if self.limits.memoryLevel > 0, session.state.log.waitingCount == 0, session.connection?.isTaking == true {
+            return true
+        }
+        self.statistics.droppedQueueFull += 1
+        self.noteDroppedFromQueue(of: session)
+        return false
+    }
+
+    /// Drops the messages that newer ones have displaced, after a part of the tail was read into memory.
+    func trim(_ session: Session) {
+        if let queue = BridgeQueue(session, shard: self) { return queue.trim() }
+        self.dropOldest(of: session) {
+            let (count, bytes): (Int, Int) = session.countedQueue
+            return count > self.countMax(of: session) || bytes > self.bytesMax(of: session)
+        }
+    }
+
+    /// New messages displace only their own number and size, so a limit that has fallen does not shorten the queue.
+    private func dropOldest(of session: Session, while isFull: () -> Bool) {
+        while session.displacement != (0, 0), isFull() {
+            let before: Int = session.state.log.byteCount
+            guard session.state.log.dropOldestWaiting() else { return }
+            let freed: Int = before - session.state.log.byteCount
+            session.displacement = (max(0, session.displacement.count - 1), max(0, session.displacement.bytes - freed))
+            // The dropped message may be a restated value, whose original must then be delivered.
+            session.state.restated = RestatedValues()
+            self.statistics.droppedQueueFull += 1
+            self.storeChanges(of: session)
+            self.noteDroppedFromQueue(of: session)
+        }
+        session.displacement = (0, 0)
+    }
+
+    private func noteDroppedFromQueue(of session: Session) {
+        self.noteDropped(of: session, .queueFull)
+        session.connection?.traffic.droppedMessages += 1
+        session.connection?.logDrop("its queue is full")
+    }
+
+    fileprivate func fillingQueue(of session: Session) -> FillingQueue? {
+        guard session.state.log.waitingCount > 0, session.state.expirySeconds > 0, !session.isBridge else { return nil }
+        let (count, bytes): (Int, Int) = session.countedQueue
+        guard count > self.countMax(of: session) / 2 || bytes > self.bytesMax(of: session) / 2 else { return nil }
+        let isFull: Bool = !self.hasRoom(for: 0, in: session)
+        return FillingQueue(
+            clientID: session.clientID.text,
+            messages: session.state.log.waitingCount,
+            isFull: isFull,
+            isRejecting: isFull && self.rejectsWhenFull(session)
+        )
+    }
+}
+
+extension Broker {
+    /// The ten most urgent of the queues that are more than half full.
+    package func fillingQueues() async -> [FillingQueue] {
+        var queues: [FillingQueue] = []
+        for index in self.shards.indices {
+            var next: Int? = 0
+            while let first: Int = next {
+                let part: (queues: [FillingQueue], next: Int?)? = await self.ask(index) { shard in
+                    var found: [FillingQueue] = []
+                    let next: Int? = shard.walkSessions(from: first, stepsMax: 10_000) { session in
+                        if let queue: FillingQueue = shard.fillingQueue(of: session) { found.append(queue) }
+                        return 0
+                    }
+                    return (found, next)
+                }
+                queues += part?.queues ?? []
+                next = part?.next
+            }
+        }
+        return Array(queues.sorted { ($0.isFull ? 1 : 0, $0.messages) > ($1.isFull ? 1 : 0, $1.messages) }.prefix(10))
+    }
+}
+
+extension Session {
+    /// The part of the queue that counts towards its limits. Duplicates are dropped only when their turn comes, and must
+    /// not displace other messages until then.
+    fileprivate var countedQueue: (count: Int, bytes: Int) {
+        let credit: RetainedCredit = self.state.retainedCredit
+        let copies: Int = self.state.ledger?.mayHaveDuplicates == true ? 2 : 1
+        return (
+            (self.state.log.waitingCount - Int(credit.count)) / copies,
+            (self.state.log.byteCount - credit.bytes) / copies
+        )
+    }
+}

@@ -1,0 +1,135 @@
+import Logging
+import NIOCore
+import Protocol
+import Support
+import Synchronization
+
+/// The jobs that members of this node were working on when they disconnected. One that does this repeatedly probably
+/// crashes them, so it is retried with a growing delay.
+///
+/// Safe on any thread.
+final class FailingJobs: Sendable {
+    /// Disconnects have other causes too.
+    private static let immediateRetries: Int = 2
+    private static let firstDelay: TimeAmount = .seconds(5)
+    private static let delayMax: TimeAmount = .hours(1)
+
+    private let attempts: Mutex<AttemptCounts> = Mutex(AttemptCounts())
+    /// The end of the last delay, so that other jobs normally take no lock.
+    private let lastDue: Atomic<UInt64> = Atomic(0)
+
+    @inline(__always)
+    func isAnyDelayed(at now: NIODeadline) -> Bool { now.uptimeNanoseconds < self.lastDue.load(ordering: .relaxed) }
+
+    /// - Returns: when the job may be sent again.
+    fileprivate func onFailure(of key: UInt64, now: NIODeadline) -> NIODeadline {
+        let due: NIODeadline = Self.due(after: self.attempts.withLock { $0.add(key, now: now) })
+        self.lastDue.max(due.uptimeNanoseconds, ordering: .relaxed)
+        return due
+    }
+
+    fileprivate func due(of key: UInt64) -> NIODeadline? { self.attempts.withLock { $0[key] }.map(Self.due) }
+
+    private static func due(after attempts: AttemptCounts.Attempts) -> NIODeadline {
+        let step: Int = attempts.count - Self.immediateRetries - 1
+        return step < 0 ? .distantPast : attempts.last + min(Self.firstDelay * (1 << (2 * min(step, 8))), Self.delayMax)
+    }
+
+    /// The same at every member of the group. Only messages in a cluster have identities.
+    fileprivate static func key(of job: MessageView, group: [UInt8]) -> UInt64 {
+        let instance: UInt64 =
+            job.id.isPresent ? StableHash.combine(job.id.stream, job.id.sequence) : PublicationTime.of(job) ?? 0
+        // The pointer does not leave the closure.
+        let parts: [UInt64] = [
+            StableHash.hash(job.topic), StableHash.hash(job.payload), group.withUnsafeBytes { StableHash.hash($0) },
+        ]
+        return parts.reduce(instance) { StableHash.combine($0, $1) }
+    }
+}
+
+struct WithheldJob {
+    let packetID: UInt16
+    let timer: Scheduled<Void>
+}
+
+/// A delayed job stays in its session like a message in flight, so that it is stored and moves with the session. The window
+/// grows by one meanwhile.
+extension Connection {
+    private static let withheldMax: Int = 64
+    /// The queue stops if too many messages overtake one in flight.
+    private static let overtakingMax: Int = 512
+
+    /// The connection has ended. Its oldest unacknowledged job is the likeliest cause.
+    func noteUnfinishedJob(of session: Session) {
+        guard !session.state.shares.isEmpty else { return }
+        let withheld: [WithheldJob] = exchange(&self.withheldJobs, with: [])
+        for job in withheld { job.timer.cancel() }
+        let log: OutboundLog = session.state.log
+        let oldest: OutboundLog.Entry? = log.entries.prefix(log.resendIndex).first { entry in
+            entry.share != 0 && entry.state == .awaitingAck && !withheld.contains { $0.packetID == entry.packetID }
+        }
+        guard let oldest, let group: [UInt8] = session.state.shares.filter(oldest.share) else { return }
+        log.withBytes(of: oldest) { record in
+            guard let job: MessageView = MessageRecord.read(record) else { return }
+            let due: NIODeadline = self.shard.shared.failingJobs.onFailure(
+                of: FailingJobs.key(of: job, group: group),
+                now: self.shard.now
+            )
+            guard due > self.shard.now else { return }
+            let topic: String = String(decoding: job.topic, as: UTF8.self).logged
+            self.log(.warning, "members of a share group keep disconnecting on a message to \(topic); delaying it")
+        }
+    }
+
+    /// Returns whether the job must not be sent yet. The caller is modifying the session's queue.
+    func withholds(_ job: MessageView, _ entry: OutboundLog.Entry) -> Bool {
+        let failing: FailingJobs = self.shard.shared.failingJobs
+        guard failing.isAnyDelayed(at: self.shard.now), self.withheldJobs.count < Self.withheldMax, let session,
+            let group: [UInt8] = session.state.shares.filter(entry.share),
+            let due: NIODeadline = failing.due(of: FailingJobs.key(of: job, group: group)), due > self.shard.now
+        else { return false }
+        let timer: Scheduled<Void> = self.shard.eventLoop.assumeIsolated().scheduleTask(deadline: due) { [weak self] in
+            guard let self, let session: Session = self.session else { return }
+            self.shard.beginTick()
+            self.requeue(entry.packetID, of: session)
+            self.pump()
+        }
+        self.withheldJobs.append(WithheldJob(packetID: entry.packetID, timer: timer))
+        session.window += 1
+        return true
+    }
+
+    /// Moves withheld jobs to the end of the queue before they can block it.
+    func unblockQueue(of session: Session) {
+        guard session.state.log.inFlight >= Self.overtakingMax,
+            let head: UInt16 = session.state.log.entries.first?.packetID,
+            self.withheldJobs.contains(where: { $0.packetID == head })
+        else { return }
+        self.requeue(head, of: session)
+        self.pump()
+    }
+
+    private func requeue(_ packetID: UInt16, of session: Session) {
+        guard let position: Int = self.withheldJobs.firstIndex(where: { $0.packetID == packetID }) else { return }
+        self.withheldJobs.remove(at: position).timer.cancel()
+        session.window -= 1
+        guard let index: CircularBuffer<OutboundLog.Entry>.Index = session.state.log.find(packetID) else { return }
+        let entry: OutboundLog.Entry = session.state.log.entries[index]
+        var copy = OutboundLog()
+        session.state.log.withBytes(of: entry) { record in
+            guard let job: MessageView = MessageRecord.read(record) else { return }
+            copy.append(
+                job,
+                qos: entry.qos,
+                retain: entry.retain,
+                subscriptionIdentifier: entry.subscriptionIdentifier,
+                share: entry.share,
+                keepsOrigin: true
+            )
+        }
+        // One transaction has both changes.
+        self.shard.appendAndStore(copy, to: session)
+        _ = session.state.log.onAck(packetID)
+        self.shard.storeChanges(of: session)
+    }
+}

@@ -1,0 +1,66 @@
+import NIOCore
+import Testing
+
+@testable import LocalBroker
+
+@Suite("Backpressure and disk shares with default limits")
+struct QueuePacingTests {
+    private static func time(_ milliseconds: Int) -> NIODeadline {
+        .uptimeNanoseconds(UInt64(100_000 + milliseconds) * 1_000_000)
+    }
+
+    /// Whether publishers wait at the end of each second, for a client that reads at these rates.
+    private func waits(rates: [Int], isBacklog: Bool = false) -> [Bool] {
+        var pacing = QueuePacing()
+        if !isBacklog { pacing.onShortQueue() }
+        var (taken, lastTaken, now) = (0, 0, 0)
+        return rates.map { rate in
+            for _ in 0..<10 {
+                now += 100
+                taken += rate / 10
+                if rate > 0 { lastTaken = now }
+                pacing.onLongQueue(
+                    (0, 90_000 - taken),
+                    limit: (64 << 20, 100_000),
+                    isFull: false,
+                    taken: (0, taken),
+                    lastTaken: Self.time(lastTaken),
+                    now: Self.time(now)
+                )
+            }
+            return pacing.isSlowing
+        }
+    }
+
+    @Test("publishers wait through a pause, stop waiting for a stuck client, and wait again when it resumes")
+    func pauses() {
+        #expect(self.waits(rates: [150, 150, 0, 0, 150]).allSatisfy { $0 })
+        #expect(self.waits(rates: [150, 0, 0, 0, 0, 0, 0, 150]).suffix(2) == [false, true])
+    }
+
+    @Test("a very slow client and a shrinking backlog delay nobody")
+    func needless() {
+        #expect(self.waits(rates: [20, 20, 20, 20]).suffix(2) == [false, false])
+        #expect(self.waits(rates: [4_500, 4_500], isBacklog: true) == [false, false])
+    }
+
+    @Test("only a publisher above the minimum rate is stalled", arguments: [10, 5])
+    func floor(interval: Int) {
+        var floor = PublisherFloor()
+        let delays = (0..<1_000).map { number in
+            floor.onMessage(bytes: 200)
+            return floor.delay(at: Self.time(number * interval))
+        }
+        #expect(delays.contains { $0 > .zero } == (interval < 10))
+    }
+
+    @Test("queue limits follow a lasting loss of space, but not a brief one")
+    func space() {
+        var space = QueueSpace()
+        space.onDatabase(size: 0, used: 0, free: 1_000_000, now: Self.time(0))
+        space.onDatabase(size: 0, used: 0, free: 1_000, now: Self.time(3_600_000))
+        #expect(space.limits.offline == 600_000)
+        space.onDatabase(size: 0, used: 0, free: 1_000, now: Self.time(7_200_000))
+        #expect(space.limits.offline == 600)
+    }
+}
