@@ -39,7 +39,8 @@ def merge(printed: Surface, declared: Surface) -> Surface:
             # A number without a fraction is printed like a whole one.
             is_right = kind == declared[name][0] or (kind, declared[name][0]) == ("whole number", "number")
         else:
-            is_right = f"{name.rpartition('.')[0]}.*" in declared
+            # A key can contain dots, as the gossip tag `data.id` does.
+            is_right = any(f"{name[: dot.end()]}*" in declared for dot in re.finditer(r"\.", name))
             surface[name] = (kind,)
         if not is_right:
             raise ValueError(f"{name}, {kind}, is printed, but in no type: is {BINARY} built of these sources?")

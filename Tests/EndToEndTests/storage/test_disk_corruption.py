@@ -190,7 +190,8 @@ def test_a_node_starts_if_a_second_database_does_not_fit(cluster, tmp_path, faul
     require(os.geteuid() == 0, "mounts need root")
     disk = SmallDisk(tmp_path / "disk", "size=8m")
     try:
-        node = cluster.node(flags=["--data", disk.data], ports={"gossip": "off", "link": "off"})
+        flags = ["--data", disk.data, "--max-queued-bytes", "64M"]
+        node = cluster.node(flags=flags, ports={"gossip": "off", "link": "off"})
         queues = Queues.create(node, 1)
         queues.fill(node, 4_000, 900)
         node.terminate()

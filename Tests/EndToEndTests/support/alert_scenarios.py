@@ -153,9 +153,10 @@ def congested_link(cluster: Any, _directory: Path) -> Iterator[Expected]:
 
         def is_congested() -> bool:
             # Each message has its own publisher, because backpressure would block a single one.
-            publisher = stack.enter_context(Raw(first.mqtt))
-            publisher.connect(unique("publisher"))
-            publisher.send(publish("plant/a", bytes(900_000), qos=1))
+            for _ in range(10):
+                publisher = stack.enter_context(Raw(first.mqtt))
+                publisher.connect(unique("publisher"))
+                publisher.send(publish("plant/a", bytes(900_000), qos=1))
             return bool(found(first, "status")["links"]["peers"][0]["congested"])
 
         until(is_congested, "the link is congested")
