@@ -277,7 +277,12 @@ public final class SQLiteStorage: Storage {
 
     /// After the next write, returns the space of deleted rows to the volume. The database must have been created by
     /// `openShrinkable`; otherwise this has no effect.
-    package func startShrinking() {
+    package func startShrinking() async {
+        // The file cannot shrink while a scrub reads it. That matters only if a second copy would not fit.
+        let scrub: Task<Void, any Error>? = self.scrubbing.withLock { $0.take() }
+        scrub?.cancel()
+        let size: Int = FileCopy.size(of: self.directory + "/" + Self.fileName)
+        if DiskSpace.volume(at: self.directory)?.free ?? .max < 2 * size { _ = await scrub?.result }
         self.vacuum.withLock { $0 = IncrementalVacuum() }
     }
 

@@ -19,9 +19,9 @@ from support.tiers import full_only
 from support.wire import PUBACK, publish
 
 
-def start_pair(cluster, *directories, environments=(None, None)):
-    first = cluster.node("first", flags=["--data", str(directories[0])], environment=environments[0])
-    second = cluster.node("second", [first], ["--data", str(directories[1])], environment=environments[1])
+def start_pair(cluster, *directories, environments=(None, None), flags=()):
+    first = cluster.node("first", flags=["--data", str(directories[0]), *flags], environment=environments[0])
+    second = cluster.node("second", [first], ["--data", str(directories[1]), *flags], environment=environments[1])
     wait_for_backup(first, second)
     wait_for_backup(second, first)
     return first, second
@@ -163,7 +163,7 @@ def test_a_promotion_fits_on_a_disk_that_is_two_thirds_full(cluster, tmp_path):
     require(os.geteuid() == 0, "mounts need root")
     disk = SmallDisk(tmp_path / "disk", "size=64m")
     try:
-        first, second = start_pair(cluster, tmp_path / "first", disk.data)
+        first, second = start_pair(cluster, tmp_path / "first", disk.data, flags=["--max-queued-bytes", "64M"])
         queues = Queues.create(first, 10)
         queues.fill(first, 33_000, 900, window=500)
         assert in_step(first)

@@ -74,7 +74,7 @@ struct DeepQueueStorageTests {
     func promotedReplicaLogs() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.openShrinkable(directory: directory)
-            storage.startShrinking()
+            await storage.startShrinking()
             try await storage.write([.put(.message(Stored.Message(number: 1, record: [7])))], isDurable: true)
             try await storage.write([.deleteSession(1)], isDurable: true)
             #expect(try await storage.withChangeLog { log, _ in log.overlay.count } > 0)
@@ -88,7 +88,7 @@ struct DeepQueueStorageTests {
     func largeMessages() async throws {
         try await TemporaryDirectory.with { directory in
             let storage = try await SQLiteStorage.openShrinkable(directory: directory)
-            storage.startShrinking()
+            await storage.startShrinking()
             let record = [UInt8](repeating: 7, count: 1 << 20)
             for number in UInt64(1)...12 {
                 try await storage.write(
