@@ -1,17 +1,5 @@
 package import DunlinClusterTypes
 
-/// A data directory that was replaced or forgotten, and must not bring its contents back into the cluster.
-package struct RetiredDirectory: Codable, Hashable, Sendable {
-    package var id: UInt64
-    /// The last process that used it. If that is still running, it was only partitioned and its data is current.
-    package var epoch: UInt64
-
-    package init(id: UInt64, epoch: UInt64) {
-        self.id = id
-        self.epoch = epoch
-    }
-}
-
 /// What a node stores about the members that have a data directory. A record lasts until its member is forgotten.
 ///
 /// A value without I/O or clock. `MemberRecordKeeper` drives it.

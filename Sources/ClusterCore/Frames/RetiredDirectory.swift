@@ -1,0 +1,11 @@
+/// A data directory that was replaced or forgotten, and must not bring its contents back into the cluster.
+package struct RetiredDirectory: Codable, Hashable, Sendable {
+    package var id: UInt64
+    /// The last process that used it. If that is still running, it was only partitioned and its data is current.
+    package var epoch: UInt64
+
+    package init(id: UInt64, epoch: UInt64) {
+        self.id = id
+        self.epoch = epoch
+    }
+}
