@@ -94,6 +94,7 @@ extension ClusterNode {
             stopped.continuation.finish()
         }
         let timer = Task {
+            // A disk that does not respond would block the stop forever.
             try await Task.sleep(for: Self.abandonTime)
             await self.ring?.shutdown()
             stopped.continuation.finish()

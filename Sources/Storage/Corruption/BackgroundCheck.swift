@@ -43,6 +43,7 @@ final class BackgroundCheck: Sendable {
             }
         }
         for start in stride(from: 0, to: size, by: Self.stepBytes) {
+            // The pause limits the read rate, which leaves the medium to the writes.
             try await Task.sleep(for: Self.stepPause)
             await Self.inBackground {
                 // The check finds the unreadable blocks that are in use.

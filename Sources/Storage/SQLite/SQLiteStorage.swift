@@ -244,6 +244,7 @@ public final class SQLiteStorage: Storage {
         let task: Task<Void, any Error> = Task.detached { [weak self] in
             var schedule = ScrubSchedule()
             while self != nil {
+                // Nothing announces the decay of a medium, so it is checked periodically.
                 try await Task.sleep(for: schedule.pause)
                 let start: ContinuousClock.Instant = .now
                 try await self?.scrub(onDecay: onDecay)
