@@ -16,7 +16,7 @@ from support.full_disk import SmallDisk
 from support.node_status import status, wait_for_routes
 from support.outage import send
 from support.tiers import full_only
-from support.wire import PINGREQ, PINGRESP, PUBCOMP, PUBREL, packet
+from support.wire import PINGREQ, PINGRESP, PUBACK, PUBCOMP, PUBREL, packet, publish
 
 GROUP = "$share/g/data/#"
 
@@ -45,6 +45,20 @@ def take(flow, count, pause=lambda _taken: 0):
         flow.acknowledge(message)
         numbers.append(int(message.payload))
     return numbers
+
+
+def republish(flow, count):
+    """Acknowledges each message once the broker has acknowledged its copy."""
+    waiting = {}
+    while count:
+        kind, body = flow.packet()
+        if kind == PUBACK:
+            flow.acknowledge(waiting.pop(int.from_bytes(body[:2], "big")))
+            count -= 1
+        else:
+            message = flow.message(kind, body)
+            waiting[message.identifier] = message
+            flow.send(publish("results", message.payload, 1, message.identifier))
 
 
 @pytest.mark.parametrize(("count", "size"), [(140, 500_000), full_only(110_000, 0)])
@@ -115,6 +129,26 @@ def test_a_queue_in_memory_loses_nothing_through_a_pause(cluster, source):
         received = pool.submit(take, store, len(numbers), lambda taken: 1.2 if taken == 300 else 0.004)
         send(nodes[source], "readings", numbers, 1, 100_000)
         assert received.result() == list(numbers)
+
+
+@pytest.mark.full
+@pytest.mark.alone
+def test_a_service_that_republishes_loses_nothing_through_a_pause(cluster):
+    nodes = cluster.grow(2)
+    numbers = range(2500)
+    with (
+        Flow(nodes[0], "store", version=5, receive_maximum=20) as store,
+        Flow(nodes[1], "service", version=5, receive_maximum=20) as service,
+        ThreadPoolExecutor(2) as pool,
+    ):
+        store.subscribe("results", 1)
+        service.subscribe("data/#", 1)
+        wait_for_routes(*nodes)
+        relayed = pool.submit(republish, service, len(numbers))
+        received = pool.submit(take, store, len(numbers), lambda taken: 1.2 if taken == 300 else 0.004)
+        send(nodes[0], "readings", numbers, 1, 100_000)
+        assert received.result() == list(numbers)
+        relayed.result()
 
 
 def test_only_a_persistent_session_causes_rejections(cluster):
