@@ -436,7 +436,7 @@ final class RouteObserver: BrokerObserver {
     private func pass() {
         let hub = self.links.value.hub
         let scaled: TimeAmount = min(Self.busyDistanceMax, Self.busyDistancePerPeer * hub.peers.count)
-        let busyDistance: TimeAmount = hub.host.coalescesAcknowledgements ? max(Self.distance, scaled) : Self.distance
+        let busyDistance: TimeAmount = max(Self.distance, scaled)
         let taken = self.state.withLock { state in
             let isBusy: Bool = state.waiting.count > 1 || state.changes.count >= 16
             defer { state = State(nextPass: self.loop.now + (isBusy ? busyDistance : Self.distance)) }

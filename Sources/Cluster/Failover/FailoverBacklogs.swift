@@ -40,6 +40,7 @@ final class FailoverBacklogs {
             guard self.failover.hasSuccessor(owner), !self.failover.core.expectsPromotion(of: owner) else { continue }
             self.hub.collect(forGone: name)
             self.redirect(self.hub.gone[name]?.sender, of: owner)
+            RecoveryBranch.missedFailoverRedirected.mark()
             let shares: ByteBuffer = self.makeRedundant(name)
             if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
         }
@@ -65,6 +66,7 @@ final class FailoverBacklogs {
             self.hub.gone[name]?.outlet = nil
             self.hub.gone[name]?.routes = []
             self.hub.gone[name]?.state.onRedirected()
+            RecoveryBranch.interruptedFailoverRedirected.mark()
             self.hub.detach(outlet)
             guard var sender = self.hub.gone[name]?.sender else { continue }
             self.redirect(sender, of: owner, isOrphaned: true)
@@ -152,6 +154,7 @@ final class FailoverBacklogs {
             }
             self.hub.collect(forGone: owner.name)
             self.redirect(self.hub.gone[owner.name]?.sender, of: owner)
+            RecoveryBranch.possibleFailoverRedirected.mark()
         }
     }
 
@@ -173,6 +176,7 @@ final class FailoverBacklogs {
             self.missedDepartures[owner] = nil
             self.hub.collect(forGone: owner.name)
             guard var sender = self.hub.gone[owner.name]?.sender else { continue }
+            RecoveryBranch.jobsOfDepartedMemberReassigned.mark()
             let shares: ByteBuffer = self.hub.takeShares(of: &sender, all: true)
             self.hub.gone[owner.name]?.sender = sender
             if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
@@ -189,6 +193,7 @@ final class FailoverBacklogs {
             else { continue }
             let shares: ByteBuffer = self.hub.takeShares(of: &sender, all: false)
             outlet.backing?.exclude(shares: shares)
+            RecoveryBranch.jobsOfRestartedMemberReassigned.mark()
             orphan.sender = sender
             orphan.routes.removeAll(where: \.isShared)
             self.failover.orphaned[owner] = orphan

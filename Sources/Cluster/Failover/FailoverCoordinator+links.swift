@@ -1,4 +1,5 @@
 import DunlinClusterCore
+import LocalBroker
 import NIOCore
 
 extension FailoverCoordinator: PeerRoutePolicy {}
@@ -98,6 +99,7 @@ extension FailoverCoordinator: PeerLifecycle {
 
     func peerExpired(_ name: String, _ peer: GonePeer) {
         self.core.outdatedStandIns[name] = nil
+        if name.isPromotedReplicaName { self.broker?.deletePosition(of: name) }
         if let owner = peer.owner { self.core.standIns[owner] = nil }
     }
 

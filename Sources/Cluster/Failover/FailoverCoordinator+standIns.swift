@@ -32,6 +32,7 @@ extension FailoverCoordinator {
         if self.hub.peers[host]?.hasAnnouncedState == false,
             self.hub.gone[notice.owner.name]?.state.isHandedOver == false
         {
+            RecoveryBranch.promotionMissedInPartition.mark()
             self.hub.collect(forGone: notice.owner.name)
             self.backlogs.redirect(self.hub.gone[notice.owner.name]?.sender, of: notice.owner)
         }
@@ -54,6 +55,7 @@ extension FailoverCoordinator {
     /// There is a better stand-in. If the owner may be alive, messages are collected for it again, and the new one gets them
     /// from there: two that collect would each keep them for the owner.
     private func replace(_ standIn: KnownStandIn) {
+        RecoveryBranch.promotionReplaced.mark()
         let node = standIn.notice.node
         if self.hub.gone[standIn.notice.owner.name]?.epoch == standIn.notice.owner.epoch {
             self.takeBack(from: node.name, for: standIn.notice.owner)
@@ -166,7 +168,8 @@ extension FailoverCoordinator {
 
     /// A peer has said whose sessions have moved by stand-ins that this node may not have heard of.
     func onSuccessors(_ successors: [String: LinkHello.Successor], from peer: String) {
-        for (name, successor) in successors where self.hub.peers[name]?.epoch != successor.epoch {
+        for (name, var successor) in successors where self.hub.peers[name]?.epoch != successor.epoch {
+            if self.absentAtReunion.contains(name) { successor.isOld = true }
             let owner: NodeID = NodeID(name: name, epoch: successor.epoch)
             if name == self.hub.configuration.name {
                 self.broker?.onAdopted(epoch: successor.epoch, batch: successor.batch)
@@ -216,6 +219,7 @@ extension FailoverCoordinator {
             self.hub.gone[known.notice.node.name]?.owner != owner, self.orphaned[owner] == nil
         else { return }
         self.hub.forget(peer)
+        RecoveryBranch.primaryRestartsBeforePromotionIsKnown.mark()
         self.hub.gone[owner.name]?.epoch = owner.epoch
         self.hub.memberAlive(name: owner.name, epoch: peer.epoch, address: peer.outgoing.address)
     }
@@ -296,6 +300,7 @@ extension FailoverCoordinator {
         if isOwnerDead { self.confirmDeath(of: owner) }
         guard self.inheritsBacklog(of: NodeID(name: owner.name, epoch: epoch)) else {
             self.hub.gone[owner.name]?.outlet?.awaitedUntil = self.hub.loop.now
+            RecoveryBranch.oldReplicaLeavesBacklog.mark()
             self.backlogs.redirect(self.hub.gone[owner.name]?.sender, of: owner)
             return nil
         }
@@ -351,7 +356,13 @@ extension FailoverCoordinator {
     /// The member was not dead: its messages are collected for itself again.
     func dismissStandIn(of owner: NodeID) {
         if !self.isStandIn(owner.name) { self.broker?.onReturned(bootEpoch: owner.epoch) }
-        if self.core.successors[owner.name]?.epoch == owner.epoch { self.core.successors[owner.name] = nil }
+        if self.core.successors[owner.name]?.epoch == owner.epoch {
+            self.core.successors[owner.name] = nil
+            self.absentAtReunion = Set(
+                self.records.absent.filter { !self.hasSuccessor(NodeID(name: $0, epoch: $1.epoch)) }.keys
+            )
+        }
+        self.absentAtReunion.remove(owner.name)
         guard let node = self.core.standIns[owner]?.notice.node else { return }
         self.observer?.standInDismissed(node.name)
         if self.hub.gone[owner.name]?.epoch == owner.epoch, self.hub.gone[owner.name]?.routes.isEmpty == false {
@@ -368,6 +379,7 @@ extension FailoverCoordinator {
         self.hub.collect(forGone: standIn)
         guard let former = self.hub.gone[standIn] else { return }
         if former.owner == nil {
+            RecoveryBranch.primaryInheritsReplicaRoutes.mark()
             self.hub.gone[standIn]?.owner = owner
             if self.hub.gone[owner.name]?.epoch != owner.epoch { self.hub.gone[owner.name]?.receiver = LinkReceiver() }
             self.hub.expect(owner.name)

@@ -49,6 +49,13 @@ final class FailoverCoordinator {
     private var nextSweep: NIODeadline
     /// The boot epochs of processes that are proven dead, and when their postponed wills are released.
     private var provenDeaths: [UInt64: NIODeadline] = [:]
+    /// The members that were absent when a peer returned from a network partition. That peer may have adopted their
+    /// sessions while they were still running on this side, so its replicas count as old.
+    var absentAtReunion: Set<String> = []
+    /// When the sessions that the latest link has brought together must have been merged.
+    private var reunionSettlesAt: NIODeadline = .distantFuture
+    /// Set in a promoted replica that has been without routes to some sessions of other members.
+    var hasLackedRoutes: Bool = false
 
     init(_ hub: LinkHub) {
         self.hub = hub
@@ -100,6 +107,7 @@ final class FailoverCoordinator {
     func onLinkUp(_ name: String) {
         guard !self.isStandIn(name) else { return }
         self.core.onLinked(name)
+        self.reunionSettlesAt = self.hub.loop.now + Self.mergePatience
         self.records.onLinkUp(name)
         self.volumes.onLinkUp(name)
         self.outbox?.onLinkUp(name)
@@ -184,6 +192,13 @@ final class FailoverCoordinator {
             self.provenDeaths[epoch] = nil
             self.broker?.onProvenDead(bootEpoch: epoch)
         }
+        if self.reunionSettlesAt <= now, self.standsInFor == nil, !self.core.retainsHistory,
+            self.records.absent.isEmpty, !self.isMerging()
+        {
+            self.reunionSettlesAt = .distantFuture
+            let epochs: [UInt64] = self.hub.peers.values.map(\.epoch) + [self.hub.configuration.epoch]
+            self.broker?.onAllMembersPresent(bootEpochs: Set(epochs))
+        }
         self.checkReplication(now: now)
         // Until an outage is noticed, acknowledgements are recorded only in memory.
         if self.hub.peers.values.contains(where: \.outgoing.hasMissedHeartbeat) { self.core.onDisturbance(now: now) }
@@ -194,6 +209,8 @@ final class FailoverCoordinator {
         guard now >= self.nextSweep else { return }
         self.nextSweep = now + FailoverCore.recoveryTime
         self.broker?.sweepLedgers(isHealthy: isHealthy)
+        guard isHealthy else { return }
+        self.core.standIns = self.core.standIns.filter { !$1.isOver || self.hub.gone[$1.notice.node.name] != nil }
     }
 
     // MARK: Operator actions
@@ -219,7 +236,10 @@ final class FailoverCoordinator {
         let hasHeardAll: Bool = self.untoldPeers.allSatisfy { peer in
             hub.peers[peer.name]?.outgoing.phase != .up || !self.hasCopies(peer.name)
         }
-        return hasHeardAll
+        let reachesOwnSessions: Bool = self.standIns.allSatisfy {
+            $0.name != hub.configuration.name || $1.isOver || hub.peers[$1.notice.node.name]?.table.isWhole == true
+        }
+        return hasHeardAll && reachesOwnSessions
             && self.core.knowsReplicatedSessions {
                 $0 == hub.configuration.name || hub.peers[$0]?.table.isWhole == true
             }

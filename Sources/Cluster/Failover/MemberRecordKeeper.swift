@@ -46,8 +46,11 @@ final class MemberRecordKeeper {
     var absent: [String: MemberRecords.Record] { self.records.members.filter { self.hub.peers[$0.key] == nil } }
 
     func restore(_ text: String?) {
-        guard let text, let records = try? JSONDecoder().decode(MemberRecords.self, from: Data(text.utf8)) else {
-            return
+        guard let text else { return }
+        guard let records = try? JSONDecoder().decode(MemberRecords.self, from: Data(text.utf8)) else {
+            return self.hub.logger.warning(
+                "cannot read the stored member records; a member that is absent now may return with outdated sessions"
+            )
         }
         self.stored = records
         self.records = records

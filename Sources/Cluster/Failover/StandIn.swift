@@ -32,6 +32,8 @@ final class StandIn: Sendable {
         var processOrders: [String: ProcessOrder]
         /// The host's current ones, which may have been rotated or renewed since it started.
         var credentials: LinkCredentials
+        /// Where sessions may be that the host cannot reach.
+        var gaps: Set<SegmentProgress.Gap>
     }
 
     /// How long it waits for other nodes' subscriptions before it publishes wills and gives sessions out.
@@ -117,10 +119,16 @@ final class StandIn: Sendable {
     /// Publishes the wills that are due, and then gives sessions to the nodes that claim them.
     func serve() async {
         let hasWills = await self.cluster.run { [broker] in broker.hasWills } == true
-        _ = await self.cluster.firstSync(within: hasWills ? Self.syncTimeMaxForWills : Self.syncTimeMax)
+        if await !self.cluster.firstSync(within: hasWills ? Self.syncTimeMaxForWills : Self.syncTimeMax) {
+            await self.cluster.run { [cluster] in cluster.state.value.failover.hasLackedRoutes = true }
+        }
         // Without links the wills would reach nobody.
         guard !Task.isCancelled else { return }
-        if self.notice.isOwnerDead { await self.broker.acceptClients() }
+        if self.notice.isOwnerDead {
+            await self.broker.acceptClients()
+        } else if hasWills {
+            await self.cluster.run { [broker] in broker.publishOrphanedWills() }
+        }
         await self.cluster.releaseClaims()
     }
 
@@ -175,6 +183,10 @@ extension ClusterService {
             failover.core.opening = view.open
             failover.core.processOrders = view.processOrders
             hub.credentials = view.credentials
+            let ownGaps: Set<SegmentProgress.Gap> = [
+                .promotion(owner), .member(owner.name), .recoveredMember(owner.name), .member(hub.configuration.name),
+            ]
+            if !view.gaps.isSubset(of: ownGaps) { failover.hasLackedRoutes = true }
             failover.wantsSeveralReplicas = view.wantsSeveralReplicas
             let names = Set(view.members.map(\.node.name))
             for peer in hub.peers.values where !names.contains(peer.name) && !failover.isStandIn(peer.name) {
@@ -216,7 +228,7 @@ extension ClusterService {
             if links.outboxTransfer == nil, let queue: OutboxQueue = links.failover.outbox?.queue {
                 links.outboxTransfer = OutboxTransfer(from: queue, of: self.broker, to: host)
             }
-            return links.outboxTransfer?.advance() ?? true
+            return links.outboxTransfer?.advance(redirectsWills: links.failover.hasLackedRoutes) ?? true
         } ?? true
     }
 

@@ -10,10 +10,11 @@ extension Succession {
     func open(_ owner: NodeID, isOwnerDead: Bool) {
         let opened = Opened(clients: self.keeper.clients(of: owner.name), isOwnerDead: isOwnerDead)
         self.opened[owner] = opened
-        // The owner may be back before the copy is open.
+        // A primary that returns before the promotion has finished must keep its sessions, because nothing else has their
+        // routes. No batch is claimed until then, so the two copies are merged.
         self.failover.core.opening[owner] = LinkHello.Successor(
             epoch: owner.epoch,
-            batch: self.keeper.verifiedBatch(of: owner.name),
+            batch: 0,
             isOld: self.keeper.isOld(owner.name)
         )
         let held = isOwnerDead ? 0 : UInt32(self.settings.willPostponement.nanoseconds / 1_000_000_000)
@@ -58,6 +59,7 @@ extension Succession {
         // The next replica node gets its turn once this one has given up.
         let yields: Bool = failures >= 3 && self.failover.hasSeveralCopies(owner.name)
         guard self.opened[owner]?.isClosing == false, !yields else { return self.onClosed(owner) }
+        RecoveryBranch.promotionRetried.mark()
         self.promote(copy, willsHeldSeconds: held, failures: failures)
     }
 
@@ -152,6 +154,7 @@ extension Succession {
     /// Recovers the messages of a replica that an earlier process had promoted, although the sessions are elsewhere now.
     func salvage(_ owner: NodeID) {
         guard self.opened[owner] == nil else { return }
+        RecoveryBranch.promotedReplicaSalvaged.mark()
         self.opened[owner] = Opened(clients: ClientIndex(), isOwnerDead: false)
         self.keeper.takeOut(owner.name) { [weak self] in self?.promoteDetached($0, of: owner, isOpen: true) }
     }

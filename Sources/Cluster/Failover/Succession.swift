@@ -107,6 +107,7 @@ final class Succession {
                 || owner.epoch < node.epoch && self.lacks(self.keeper.batch(of: node.name), owner)
             {
                 goesOn = false
+                RecoveryBranch.replicaNewerThanPrimary.mark()
                 self.core.onGone(owner, isDead: true, now: self.hub.loop.now)
                 self.core.onClient(of: owner, now: self.hub.loop.now)
             }
@@ -294,7 +295,8 @@ final class Succession {
             open: self.failover.core.openCopies,
             wantsSeveralReplicas: self.failover.wantsSeveralReplicas,
             processOrders: self.failover.core.processOrders,
-            credentials: self.hub.credentials
+            credentials: self.hub.credentials,
+            gaps: self.failover.outbox?.members.gaps ?? []
         )
     }
 

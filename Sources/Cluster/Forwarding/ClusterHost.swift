@@ -199,8 +199,6 @@ final class ClusterHost: LinkHost {
 
     // MARK: Time
 
-    var coalescesAcknowledgements: Bool { self.broker.adaptsToLoad }
-
     var clocks: LinkClocks {
         LinkClocks(steady: self.broker.nowMilliseconds, wall: self.broker.wallMilliseconds)
     }

@@ -39,7 +39,7 @@ final class ClaimBatcher {
         let clientID: String = pending.claim.clientID
         let now: NIODeadline = self.shell.loop.now
         self.shell.expedite(clientID)
-        guard self.shell.broker.adaptsToLoad, self.pacer.holds(pending, of: clientID, load: self.load, now: now) else {
+        guard self.pacer.holds(pending, of: clientID, load: self.load, now: now) else {
             return self.collect { self.shell.startInTurn(pending) }
         }
         self.startDue(now: now)
@@ -49,7 +49,7 @@ final class ClaimBatcher {
 
     /// Sends the claims that `body` starts together.
     func collect(_ body: () -> Void) {
-        self.isCollecting = self.shell.broker.adaptsToLoad
+        self.isCollecting = true
         body()
         self.isCollecting = false
         if !self.batch.claims.isEmpty { self.shell.carryOut([]) }
@@ -89,7 +89,7 @@ final class ClaimBatcher {
     /// The shell's timer is too coarse for this, and its rounds are too costly to run more often.
     private func scheduleSilenceCheck() {
         let shell: TakeoverShell = self.shell
-        guard !self.isSilenceCheckScheduled, shell.hub.peers.count > 1, shell.broker.adaptsToLoad,
+        guard !self.isSilenceCheckScheduled, shell.hub.peers.count > 1,
             shell.core.needsSilenceCheck
         else { return }
         self.isSilenceCheckScheduled = true

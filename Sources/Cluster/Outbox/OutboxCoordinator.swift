@@ -183,6 +183,7 @@ final class OutboxCoordinator {
             self.unassignedLost += OutboxRecords.sequenced(shares).1
             return false
         }
+        RecoveryBranch.jobWithoutMemberKept.mark()
         let nobody = NodeID(name: "", epoch: 0)
         self.queue.append(shares, SegmentProgress(for: nobody, .abandoned, missed: missed, reassignsShares: true))
         return true
@@ -274,6 +275,7 @@ final class OutboxCoordinator {
             let name: String = segment.progress.member.name
             self.queue.evict(segment)
             if name == self.hub.configuration.name {
+                RecoveryBranch.outboxReachesItsOwnMember.mark()
                 self.queue.update(segment) { $0.onArrivedAtMember() }
             } else if let lane: OutboxLane = self.lane(to: name), segment.progress.isQueued || lane.isParked {
                 self.queue.update(segment) { $0.onLinkLost() }

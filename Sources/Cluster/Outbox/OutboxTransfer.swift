@@ -24,11 +24,19 @@ final class OutboxTransfer {
     }
 
     /// Takes the next step, and returns whether nothing is left.
-    func advance() -> Bool {
+    ///
+    /// - Parameter redirectsWills: the wills that the promoted replica has published may have missed some sessions.
+    func advance(redirectsWills: Bool) -> Bool {
         if let (segment, isStored) = self.moving {
             guard isStored.value.load(ordering: .acquiring) else { return false }
             self.moving = nil
             self.queue.remove(segment)
+        }
+        if redirectsWills {
+            let progress = SegmentProgress(for: NodeID(name: "", epoch: Redirection.everySession), .abandoned)
+            if self.queue.append(OutboxRecords.redirectable(self.broker.takePublishedWills()), progress) != nil {
+                RecoveryBranch.willsRedirected.mark()
+            }
         }
         guard let segment: OutboxSegment = self.queue.segments.first else { return true }
         let isStored = Flag()

@@ -69,6 +69,7 @@ final class RosterKeeper {
             guard entry.node.name != self.hub.configuration.name, !self.failover.core.isSuperseded(entry.node) else {
                 continue
             }
+            if entry.state == .released, self.failover.absentAtReunion.contains(entry.node.name) { continue }
             self.roster.learn(entry)
         }
     }

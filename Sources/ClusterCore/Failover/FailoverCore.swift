@@ -1,3 +1,4 @@
+import DunlinClusterTypes
 package import NIOCore
 
 /// What one node knows about the failovers in its cluster, and the decisions that follow from it.
@@ -51,6 +52,7 @@ package struct FailoverCore: Sendable {
     package mutating func admit(_ notice: StandInNotice, at host: String, hasSeveralReplicas: Bool) -> Admission {
         guard !self.isRecovered(notice.owner, through: notice.batch) else {
             self.outdatedStandIns[host, default: []].insert(notice.node)
+            RecoveryBranch.outdatedPromotionDismissed.mark()
             return .outdated
         }
         // An isolated node may have completed a failover from an older replica.
@@ -64,6 +66,7 @@ package struct FailoverCore: Sendable {
             return .replace(other)
         }
         self.standIns[notice.owner]?.rival = (notice, host)
+        RecoveryBranch.secondPromotionStandsBy.mark()
         return .standBy
     }
 

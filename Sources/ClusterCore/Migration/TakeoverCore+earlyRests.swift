@@ -1,3 +1,4 @@
+import DunlinClusterTypes
 package import NIOCore
 
 /// A straggler's marker may reach the new owner although the old owner has stopped waiting for it. The arriving session
@@ -43,6 +44,7 @@ extension TakeoverCore {
             isLast: rest.isLast
         )
         guard rest.isLast else { return [add] }
+        RecoveryBranch.backlogArrivesBeforeConnAck.mark()
         self.claims[key.number]?.arrivals[key.oldOwner]?.onBacklog(of: node)
         return [add] + self.finishIfDone(key.number, now: now)
     }

@@ -107,6 +107,7 @@ extension TakeoverCore {
     mutating func onSettled(_ number: UInt64, _ node: NodeID) -> [Action] {
         self.departures.onSettled(node, migration: number)
         guard let key = self.leftovers.onSettled(node, migration: number) else { return [] }
+        RecoveryBranch.backlogFollowsSecondMigration.mark()
         let isOver = self.leftovers[key]?.marked.contains(node) == true || !self.isKnown(node)
         return isOver ? self.takeRest(key, node) : self.tellIfReady(key, node)
     }
@@ -124,6 +125,7 @@ extension TakeoverCore {
 
     /// The broker has redirected a peer's backlog.
     package mutating func onRestRedirected(_ key: ClaimKey, node: NodeID) -> [Action] {
-        self.leftovers.remove(node, from: key) ? [.forget(key)] : []
+        RecoveryBranch.orphanedBacklogRedirected.mark()
+        return self.leftovers.remove(node, from: key) ? [.forget(key)] : []
     }
 }

@@ -118,6 +118,7 @@ extension TakeoverCore {
     /// the client has its session from another node: then the two are united later.
     private mutating func onTakenBack(_ number: UInt64, _ oldOwner: String, now: NIODeadline) -> [Action] {
         guard let claim = self.claims[number] else { return [] }
+        RecoveryBranch.claimRestartsAfterRollback.mark()
         // It may have begun again since.
         let cancelled = self.end(.cancelled(claim: number), to: oldOwner, now: now)
         let dropped = claim.arrivals[oldOwner] == nil ? [] : [cancelled] + self.drop(number, oldOwner)
@@ -289,6 +290,7 @@ extension TakeoverCore {
         }
         if claim.isOvertaken, claim.isForAnyNode, claim.arrivals.isEmpty, claim.refusal == nil {
             claim.refusal = .interrupted
+            RecoveryBranch.claimMissedAdoption.mark()
         }
         // Two users can each create a session with one client ID during a network partition. Each keeps its own.
         if claim.refusal == .notAuthorized, claim.message.userName != nil, !claim.message.isTransfer,

@@ -23,6 +23,7 @@ extension TakeoverCore {
         if let own = self.claims.transfer(of: claim.clientID),
             own.awaited.contains(peer), (own.message.epoch, self.name) > (claim.epoch, peer)
         {
+            RecoveryBranch.claimCrossesMerge.mark()
             return [.send(.answer(claim: claim.number, .refused, epoch: own.message.epoch), to: peer)]
         }
         if let departure = self.departures.departure(of: claim.clientID) {
@@ -146,6 +147,7 @@ extension TakeoverCore {
     private mutating func takeBack(_ key: ClaimKey, now: NIODeadline) -> [Action] {
         guard let departure = self.departures[key], let epoch = departure.sessionEpoch else { return [] }
         let session = HeldSession(clientID: departure.claim.clientID, epoch: epoch)
+        RecoveryBranch.migrationRolledBack.mark()
         // A node that is gone hears of all sessions when it is back.
         let isThere = self.peers.link(to: key.newOwner) != .absent
         let told = self.peers.linked.union(isThere ? [key.newOwner] : [])

@@ -18,7 +18,10 @@ extension TakeoverCore {
         for departure in self.departures.values {
             guard let wait = departure.markerWait, !self.isAmong(wait.deferred, peer) else { continue }
             // The marker may already have arrived on the incoming link, and is not sent again.
-            if let node = self.id(of: peer), departure.isPastMarker(of: node) { continue }
+            if let node = self.id(of: peer), departure.isPastMarker(of: node) {
+                RecoveryBranch.markerPrecedesLink.mark()
+                continue
+            }
             self.departures[departure.key]?.awaitMarker(of: peer)
         }
         for number in self.claims.sortedNumbers {

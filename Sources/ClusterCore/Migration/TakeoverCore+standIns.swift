@@ -25,6 +25,7 @@ extension TakeoverCore {
             let isAwaited = self.claims[number]?.awaited.contains(name) == true || arrival != nil
             if let owner, isAwaited, self.claims[number]?.isForAnyNode == true {
                 self.claims[number]?.copies[owner] = now + self.settings.ownerTimeout
+                RecoveryBranch.claimReturnsToPrimary.mark()
             }
             if arrival != nil { actions += self.drop(number, name) + self.finishIfDone(number, now: now) }
         }
@@ -39,6 +40,7 @@ extension TakeoverCore {
         }
         for claim in self.claims.values where claim.isForAnyNode && claim.copies[owner] == nil {
             guard claim.awaited.contains(peer) || claim.arrivals[peer]?.isReceived == false else { continue }
+            RecoveryBranch.claimAwaitsNextReplica.mark()
             self.claims[claim.number]?.copies[owner] = now + self.settings.standInTimeout
         }
     }
@@ -195,6 +197,7 @@ extension TakeoverCore {
                 continue
             }
             self.departures[key]?.setAwaitsStandIn(false)
+            RecoveryBranch.destinationReturnsDuringMigration.mark()
             self.departures[key]?.deadline = now + self.settings.giveTimeout
             if departure.hasMetStandIn { actions += self.cancel(key, now: now) }
         }
@@ -220,6 +223,7 @@ extension TakeoverCore {
             guard let key: ClaimKey = leaving[session.clientID], let departure: Departure = self.departures[key],
                 primary != nil || session.epoch <= departure.claim.epoch
             else { return [] }
+            RecoveryBranch.migrationSurvivesDestination.mark()
             return self.onTaken(key, departure.snapshot?.stragglers.sorted() ?? [], now: now)
         }
     }

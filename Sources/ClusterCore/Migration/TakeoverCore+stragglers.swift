@@ -94,6 +94,7 @@ extension TakeoverCore {
         for key in self.stragglings.sortedKeys {
             guard key.oldOwner != peer else {
                 actions += self.endStraggling(key, now: now)
+                RecoveryBranch.sourceFailsWithBacklog.mark()
                 continue
             }
             actions += self.takeFrom(key, node, now: now)
@@ -289,6 +290,7 @@ extension TakeoverCore {
             let wasHeld = self.stragglings[key]?.nodes[node].map { $0.isMarked && $0.isLeftOut } == true
             actions += self.takeFrom(key, node, now: now)
             guard wasHeld else { continue }
+            RecoveryBranch.forwardedBacklogTimesOut.mark()
             // The old owner does not answer. Do not have the node's messages wait as long again for its other sessions.
             for other in self.stragglings.sortedTimedKeys where other.oldOwner == key.oldOwner {
                 actions += self.takeFrom(other, node, now: now)

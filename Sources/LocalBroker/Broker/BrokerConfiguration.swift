@@ -102,8 +102,6 @@ public struct BrokerConfiguration: Sendable {
     public var writeDelayMilliseconds = 0
     /// How long the disk must be full or failing before MQTT 5 publishers are refused. Until then, their messages wait.
     public var refusalDelaySeconds: Int = 20
-    /// Whether the timing of storage writes follows the load and the round trips of subscribers. If not, it is fixed.
-    package var adaptsToLoad: Bool = true
     /// Whether status and `$SYS` have the storage's figures. Not where it is in memory and only feeds copies at other
     /// nodes: then nothing outlives the process.
     package var showsStorage = true

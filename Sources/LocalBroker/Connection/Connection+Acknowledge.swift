@@ -59,7 +59,6 @@ extension Connection {
     }
 
     private func observePace() {
-        guard self.shard.shared.configuration.adaptsToLoad else { return }
         let publishers: WaitingPublishers = self.shard.shared.waitingPublishers
         let now: NIODeadline = self.shard.now
         if self.acknowledgements.observePublisher(isAnyReported: publishers.isAny(now: now), now: now) {

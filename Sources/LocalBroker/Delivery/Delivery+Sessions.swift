@@ -33,13 +33,14 @@ extension Delivery {
             if receiver.qos == .atMostOnce, message.isRedirected { return }
             if self.hasHad(message, session) { return }
         }
+        // All shards share the retained store, so a later connection's value can overtake a will that is between shards.
+        if message.id.isWill, session.replaySerial != 0, self.shard.wills.drops(message.id, asOf: session.replaySerial)
+        {
+            return
+        }
         if let hook, !hook.allows(message, to: session, nowMilliseconds: self.shard.nowMilliseconds) { return }
-        if message.stamp != 0, receiver.share == 0 {
-            if receiver.qos != .atMostOnce {
-                if self.shard.retainedCatchUp.skipsOriginal(message, for: session) { return }
-            } else if !session.hasBeenSent(message.id) {
-                self.shard.retainedCatchUp.onDelivery(message, to: session, qos: receiver.qos)
-            }
+        if message.stamp != 0, receiver.share == 0, receiver.qos == .atMostOnce, !session.hasBeenSent(message.id) {
+            self.shard.retainedCatchUp.onDelivery(message, to: session, qos: receiver.qos)
         }
         if message.id.isPresumed, session.feed != nil || session.connection?.isParked == false {
             self.shard.wills.onDelivered(presumed: message.id)

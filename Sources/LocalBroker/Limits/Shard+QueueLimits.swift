@@ -114,8 +114,6 @@ extension Shard {
             guard session.state.log.dropOldestWaiting() else { return }
             let freed: Int = before - session.state.log.byteCount
             session.displacement = (max(0, session.displacement.count - 1), max(0, session.displacement.bytes - freed))
-            // The dropped message may be a restated value, whose original must then be delivered.
-            session.state.restated = RestatedValues()
             self.statistics.droppedQueueFull += 1
             self.storeChanges(of: session)
             self.noteDroppedFromQueue(of: session)

@@ -218,6 +218,11 @@ extension SessionMigration {
         for state in reply.states {
             self.unite(state, into: session, tail: tail)
             session.isUnstored = true
+            // Unlike an original, a provisional copy cannot know that the will was published or withdrawn.
+            guard session.state.provisional != nil, session.delayedWill == nil, let absence: Absence = state.absence
+            else { continue }
+            self.restoreWill(of: absence, in: session)
+            self.shard.scheduleTimer(of: session)
         }
         if !reply.states.isEmpty {
             session.wasSubscribed = true

@@ -40,6 +40,7 @@ extension SessionMigration {
             self.shard.store(.delete(.delivery(session: number, message: message)))
         }
         self.shard.store(.delete(.setting(ProvisionalSession.settingName(ofSession: number))))
+        self.shard.store(.delete(.setting(StoredIdentifiers.name(session: number))))
         self.shard.store(remnant.state.log.endOfSession(number))
     }
 }

@@ -40,6 +40,14 @@ struct SessionMigration {
             : self.shard.nowMilliseconds
     }
 
+    func restoreWill(of absence: Absence, in session: Session) {
+        guard let will: StoredWill = absence.will else { return }
+        session.delayedWill = will
+        session.willDue = self.shard.due(at: absence.willDueAt)
+        session.noteWillPostponement()
+        self.shard.storeWill(will, of: session, dueAt: absence.willDueAt)
+    }
+
     /// Keeps a session offline for its remaining lifetime, after a migration or a failed attempt at one.
     func keepAway(_ session: Session) {
         if let provisional = session.state.provisional { session.state.epoch = provisional.sessionEpoch }
@@ -62,12 +70,7 @@ struct SessionMigration {
             disconnectedAt: self.shard.nowMilliseconds - min(expiry - left, self.shard.nowMilliseconds)
         )
         self.shard.storeConfirmation(of: session)
-        if let will = absence.will {
-            session.delayedWill = will
-            session.willDue = self.shard.due(at: absence.willDueAt)
-            session.noteWillPostponement()
-            self.shard.storeWill(will, of: session, dueAt: absence.willDueAt)
-        }
+        self.restoreWill(of: absence, in: session)
         self.shard.shrinkQueue(of: session)
         self.shard.setAwayInGroups(session, true)
         if let endsAt = absence.endsAt { session.endDue = self.shard.due(at: endsAt) }

@@ -33,13 +33,17 @@ extension Broker {
     /// The wall clock, in milliseconds since the Unix epoch; safe on any loop.
     package var wallMilliseconds: UInt64 { self.shared.wallClock() }
 
-    package var adaptsToLoad: Bool { self.shared.configuration.adaptsToLoad }
-
     /// Retained messages; safe on any loop.
     package var retained: RetainedStore { self.shared.retained }
 
     /// How far this broker had followed its peers when it was last stopped.
     package var peerPositions: [PeerPosition] { self.storage?.host.peerPositions ?? [] }
+
+    /// Deletes the stored position of a peer that will not return.
+    package func deletePosition(of peer: String) {
+        guard self.shared.storage != nil else { return }
+        self.linkShard.storeInBackground(.delete(.setting(PeerPosition.settingPrefix + peer)))
+    }
 
     /// Tells the observer of changes from now on. A broker without peers has no observer, and then spends nothing on
     /// keeping track of changes.

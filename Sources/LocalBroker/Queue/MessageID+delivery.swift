@@ -6,6 +6,8 @@ extension MessageID {
     init(of message: MessageView, _ entry: OutboundLog.Entry, shares: ShareNumbers) {
         self = message.id
         if self.isWill {
+            // The other side of a network partition may have presumed a will that the client's own node also publishes.
+            if self.isPresumed { self = self.proven }
             // All wills share one stream, because a ledger cannot afford one for each client.
             self = MessageID(stream: UInt64.max - 1, sequence: (self.stream &* 0x9E37_79B9_7F4A_7C15) ^ self.sequence)
         }

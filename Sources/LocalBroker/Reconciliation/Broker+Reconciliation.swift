@@ -80,6 +80,19 @@ extension Broker {
         self.reviewProvisionalSessions { $0.onDead(node: bootEpoch) }
     }
 
+    /// All members are present, so every process except these has ended. A restart or a migration may have kept the proof
+    /// of that from the sessions that were recovered from one.
+    package func onAllMembersPresent(bootEpochs: Set<UInt64>) {
+        for mailbox in self.shared.mailboxes {
+            mailbox.post(
+                .command { shard in
+                    let origins = Set(shard.sessions.values.lazy.compactMap { $0.state.provisional?.original.node })
+                    for epoch in origins.subtracting(bootEpochs).sorted() { self.onProvenDead(bootEpoch: epoch) }
+                }
+            )
+        }
+    }
+
     /// A process that was declared dead is alive, and publishes the wills of its clients itself.
     package func onReturned(bootEpoch: UInt64) {
         guard self.shared.reconciliation.isEnabled.load(ordering: .relaxed) else { return }

@@ -16,7 +16,7 @@ package struct LastContact: Hashable, Sendable {
 /// The stored list of the sessions that have ended here while a member was absent.
 ///
 /// The member can return with two kinds of copies. Those in its replica of this node are identified by this node's boot
-/// epoch and the session number. Those in its own database are identified by its boot epoch and the client.
+/// epoch, the session number and the client. Those in its own database are identified by its boot epoch and the client.
 struct EndedSessionLog: Sendable {
     private struct Row: Hashable, Sendable {
         let stream: UInt64
@@ -43,6 +43,18 @@ struct EndedSessionLog: Sendable {
         return list.contains(row.number, in: row.stream)
     }
 
+    /// Whether a peer's list has the original of a provisional session.
+    static func list(_ list: NumberRuns, contains client: ClientID, at home: SessionHome) -> Bool {
+        let row: Row = Self.row(client, storedBy: home.node, as: home.number)
+        return list.contains(row.number, in: row.stream)
+    }
+
+    /// The number alone would not do, because a later process can give it to another client's session.
+    private static func row(_ client: ClientID, storedBy epoch: UInt64, as number: UInt64) -> Row {
+        let row: Row = Self.row(client, storedBy: epoch)
+        return Row(stream: row.stream, number: row.number &+ number)
+    }
+
     /// No boot epoch has the highest bit set.
     private static func row(_ client: ClientID, storedBy epoch: UInt64) -> Row {
         Row(stream: epoch | 1 << 63, number: client.withBytes { StableHash.hash($0) })
@@ -59,7 +71,7 @@ struct EndedSessionLog: Sendable {
     mutating func add(_ client: ClientID, storedAs number: UInt64?) -> [JournalEntry] {
         guard !self.isFull else { return [] }
         var rows: [Row] = self.contacts.map { Self.row(client, storedBy: $0.memberEpoch) }
-        if let number { rows += self.contacts.map { Row(stream: $0.ownEpoch, number: number) } }
+        if let number { rows += self.contacts.map { Self.row(client, storedBy: $0.ownEpoch, as: number) } }
         return rows.filter { self.rows.insert($0).inserted }.map {
             .put(.setting(Stored.Setting(name: $0.name, value: "")))
         }

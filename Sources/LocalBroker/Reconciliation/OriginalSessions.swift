@@ -22,7 +22,8 @@ struct OriginalSessions: Sendable {
         return all
     }
 
-    func fate(of home: SessionHome) -> Fate {
+    func fate(of home: SessionHome, client: ClientID) -> Fate {
+        if EndedSessionLog.list(self.endedElsewhere, contains: client, at: home) { return .ended }
         let sets: [NumberRuns] = [self.endedHere.recent, self.endedHere.older, self.endedElsewhere]
         if sets.contains(where: { $0.contains(home.number, in: home.node) }) { return .ended }
         return self.deadNodes.contains(home.node) ? .nodeDead : .unknown

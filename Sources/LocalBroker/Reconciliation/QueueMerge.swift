@@ -82,6 +82,12 @@ struct QueueMerge {
                 if hasIdentity { self.history.insert(id) } else { self.ledger.unidentified.insert(id) }
                 return
             }
+            // The same message waits here with the same identifier, which must be released if the message is dropped.
+            if self.provisional == nil, !isDelivered, self.queued[id] == entry.packetID, self.mayHaveBeenSent(entry),
+                own.log.find(entry.packetID) == nil
+            {
+                _ = own.carriedIdentifiers.insert(entry.packetID)
+            }
             guard !isKnown, !hasIdentity || !self.history.contains(id) else { return }
             if let wanted, entry.share == 0, !Self.matches(message, wanted) { return }
             if hasIdentity, self.added.weight < TailScan.weightMax { self.added.insert(id) }
@@ -125,19 +131,24 @@ struct QueueMerge {
             !own.owedReleases.contains(packetID), self.taken?.insert(packetID) == true
         else { return false }
         own.log.staysInRange = true
+        RecoveryBranch.packetIdentifierCarriedOver.mark()
         _ = own.carriedIdentifiers.insert(packetID)
         return true
     }
 
     /// Whether the client may hold the message's packet identifier, with nothing in the newer copy to release it.
     private func mayBeHeld(_ entry: OutboundLog.Entry, id: MessageID, isKnown: Bool) -> Bool {
-        guard entry.qos == .exactlyOnce, entry.packetID != 0 else { return false }
-        let isAtHead: Bool = self.position <= self.inFlight + Self.possiblySentMax
-        let mayHaveBeenSent: Bool = isAtHead && (entry.state != .waiting || self.ledger.mayHaveSent(entry.packetID))
-        guard mayHaveBeenSent || self.carried.contains(entry.packetID) else { return false }
+        guard self.mayHaveBeenSent(entry) else { return false }
         guard self.provisional == nil else { return !isKnown }
         // A release of an identifier that the same message still has here would let the client accept it twice.
         return !isKnown || self.queued[id] != entry.packetID
+    }
+
+    private func mayHaveBeenSent(_ entry: OutboundLog.Entry) -> Bool {
+        guard entry.qos == .exactlyOnce, entry.packetID != 0 else { return false }
+        let isAtHead: Bool = self.position <= self.inFlight + Self.possiblySentMax
+        return isAtHead && (entry.state != .waiting || self.ledger.mayHaveSent(entry.packetID))
+            || self.carried.contains(entry.packetID)
     }
 
     /// The filters of the merged session; nil if the client has unsubscribed from no others.

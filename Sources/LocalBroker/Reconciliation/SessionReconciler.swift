@@ -172,6 +172,7 @@ final class SessionReconciler {
         guard session.state.log.tail.count == 0, session.sink?.isMerging != true, fits else { return }
         self.shard.forgetStored(session, hasEnded: false)
         session.state.exchangeQueue(with: &original)
+        RecoveryBranch.originalQueueReplacesCopy.mark()
     }
 
     // MARK: Provisional sessions
@@ -236,17 +237,20 @@ final class SessionReconciler {
     /// `reviewProvisionalSessions` misses a session that was already claimed, migrating or merging.
     func endIfObsolete(_ session: Session) {
         guard let original = session.state.provisional?.original else { return }
-        let fate: OriginalSessions.Fate = self.shared.originals.withLock { $0.fate(of: original) }
+        let fate: OriginalSessions.Fate = self.shared.originals.withLock {
+            $0.fate(of: original, client: session.clientID)
+        }
         if fate == .ended { self.review(session) }
     }
 
     /// Applies what is known about the original of a provisional session.
     func review(_ session: Session) {
         guard let provisional = session.state.provisional, session.phase == .present else { return }
-        switch self.shared.originals.withLock({ $0.fate(of: provisional.original) }) {
+        switch self.shared.originals.withLock({ $0.fate(of: provisional.original, client: session.clientID) }) {
         case .unknown: return
         case .ended:
             guard !session.isUniting else { return }
+            RecoveryBranch.copyOfEndedSessionDiscarded.mark()
             session.delayedWill = nil
             self.shard.end(session, nil)
         case .nodeDead:

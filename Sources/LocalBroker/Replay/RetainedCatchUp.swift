@@ -51,6 +51,8 @@ final class RetainedCatchUp {
     /// How long the store may take to catch up with a delivered value. Peers repair it after three heartbeats.
     private static let storeTimeMax: TimeAmount = .seconds(4)
     private static let deliveriesMax: Int = 100_000
+    /// How many values a ledger remembers, so that their original messages are skipped.
+    private static let restatedMax: Int = 4_096
     private static let unstoredBytesMax: Int = 4 << 20
     private static let subscriptionIdentifierProperty: UInt8 = 0x0B
     private static let topicsPerTurn: Int = 1_000
@@ -65,8 +67,6 @@ final class RetainedCatchUp {
     private var ready: [[UInt8]] = []
     private var matches = RouteMatches()
     private var isScheduled: Bool = false
-    /// The value that is being sent right now.
-    private var restating: MessageID?
 
     init(_ shard: Shard) {
         self.shard = shard
@@ -125,25 +125,9 @@ final class RetainedCatchUp {
         }
     }
 
-    /// Whether to skip a QoS 1 or 2 message with a timestamp, because its value was already queued for the session.
-    @inline(never)
-    func skipsOriginal(_ message: MessageView, for session: Session) -> Bool {
-        // An older value may have preceded the message. If that could not be recorded, the winner would not follow.
-        guard !session.state.restated.isEmpty, self.restating == nil, self.deliveryCount < Self.deliveriesMax else {
-            return false
-        }
-        return session.state.restated.remove(MessageID(restating: message), now: self.shard.now)
-    }
-
     /// A message with a timestamp is about to reach a session.
     @inline(never)
     func onDelivery(_ message: MessageView, to session: Session, qos: QoS) {
-        // Only now is it certain that the queue accepts the value. A bridge's queue has its own rules for dropping it.
-        if let value: MessageID = self.restating, !self.shard.reconciler.isEnabled, qos != .atMostOnce,
-            !session.isBridge, value == MessageID(restating: message)
-        {
-            session.state.restated.insert(value, now: self.shard.now)
-        }
         let watchedUntil: UInt64 = self.shard.shared.retainedConflicts.watchedUntil.load(ordering: .relaxed)
         if self.shard.nowMilliseconds >= watchedUntil, !message.isRedirected {
             guard !self.topics.isEmpty else { return }
@@ -281,6 +265,7 @@ final class RetainedCatchUp {
         for name in names.sorted(by: { $0.lexicographicallyPrecedes($1) }) {
             guard let topic: Topic = self.topics[name] else { continue }
             self.topics[name]?.subscribers[session.clientID] = .winner
+            RecoveryBranch.retainedValueFollowsMigration.mark()
             // The pointer does not leave the closure.
             _ = name.withUnsafeBytes { self.send($0, topic, to: [session.clientID]) }
         }
@@ -347,6 +332,7 @@ final class RetainedCatchUp {
             self.topics[name]?.due = self.shard.now + Self.quietTime
         } else if topic.due + Self.storeTimeMax <= self.shard.now {
             self.update(name, winner: topic.winner) { $0.unstored = [] }
+            RecoveryBranch.retainedValueRecoveredFromQueue.mark()
             _ = topic.unstored.withUnsafeBytes { self.shard.storeFromPeer($0) }
         }
         return true
@@ -408,16 +394,14 @@ final class RetainedCatchUp {
             guard clients.contains(session.clientID), !route.options.noLocal || topic.isRepaired else { return }
             if self.shard.reconciler.isEnabled {
                 session.state.updateLedger { ledger in
-                    guard ledger.unidentified.weight < RestatedValues.countMax else { return }
+                    guard ledger.unidentified.weight < Self.restatedMax else { return }
                     ledger.unidentified.insert(MessageID(restating: value))
                 }
             }
             delivery.join(Outbox.Receiver(route, message: value), session: session)
         }
         var context = PublishContext()
-        self.restating = MessageID(restating: value)
         delivery.deliverJoined(value, &context)
-        self.restating = nil
     }
 }
 

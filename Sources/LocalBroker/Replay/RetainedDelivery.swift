@@ -106,6 +106,7 @@ extension Shard {
         _ body: (MessageView, QoS) -> Void
     ) {
         let maximumQoS: QoS = QoS(rawValue: replay.options.qos) ?? .atMostOnce
+        session.replaySerial = self.shared.wills.serial
         for entry in chunk.entries {
             self.withMessage(of: entry, for: session) { message in
                 self.delivery.beginMessage()

@@ -69,8 +69,6 @@ struct SessionState: Sendable {
     var mergeEpoch: UInt64 = 0
     /// Nil unless the session belongs to a bridge.
     var fingerprints: ReceiptFingerprints?
-    /// Neither stored nor sent to other nodes.
-    var restated = RestatedValues()
 }
 
 /// A client's session. Owned by the event loop of the shard that holds it.
@@ -181,6 +179,8 @@ final class Session {
     var drops: RecentDrops?
     /// When the client connected or went away, by the wall clock: milliseconds since the Unix epoch.
     var since: UInt64 = 0
+    /// The position in the `ConnectionLog` when retained messages were last read for a new subscription; 0 if never.
+    var replaySerial: UInt64 = 0
 
     init(clientID: ClientID, slot: UInt32, owner: SessionDirectory.Owner, phase: Phase) {
         self.clientID = clientID

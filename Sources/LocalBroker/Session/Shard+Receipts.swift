@@ -70,11 +70,26 @@ extension Shard {
     /// the wait for them was given up. Only then may another node take over the session and its acknowledgements.
     func whenReceiptsAreSafe(of session: Session, _ body: @escaping () -> Void) {
         guard session.state.received.count > 0 else { return body() }
-        self.afterStorage(ifNeeded: self.shared.storage != nil) {
-            guard let receipts = session.state.openReceipts else { return body() }
-            let bound = NIOLoopBound(body, eventLoop: self.eventLoop)
-            let mailbox = self.shared.mailboxes[self.index]
-            receipts.whenDone { _ in mailbox.post(.command { _ in bound.value() }) }
+        guard let receipts = session.state.openReceipts else { return self.whenMessagesAreStored(of: session, body) }
+        let bound = NIOLoopBound((session: session, body: body), eventLoop: self.eventLoop)
+        let mailbox = self.shared.mailboxes[self.index]
+        receipts.whenDone { _ in
+            mailbox.post(.command { $0.whenMessagesAreStored(of: bound.value.session, bound.value.body) })
+        }
+    }
+
+    /// If the write fails, the receipts stay behind. The destination would otherwise acknowledge the retransmission of a
+    /// message that is only in this node's memory.
+    private func whenMessagesAreStored(of session: Session, _ body: @escaping () -> Void) {
+        guard self.shared.storage != nil else { return body() }
+        self.requireWrite()
+        let promise: StoragePromise = self.awaitStorage()
+        promise.afterwards.append {
+            if promise.outcome != .stored || promise.isPartial {
+                RecoveryBranch.unstoredReceiptsStayBehind.mark()
+                session.state.unconfirmed = session.state.received
+            }
+            body()
         }
     }
 }

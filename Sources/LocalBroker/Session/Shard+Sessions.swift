@@ -423,6 +423,10 @@ extension Shard {
 
     /// Checks what is due for a session whose client is away: its end or its will.
     func onTimer(of session: Session) {
+        if session.delayedWill != nil, self.shared.wills.awaitsRoutes.load(ordering: .relaxed) {
+            RecoveryBranch.willWaitsForRoutes.mark()
+            return self.scheduleTimer(of: session)
+        }
         if self.now >= min(session.endDue, session.willDue), (session.state.provisional?.willPostponedSeconds ?? 0) > 0
         {
             session.delayedWill?.id.markPresumed()

@@ -49,7 +49,7 @@ final class Shard {
     @exclusivity(unchecked) var recentAcknowledgements: RecentAcknowledgements = RecentAcknowledgements()
     var migration: SessionMigration { SessionMigration(shard: self) }
     /// Changes still to be stored.
-    @exclusivity(unchecked) var journal: ShardJournal
+    @exclusivity(unchecked) var journal = ShardJournal()
     var recentArrivals = RecentArrivals()
     var willStore: WillStore
     /// On the link shard, until the cluster takes it.
@@ -92,7 +92,6 @@ final class Shard {
         self.logger = shared.configuration.logger
         self.configuration = shared.configuration
         self.limits = ShardLimits(shared.configuration)
-        self.journal = ShardJournal(isAdaptive: shared.configuration.adaptsToLoad)
         self.reader = shared.routes.reader(index)
         self.clock = ShardClock(shared.clock, now: eventLoop.now, wallMilliseconds: shared.wallClock())
         self.buffers = BufferPool(eventLoop: eventLoop)

@@ -186,6 +186,7 @@ extension BrokerStorage {
                 }
                 let rows: [JournalEntry] = session.state.history?.takeDeletions(session: number) ?? []
                 for row in rows { self.submit(row) }
+                self.submit(.delete(.setting(StoredIdentifiers.name(session: number))))
                 self.submit(session.state.log.endOfSession(number))
             }
         }
@@ -205,6 +206,8 @@ extension BrokerStorage {
                 shared.routes.apply(operations, published: { continuation.resume() })
             }
         }
+        // A promoted replica whose primary may be alive never accepts clients, and postpones its wills anyway.
+        shared.wills.awaitsRoutes.store(standsIn?.willsHeldSeconds ?? 0 == 0, ordering: .relaxed)
         // A will that is due must not be published before the routes of all shards exist.
         for (shard, folded) in zip(shards, remnants) {
             try await shard.eventLoop.submit {

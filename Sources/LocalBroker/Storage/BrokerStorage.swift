@@ -173,7 +173,6 @@ struct BrokerStorage: Sendable {
             sync: configuration.storageSync,
             shards: configuration.shardCount,
             delayMilliseconds: configuration.writeDelayMilliseconds,
-            adaptsToLoad: configuration.adaptsToLoad,
             space: space,
             logger: configuration.logger
         )

@@ -12,10 +12,8 @@ struct DeferralPolicy: Sendable {
     /// With more messages in a period, storing them would cost more throughput than waiting for their subscribers.
     private static var messagesMax: UInt64 { 2000 }
 
-    /// If false, all subscribers are deferred, for a time that does not depend on them.
-    let isAdaptive: Bool
     /// The longest round trip of a subscriber whose deliveries are deferred now.
-    private(set) var limit: TimeAmount
+    private(set) var limit: TimeAmount = Self.roundTripMax
     private(set) var hasWaitingPublisher: Bool = false
     private var periodEnd: NIODeadline = .distantPast
     private var countAtStart: UInt64 = 0
@@ -24,14 +22,8 @@ struct DeferralPolicy: Sendable {
     private var longest: TimeAmount = .zero
     private var longestBefore: TimeAmount = .zero
 
-    init(isAdaptive: Bool) {
-        self.isAdaptive = isAdaptive
-        self.limit = isAdaptive ? Self.roundTripMax : RoundTripEstimate.slow
-    }
-
-    /// How long the subscribers of recent deliveries may take to acknowledge them; nil unless adaptive.
-    var allowance: TimeAmount? {
-        guard self.isAdaptive else { return nil }
+    /// How long the subscribers of recent deliveries may take to acknowledge them.
+    var allowance: TimeAmount {
         let roundTrip: TimeAmount = min(max(self.longest, self.longestBefore), self.limit)
         return roundTrip * 2 + Self.jitter
     }
@@ -45,7 +37,6 @@ struct DeferralPolicy: Sendable {
     ///
     /// - Parameter count: how many messages the shard has queued for stored sessions so far.
     mutating func update(hasWaitingPublisher: Bool, count: UInt64, now: NIODeadline) {
-        guard self.isAdaptive else { return }
         if now >= self.periodEnd { self.beginPeriod(count: count, now: now) }
         self.hasWaitingPublisher = hasWaitingPublisher
         self.limit = hasWaitingPublisher && !self.isBusy ? Self.roundTripNearby : Self.roundTripMax

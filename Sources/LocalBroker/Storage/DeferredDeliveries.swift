@@ -20,18 +20,12 @@ struct DeferredDeliveries<Waiter> {
         let waiter: Waiter?
     }
 
-    /// How long a lone message waits for its acknowledgement.
-    static var delayMin: TimeAmount { .microseconds(400) }
-    /// Among many it waits longer, by about the time that it takes to store and copy them.
+    /// Among many, a message waits longer, by about the time that it takes to store and copy them.
     static var delayOfEach: TimeAmount { .microseconds(10) }
     static var delayMax: TimeAmount { .milliseconds(20) }
-    /// If clients were too slow, nothing is deferred for so many times as long as was waited in vain.
-    static var pauseFactor: Int64 { 20 }
-    /// After so many acknowledgements in time the timer is set later: it would wake the loop for nothing every few messages.
-    static var steadyCount: Int { 256 }
-    static var timerSlack: TimeAmount { .milliseconds(2) }
-    /// The same with an allowance. The timer is then set for `delayMax`, and other ticks notice what is late before.
-    static var adaptiveSteadyCount: Int { 16 }
+    /// After this many acknowledgements in time, the timer is set for `delayMax`, and other ticks notice late deliveries.
+    /// It would otherwise wake the loop for nothing every few messages.
+    static var steadyCount: Int { 16 }
     static var bytesMax: Int { 4 << 20 }
     /// The receivers of one message are searched one by one.
     static var receiversMax: Int { 16 }
@@ -49,9 +43,6 @@ struct DeferredDeliveries<Waiter> {
     private var ticks = CircularBuffer<Tick>(initialCapacity: 1)
     /// How many were acknowledged in time since some were late.
     private var inTime = 0
-    private var pausedUntil = NIODeadline.distantPast
-    /// Zero with an allowance, as slow clients are then excluded individually.
-    private var pause: TimeAmount = .zero
 
     var isEmpty: Bool { self.items.isEmpty && self.ticks.isEmpty }
 
@@ -67,9 +58,9 @@ struct DeferredDeliveries<Waiter> {
     /// - Parameter write: appends the message's record.
     /// - Returns: false if it must be stored at once.
     @inline(__always)
-    mutating func add(_ delivery: Stored.Delivery, now: NIODeadline, _ write: (inout ByteBuffer) -> Void) -> Bool {
+    mutating func add(_ delivery: Stored.Delivery, _ write: (inout ByteBuffer) -> Void) -> Bool {
         let count = self.items.count
-        guard now >= self.pausedUntil, self.records.writerIndex + Int(delivery.size) <= Self.bytesMax,
+        guard self.records.writerIndex + Int(delivery.size) <= Self.bytesMax,
             count == 0 || self.items[count - 1].delivery.message <= delivery.message,
             count < Self.receiversMax || self.items[count - Self.receiversMax].delivery.message < delivery.message
         else { return false }
@@ -105,19 +96,12 @@ struct DeferredDeliveries<Waiter> {
 
     /// - Parameters:
     ///   - waiter: waits for all deliveries so far.
-    ///   - allowance: replaces `delayMin` if the clients' round trips are known.
-    mutating func endTick(_ waiter: Waiter?, allowance: TimeAmount? = nil, now: NIODeadline) {
+    ///   - allowance: how long the clients may take to acknowledge a single message.
+    mutating func endTick(_ waiter: Waiter?, allowance: TimeAmount, now: NIODeadline) {
         let end = self.removed + self.items.count
         guard waiter != nil || end > self.ticks.last?.end ?? self.removed + self.head else { return }
-        let base: TimeAmount = allowance ?? Self.delayMin
-        let delay: TimeAmount = min(base + Self.delayOfEach * (self.items.count - self.head), Self.delayMax)
-        let timerDelay: TimeAmount
-        if allowance == nil {
-            self.pause = delay * Self.pauseFactor
-            timerDelay = self.inTime < Self.steadyCount ? delay : min(delay + Self.timerSlack, Self.delayMax)
-        } else {
-            timerDelay = self.inTime < Self.adaptiveSteadyCount ? delay : Self.delayMax
-        }
+        let delay: TimeAmount = min(allowance + Self.delayOfEach * (self.items.count - self.head), Self.delayMax)
+        let timerDelay: TimeAmount = self.inTime < Self.steadyCount ? delay : Self.delayMax
         self.ticks.append(Tick(end: end, due: now + delay, timerDue: now + timerDelay, waiter: waiter))
     }
 
@@ -140,9 +124,7 @@ struct DeferredDeliveries<Waiter> {
             self.take(upTo: tick.end - self.removed, &entries)
             if let waiter = tick.waiter { waiters.append(waiter) }
         }
-        guard entries.count > before else { return }
-        if entries.count - before > self.inTime { self.pausedUntil = now + self.pause }
-        self.inTime = 0
+        if entries.count > before { self.inTime = 0 }
     }
 
     /// Hands out everything, to be stored.

@@ -40,7 +40,7 @@ struct ShardJournal {
     /// Groups that tie this submission to those of other shards: all are stored together or not at all.
     fileprivate var groups: [StorageGroup] = []
     fileprivate var deferred = DeferredDeliveries<StoragePromise>()
-    fileprivate var policy: DeferralPolicy
+    fileprivate var policy = DeferralPolicy()
     fileprivate var urgency: WriteUrgency = .lazy
     /// How many of the entries allow the urgency `background`.
     fileprivate var backgroundCount: Int = 0
@@ -79,10 +79,6 @@ struct ShardJournal {
     var dirtyHistories: [Session] = []
     var recentArrivals = RecentArrivals()
 
-    init(isAdaptive: Bool) {
-        self.policy = DeferralPolicy(isAdaptive: isAdaptive)
-    }
-
     fileprivate var isEmpty: Bool {
         self.entries.isEmpty && self.promise == nil && self.groups.isEmpty && self.reads.isEmpty
             && self.earlierPromises.isEmpty
@@ -109,7 +105,7 @@ struct ShardJournal {
     fileprivate mutating func takeLate(now: NIODeadline) {
         let count: Int = self.entries.count
         self.deferred.takeLate(now: now, &self.entries, &self.earlierPromises)
-        guard self.entries.count > count, self.policy.isAdaptive else { return }
+        guard self.entries.count > count else { return }
         self.urgency = .immediate
         self.isUnconfirmed = true
     }
@@ -145,9 +141,9 @@ struct ShardJournal {
     }
 
     fileprivate mutating func takeSubmission(shard: Int) -> StorageSubmission {
-        var urgency: WriteUrgency = self.policy.isAdaptive && self.hasOnlyAcknowledgements ? self.urgency : .immediate
+        var urgency: WriteUrgency = self.hasOnlyAcknowledgements ? self.urgency : .immediate
         if self.isUrgent || !self.groups.isEmpty { self.isUnconfirmed = true }
-        let isBarrier: Bool = self.isUnconfirmed || !self.policy.isAdaptive
+        let isBarrier: Bool = self.isUnconfirmed
         var promises: [StoragePromise] = exchange(&self.earlierPromises, with: [])
         if let promise = self.promise.take() { promises.append(promise) }
         for promise in promises { self.releasePositions(of: promise) }
@@ -184,7 +180,6 @@ extension Shard {
 
     /// Adds a change that no acknowledgement covers. It is written within a second.
     func storeInBackground(_ entry: JournalEntry) {
-        guard self.journal.policy.isAdaptive else { return self.store(entry) }
         self.journal.entries.append(entry)
         self.journal.backgroundCount += 1
         self.beginTick()
@@ -192,7 +187,6 @@ extension Shard {
 
     /// Makes this tick's acknowledgements wait for all submitted changes, including those in the background.
     func requireWrite() {
-        guard self.journal.policy.isAdaptive else { return }
         if !self.journal.isUrgent { self.journal.stopDeferring() }
         self.beginTick()
     }
@@ -280,7 +274,7 @@ extension Shard {
     private func endDeferringTick() {
         guard self.journal.mayDefer, !self.isStopping else { return self.journal.stopDeferring() }
         let promise: StoragePromise? = self.journal.takePromiseToDefer()
-        let allowance: TimeAmount? = self.journal.policy.allowance
+        let allowance: TimeAmount = self.journal.policy.allowance
         // The messages have only just been written to their clients, however long the tick was.
         self.journal.deferred.endTick(promise, allowance: allowance, now: self.eventLoop.now)
         self.journal.takeLate(now: self.now)
@@ -396,7 +390,6 @@ extension Shard {
             if session.roundTrip.value <= self.journal.policy.limit, !self.journal.isUrgent,
                 self.journal.deferred.add(
                     delivery,
-                    now: self.now,
                     { MessageRecord.append(message, qos: message.qos, to: &$0) }
                 )
             {
@@ -410,7 +403,7 @@ extension Shard {
 
     /// Stores a new delivery. At QoS 1, those of other sessions stay deferred.
     func storeUndeferred(_ delivery: Stored.Delivery, record: [UInt8], of session: Session) {
-        guard self.journal.policy.isAdaptive, delivery.qos == QoS.atLeastOnce.rawValue else {
+        guard delivery.qos == QoS.atLeastOnce.rawValue else {
             return self.store(.enqueue(delivery, record: record))
         }
         // After a crash, a session must not have a message without those before it.
@@ -438,7 +431,7 @@ extension Shard {
     func whenPeerMayForget(through position: PeerPosition?, isExact: Bool, _ body: @escaping () -> Void) {
         let promise: StoragePromise = self.awaitStorage()
         if let position { promise.positions.append(position) }
-        if isExact || !self.journal.policy.isAdaptive { self.journal.stopDeferring() } else { promise.peerWaits += 1 }
+        if isExact { self.journal.stopDeferring() } else { promise.peerWaits += 1 }
         self.whenComplete(promise, body)
     }
 
@@ -458,8 +451,9 @@ extension Shard {
     private func whenComplete(_ promise: StoragePromise, _ body: @escaping () -> Void) {
         promise.afterwards.append {
             guard !promise.isPartial else { return self.whenComplete(promise, body) }
-            guard promise.outcome == .stored else { return self.whenStored(body) }
-            body()
+            if promise.outcome == .stored { return body() }
+            // A stopping node gets no replica any more, and each new attempt would keep its writer running.
+            if !self.isStopping { self.whenStored(body) }
         }
     }
 

@@ -83,7 +83,6 @@ final class StorageWriter: Sendable {
         sync: StorageSync,
         shards: Int,
         delayMilliseconds: Int = 0,
-        adaptsToLoad: Bool = true,
         retryTime: Duration = .seconds(1),
         space: SpaceGuard? = nil,
         logger: Logger
@@ -97,8 +96,7 @@ final class StorageWriter: Sendable {
         // A write delay already spaces the commits, and a write to memory is too cheap to wait for.
         let spacesCommits: Bool = delayMilliseconds == 0 && !(storage is MemoryStorage)
         // With a write delay, a deletion must not be lazy: it cancels a write that a publisher is waiting for.
-        let adapts: Bool = adaptsToLoad && delayMilliseconds == 0
-        let schedule: WriteSchedule = WriteSchedule(adaptsToLoad: adapts, spacesCommits: spacesCommits)
+        let schedule = WriteSchedule(postponesWrites: delayMilliseconds == 0, spacesCommits: spacesCommits)
         self.state = Mutex(State(schedule: schedule, submissions: SubmissionQueue(shards: shards)))
     }
 
@@ -233,7 +231,7 @@ final class StorageWriter: Sendable {
                 reader.add(batch.reads)
                 if self.mayRead(reader) || !isStored { await self.read(with: &reader, isStored: isStored) }
                 guard isStored else {
-                    guard await self.waitToRetry() else { return }
+                    guard await self.waitToRetry(on: loop) else { return }
                     continue
                 }
             }
@@ -405,13 +403,13 @@ final class StorageWriter: Sendable {
     }
 
     /// Returns false if there should be no other attempt.
-    private func waitToRetry() async -> Bool {
+    private func waitToRetry(on loop: any EventLoop) async -> Bool {
         if self.state.withLock({ $0.isClosing }) {
             self.logger.error("stopping with changes that could not be stored; they are lost")
             return false
         }
-        // A full or broken disk needs time, not attempts. This fails only if the task is cancelled, which nobody does.
-        try? await Task.sleep(for: self.retryTime)
+        // A full or broken disk needs time, not attempts. This fails only if the loop has ended.
+        try? await loop.scheduleTask(in: TimeAmount(self.retryTime)) {}.futureResult.get()
         return true
     }
 

@@ -16,10 +16,10 @@ struct WriteSchedule: Sendable {
     private(set) var due: NIODeadline?
 
     /// - Parameters:
-    ///   - adaptsToLoad: if false, all submissions are due immediately.
+    ///   - postponesWrites: if false, all submissions are due immediately.
     ///   - spacesCommits: whether batched submissions use a commit window.
-    init(adaptsToLoad: Bool = true, spacesCommits: Bool = true) {
-        self.minimumUrgency = adaptsToLoad ? .background : .immediate
+    init(postponesWrites: Bool = true, spacesCommits: Bool = true) {
+        self.minimumUrgency = postponesWrites ? .background : .immediate
         self.window = spacesCommits ? CommitWindow() : nil
     }
 

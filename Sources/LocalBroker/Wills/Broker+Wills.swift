@@ -1,4 +1,4 @@
-import NIOCore
+package import NIOCore
 import Synchronization
 
 /// What the cluster needs to keep wills ahead of later connections. For the link loop only.
@@ -45,6 +45,16 @@ extension Broker {
     /// Whether this node has published a will of the client within the last few seconds.
     package func hasRecentWill(of clientID: String) -> Bool {
         self.shared.wills.hasRecentlyPublished(willOf: ClientID(text: clientID), nowSeconds: self.linkLoop.now.seconds)
+    }
+
+    /// The records of the wills that a promoted replica has published since the last call.
+    package func takePublishedWills() -> ByteBuffer {
+        self.shared.wills.publishedRecords.withLock { exchange(&$0, with: ByteBuffer()) }
+    }
+
+    /// Publishes the stored wills that belong to no session.
+    package func publishOrphanedWills() {
+        self.linkShard.publishLeftWills()
     }
 
     /// Calls `body` when every message routed so far has reached its sessions and peer outlets.

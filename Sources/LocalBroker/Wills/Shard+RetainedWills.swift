@@ -26,6 +26,7 @@ extension Shard {
             let entry: RetainedEntry? = retained.entry(topic: will.topic)
             let writer: AcceptedConnection? = entry?.writer(after: ended)
             guard entry?.stamp.rawValue ?? 0 <= will.stamp, isFalse || writer != nil else { return }
+            RecoveryBranch.retainedValueOutranksWill.mark()
             self.restate(entry, of: will.topic, at: above, writer: writer)
         }
     }

@@ -1,4 +1,5 @@
 import NIOCore
+import Synchronization
 
 /// Wills: when they are published, and how they outlive the process. [MQTT-3.1.2-8]
 extension Shard {
@@ -41,6 +42,11 @@ extension Shard {
         will.withMessage(expiry: expiry) { (message: MessageView) -> Void in
             guard let admitted = self.wills.admit(own: message) else { return }
             self.willStore.onPublished()
+            if self.shared.configuration.standsIn != nil {
+                var record = ByteBuffer()
+                MessageRecord.appendWithLength(admitted, qos: admitted.qos, to: &record)
+                self.shared.wills.publishedRecords.withLock { [record] in _ = $0.writeImmutableBuffer(record) }
+            }
             PublicationTime.with(self.shared.wallClock(), addedTo: admitted) { dated in
                 _ = self.delivery.publish(dated, publisher: session)
             }
@@ -87,6 +93,7 @@ extension Shard {
     /// Publishes wills from an earlier process, of clients whose sessions have ended.
     func publishLeftWills() {
         self.beginTick()
+        self.shared.wills.awaitsRoutes.store(false, ordering: .relaxed)
         for (stored, owner) in self.willStore.takeOrphans() {
             if let will = StoredWill(stored), owner.map({ self.isRevoked(will, of: $0) }) != true {
                 self.publish(will, of: nil)

@@ -96,12 +96,31 @@ struct WillOrdering {
         guard let will: StoredWill = connection.will else { return }
         let closedAt: HybridTimestamp = self.shard.shared.makeStamp()
         let delay: TimeAmount = .seconds(Int64(max(will.delaySeconds, Self.reconnectSeconds)))
-        self.shard.eventLoop.assumeIsolated().scheduleTask(in: delay) { [weak shard] in
-            guard let shard, !shard.isStopping, !shard.shared.wills.isSuperseded(will.id, asOf: .max) else { return }
+        // The session may end, so the will is stored without one. A later process or a replica publishes it at once.
+        let holder = Session(clientID: session.clientID, slot: .max, owner: session.owner, phase: .departing)
+        if self.shard.shared.storage != nil { self.shard.store(self.shard.willStore.put(will, of: holder, dueAt: 0)) }
+        self.awaitReconnect(will, storedFor: holder, closedAt: closedAt, until: self.shard.now + delay)
+    }
+
+    /// Checks every second, so that a restart is unlikely to publish the will of a client that has returned.
+    private func awaitReconnect(
+        _ will: StoredWill,
+        storedFor holder: Session,
+        closedAt: HybridTimestamp,
+        until deadline: NIODeadline
+    ) {
+        self.shard.eventLoop.assumeIsolated().scheduleTask(in: .seconds(1)) { [weak shard] in
+            guard let shard, !shard.isStopping else { return }
             shard.beginTick()
             // A newer value shows that the device has returned with another ID. The pointer does not leave the closure.
             let last: HybridTimestamp? = will.topic.withUnsafeBytes { shard.shared.retained.stamp(topic: $0) }
-            if last?.rawValue ?? 0 <= closedAt.rawValue { shard.publish(will, of: nil) }
+            if last?.rawValue ?? 0 <= closedAt.rawValue, !shard.shared.wills.isSuperseded(will.id, asOf: .max) {
+                guard shard.now >= deadline else {
+                    return shard.wills.awaitReconnect(will, storedFor: holder, closedAt: closedAt, until: deadline)
+                }
+                shard.publish(will, of: nil)
+            }
+            shard.forgetWill(of: holder)
         }
     }
 
@@ -151,7 +170,9 @@ struct WillOrdering {
     /// Whether a will from a peer may be routed. Counts it otherwise.
     func admit(_ will: MessageID, from peer: PeerSlot) -> Bool {
         // If the sender alone was unreachable, the client's node has not failed, and publishes the will when it is due.
-        guard will.isPresumed, let name: String = self.shard.delivery.outlets[Int(peer)]?.name,
+        // This node cannot know that of a connection from before its own start.
+        guard will.isPresumed, will.sequence >= self.registry.startStamp,
+            let name: String = self.shard.delivery.outlets[Int(peer)]?.name,
             self.registry.soleLostPeer.withLock({ $0 == name })
         else { return self.admit(will, isOwn: false) }
         self.shard.statistics.willsSuperseded += 1

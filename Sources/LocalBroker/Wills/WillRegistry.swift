@@ -1,3 +1,4 @@
+import NIOCore
 import Synchronization
 
 /// Decides which wills are stale. Shared by all shards.
@@ -51,6 +52,10 @@ final class WillRegistry: Sendable {
     let hasFormerPeers: Atomic<Bool> = Atomic(false)
     /// The peer that this node lost last, if all others were present then and have been since.
     let soleLostPeer = Mutex<String?>(nil)
+    /// Stored wills have been loaded, and the subscriptions of the other nodes may not be known yet.
+    let awaitsRoutes = Atomic<Bool>(false)
+    /// For a promoted replica, the records of the wills that it has published.
+    let publishedRecords = Mutex(ByteBuffer())
 
     var serial: UInt64 { self.lastSerial.load(ordering: .acquiring) }
 

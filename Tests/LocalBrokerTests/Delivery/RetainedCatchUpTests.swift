@@ -120,18 +120,7 @@ struct RetainedCatchUpTests {
         }
     }
 
-    @Test("a late message is skipped if its value was restated", arguments: [Int64(0), Int64(60)])
-    func lateOriginal(delay: Int64) throws {
-        let bench = try Bench()
-        bench.repair("a", counter: 2)
-        try bench.expect(["a"], afterSeconds: 2 + delay)
-        bench.publish("a", counter: 2)
-        try bench.expect([], afterSeconds: 3)
-        bench.publish("a", counter: 4)
-        try bench.expect(["a"], afterSeconds: 3)
-    }
-
-    @Test("the winner follows an older value although its own message is skipped")
+    @Test("the winner follows an older value once")
     func olderValueInBetween() throws {
         let bench = try Bench()
         bench.repair("new", counter: 4)
@@ -159,25 +148,6 @@ struct RetainedCatchUpTests {
         let hasOther: Bool = withMessage(payload: "a", stamp: 2) { state.hasRestated($0) }
         #expect(hasSame)
         #expect(!hasOther)
-    }
-
-    @Test("a late message is delivered if a full queue dropped its restated value")
-    func droppedValue() throws {
-        let configuration: BrokerConfiguration = .test {
-            $0.maximumQueuedMessages = 1
-            $0.queueFullPolicy = .dropOldest
-        }
-        let bench = try Bench(configuration)
-        bench.session.window = 0
-        bench.repair("a", counter: 2)
-        try bench.expect([], afterSeconds: 2)
-        let wasRecorded: Bool = !bench.session.state.restated.isEmpty
-        #expect(wasRecorded)
-        bench.shard.beginTick()
-        _ = bench.shard.makeRoom(for: 1, in: bench.session)
-        bench.session.window = 10
-        bench.publish("a", counter: 2)
-        try bench.expect(["a"], afterSeconds: 3)
     }
 
     @Test("the store adopts a message that survives only in a queue", arguments: ["", "lost"])

@@ -281,15 +281,15 @@ struct SessionMergeTests {
             peer.onEndedElsewhere(here.ended),
         ]
         #expect(news == [true, false, true, false])
-        #expect(peer.fate(of: self.home) == .ended)
+        #expect(peer.fate(of: self.home, client: ClientID(text: "c")) == .ended)
         #expect(peer.ended.isEmpty)
         peer.age()
-        #expect(peer.fate(of: self.home) == .nodeDead)
+        #expect(peer.fate(of: self.home, client: ClientID(text: "c")) == .nodeDead)
         for node in UInt64(100)..<164 { _ = peer.onDead(node: node) }
-        #expect(peer.fate(of: self.home) == .unknown)
+        #expect(peer.fate(of: self.home, client: ClientID(text: "c")) == .unknown)
         here.age()
-        #expect(here.fate(of: self.home) == .ended)
+        #expect(here.fate(of: self.home, client: ClientID(text: "c")) == .ended)
         here.age()
-        #expect(here.fate(of: self.home) == .unknown)
+        #expect(here.fate(of: self.home, client: ClientID(text: "c")) == .unknown)
     }
 }

@@ -8,21 +8,18 @@ import Testing
 struct DeferralPolicyTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
 
-    @Test("only nearby subscribers are deferred while a publisher is waiting, unless the timing is fixed")
+    @Test("only nearby subscribers are deferred while a publisher is waiting")
     func waitingPublisher() {
-        var policy = DeferralPolicy(isAdaptive: true)
+        var policy = DeferralPolicy()
         policy.update(hasWaitingPublisher: true, count: 0, now: self.start)
         #expect(policy.limit == DeferralPolicy.roundTripNearby)
         policy.update(hasWaitingPublisher: false, count: 0, now: self.start)
         #expect(policy.limit == DeferralPolicy.roundTripMax)
-        policy = DeferralPolicy(isAdaptive: false)
-        policy.update(hasWaitingPublisher: true, count: 0, now: self.start)
-        #expect(policy.limit == RoundTripEstimate.slow)
     }
 
     @Test("a busy shard keeps deferring although a publisher is waiting")
     func busyShard() {
-        var policy = DeferralPolicy(isAdaptive: true)
+        var policy = DeferralPolicy()
         policy.update(hasWaitingPublisher: true, count: 0, now: self.start)
         policy.update(hasWaitingPublisher: true, count: 5000, now: self.start + .milliseconds(100))
         #expect(policy.limit == DeferralPolicy.roundTripMax)
@@ -33,7 +30,7 @@ struct DeferralPolicyTests {
 
     @Test("the allowance follows the deferred subscribers only")
     func allowance() {
-        var policy = DeferralPolicy(isAdaptive: true)
+        var policy = DeferralPolicy()
         policy.note(roundTrip: .milliseconds(5))
         policy.note(roundTrip: RoundTripEstimate.slow)
         policy.update(hasWaitingPublisher: false, count: 0, now: self.start)
@@ -69,7 +66,7 @@ struct DeferralPolicyTests {
     @Test("one timer covers many deliveries, and a late one does not pause deferral")
     func timer() {
         var deferred = DeferredDeliveries<Int>()
-        for message: UInt64 in 1...20 { _ = deferred.add(.test(message: message), now: self.start) { _ in } }
+        for message: UInt64 in 1...20 { _ = deferred.add(.test(message: message)) { _ in } }
         var entries: [JournalEntry] = []
         var waiters: [Int] = []
         deferred.endTick(1, allowance: .milliseconds(5), now: self.start)
@@ -78,7 +75,7 @@ struct DeferralPolicyTests {
         let later = self.start + .milliseconds(6)
         deferred.takeLate(now: later, &entries, &waiters)
         #expect(entries.count == 20)
-        for message: UInt64 in 21...40 { _ = deferred.add(.test(message: message), now: later) { _ in } }
+        for message: UInt64 in 21...40 { _ = deferred.add(.test(message: message)) { _ in } }
         for message: UInt64 in 21...39 { _ = deferred.finish(session: 1, message: message) }
         deferred.endTick(2, allowance: .milliseconds(5), now: later)
         #expect(deferred.timerDue == later + DeferredDeliveries<Int>.delayMax)

@@ -7,15 +7,16 @@ import Testing
 @Suite("Deliveries that may be over before they are stored")
 struct DeferredDeliveriesTests {
     private let start = NIODeadline.uptimeNanoseconds(1_000_000_000)
+    private let allowance = TimeAmount.microseconds(400)
 
     @Test("a publisher is answered when all receivers have acknowledged, and nothing is stored")
     func acknowledged() {
         var deferred = DeferredDeliveries<String>()
-        deferred.add(1, for: 1, at: self.start)
-        deferred.add(1, for: 2, at: self.start)
-        deferred.endTick("first", now: self.start)
-        deferred.add(2, for: 1, at: self.start)
-        deferred.endTick("second", now: self.start)
+        deferred.add(1, for: 1)
+        deferred.add(1, for: 2)
+        deferred.endTick("first", allowance: self.allowance, now: self.start)
+        deferred.add(2, for: 1)
+        deferred.endTick("second", allowance: self.allowance, now: self.start)
         #expect(deferred.finish(session: 1, message: 2) == true)
         #expect(deferred.finish(session: 2, message: 1) == true)
         #expect(deferred.takeSatisfied() == nil)
@@ -27,71 +28,61 @@ struct DeferredDeliveriesTests {
     @Test("what is not acknowledged in time is stored, and then it must be deleted")
     func late() {
         var deferred = DeferredDeliveries<String>()
-        for message: UInt64 in 1...2 { deferred.add(message, for: 1, at: self.start) }
-        deferred.endTick("first", now: self.start)
+        for message: UInt64 in 1...2 { deferred.add(message, for: 1) }
+        deferred.endTick("first", allowance: self.allowance, now: self.start)
         _ = deferred.finish(session: 1, message: 1)
         #expect(deferred.late(at: self.start) == ([], []))
         let later = self.start + .milliseconds(1)
-        deferred.add(3, for: 1, at: later)
-        deferred.endTick("second", now: later)
+        deferred.add(3, for: 1)
+        deferred.endTick("second", allowance: self.allowance, now: later)
         #expect(deferred.late(at: later) == ([2], ["first"]))
         #expect(deferred.finish(session: 1, message: 2) == false)
         #expect(deferred.finish(session: 1, message: 3) == true)
         #expect(deferred.takeSatisfied() == "second")
     }
 
-    @Test("publishers are not kept waiting again and again for clients that are far away")
-    func pause() {
-        var deferred = DeferredDeliveries<String>()
-        deferred.add(1, for: 1, at: self.start)
-        deferred.endTick("first", now: self.start)
-        _ = deferred.late(at: self.start + .milliseconds(1))
-        #expect(deferred.add(2, for: 1, at: self.start + .milliseconds(5)) == false)
-        #expect(deferred.add(3, for: 1, at: self.start + .milliseconds(50)) == true)
-    }
-
     @Test("the timer is set later while all is acknowledged in time, and on time again once something was late")
     func steady() {
         typealias Deferred = DeferredDeliveries<String>
         var deferred = Deferred()
-        let due = self.start + Deferred.delayMin + Deferred.delayOfEach
+        let due = self.start + self.allowance + Deferred.delayOfEach
         let count = UInt64(Deferred.steadyCount)
         for message in 1...count {
-            deferred.add(message, for: 1, at: self.start)
-            deferred.endTick("quick", now: self.start)
+            deferred.add(message, for: 1)
+            deferred.endTick("quick", allowance: self.allowance, now: self.start)
             #expect(deferred.timerDue == due)
             _ = deferred.finish(session: 1, message: message)
             while deferred.takeSatisfied() != nil {}
         }
-        deferred.add(count + 1, for: 1, at: self.start)
-        deferred.endTick("slow", now: self.start)
-        #expect(deferred.timerDue == due + Deferred.timerSlack)
+        deferred.add(count + 1, for: 1)
+        deferred.endTick("slow", allowance: self.allowance, now: self.start)
+        #expect(deferred.timerDue == self.start + Deferred.delayMax)
         #expect(deferred.late(at: due) == ([count + 1], ["slow"]))
-        deferred.add(count + 2, for: 1, at: self.start)
-        deferred.endTick("next", now: self.start)
+        deferred.add(count + 2, for: 1)
+        deferred.endTick("next", allowance: self.allowance, now: self.start)
         #expect(deferred.timerDue == due)
     }
 
     @Test("a timer that is set later still keeps the longest delay")
     func longest() {
         var deferred = DeferredDeliveries<String>()
-        for message: UInt64 in 1...3000 { deferred.add(message, for: 1, at: self.start) }
+        for message: UInt64 in 1...3000 { deferred.add(message, for: 1) }
         for message: UInt64 in 1...300 { _ = deferred.finish(session: 1, message: message) }
-        deferred.endTick("many", now: self.start)
+        deferred.endTick("many", allowance: self.allowance, now: self.start)
         #expect(deferred.timerDue == self.start + DeferredDeliveries<String>.delayMax)
     }
 
     @Test("a message for many is stored at once")
     func many() {
         var deferred = DeferredDeliveries<String>()
-        let taken = (1...100).count { deferred.add(1, for: $0, at: self.start) }
+        let taken = (1...100).count { deferred.add(1, for: $0) }
         #expect(taken == DeferredDeliveries<String>.receiversMax)
     }
 }
 
 extension DeferredDeliveries<String> {
     @discardableResult
-    fileprivate mutating func add(_ message: UInt64, for session: UInt64, at now: NIODeadline) -> Bool {
+    fileprivate mutating func add(_ message: UInt64, for session: UInt64) -> Bool {
         let delivery = Stored.Delivery(
             session: session,
             message: message,
@@ -103,7 +94,7 @@ extension DeferredDeliveries<String> {
             identifier: 0,
             size: 1
         )
-        return self.add(delivery, now: now) { $0.writeInteger(UInt8(truncatingIfNeeded: message)) }
+        return self.add(delivery) { $0.writeInteger(UInt8(truncatingIfNeeded: message)) }
     }
 
     fileprivate mutating func late(at now: NIODeadline) -> (messages: [UInt64], waiters: [String]) {

@@ -38,7 +38,7 @@ struct WriteScheduleTests {
     func limits() {
         var schedule = WriteSchedule()
         #expect(schedule.add(self.changes(.lazy, count: WriteDelay.countMax), now: self.time(1)) == .distantPast)
-        schedule = WriteSchedule(adaptsToLoad: false)
+        schedule = WriteSchedule(postponesWrites: false)
         #expect(schedule.add(self.changes(.lazy), now: self.time(1)) == .distantPast)
     }
 

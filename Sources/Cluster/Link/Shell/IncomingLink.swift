@@ -305,7 +305,6 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
     /// More may be acknowledged than before.
     func onStored(count: Int) {
         self.unacknowledged += count
-        guard self.hub.host.coalescesAcknowledgements else { return self.acknowledgeIfDue() }
         // One write completes many batches. Acknowledging the first at once would leave the others to a timer.
         guard !exchange(&self.isAcknowledgementQueued, with: true) else { return }
         self.context?.eventLoop.assumeIsolated().execute { [weak self] in

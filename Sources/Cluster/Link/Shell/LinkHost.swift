@@ -108,12 +108,9 @@ package protocol LinkHost: AnyObject {
     /// The node's clocks.
     var clocks: LinkClocks { get }
 
-    /// Whether batches that are stored together get one acknowledgement.
-    var coalescesAcknowledgements: Bool { get }
 }
 
 extension LinkHost {
-    package var coalescesAcknowledgements: Bool { true }
 
     package func whenRoutesAreStored(_ done: @escaping () -> Void) { done() }
 }

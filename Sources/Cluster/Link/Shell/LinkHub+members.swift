@@ -2,6 +2,7 @@ import DunlinClusterCore
 package import LocalBroker
 import Logging
 package import NIOCore
+import Support
 
 /// Members that come, go and come back: each has a link while it is alive, and what it has not acknowledged is kept for
 /// a while when it is gone.
@@ -240,7 +241,8 @@ extension LinkHub {
             receiver: LinkReceiver(stream: position.stream, highest: position.sequence),
             table: PeerTable(),
             sender: nil,
-            until: .distantFuture
+            // Each failover has a name of its own, so those positions would accumulate.
+            until: position.name.isPromotedReplicaName ? self.loop.now + self.configuration.goneGrace : .distantFuture
         )
     }
 
@@ -274,4 +276,8 @@ extension LinkHub {
         for peer in self.gone.values { counted.sender.add(peer.sender?.counters ?? LinkSender.Counters()) }
         return counted
     }
+}
+
+extension String {
+    var isPromotedReplicaName: Bool { self.nodeDisplayName != self }
 }

@@ -226,6 +226,7 @@ final class ReplicaKeeper: CopyLaneReceiver {
             let copied = kept.store.wholeOwner, copied == owner || goesOn && copied.epoch < owner.epoch,
             self.batch(of: owner.name) <= batch
         else { return }
+        RecoveryBranch.supersededReplicaDeleted.mark()
         // Kept on disk, it would be promoted after a restart, with sessions and wills that are long obsolete.
         self.remove(kept, of: owner.name)
     }
@@ -233,11 +234,6 @@ final class ReplicaKeeper: CopyLaneReceiver {
     /// The last batch in the whole copy of an owner.
     func batch(of owner: String) -> UInt64 {
         self.owners[owner].flatMap { $0.backlog.lastConfirmed ?? $0.store.wholeHead?.position.batch } ?? 0
-    }
-
-    /// The batch that a promotion announces. A returning primary discards its own sessions if that covers them.
-    func verifiedBatch(of owner: String) -> UInt64 {
-        self.owners[owner]?.store.wholeHead?.isUnverified == true ? 0 : self.batch(of: owner)
     }
 
     /// Whether the complete replica may lack acknowledged changes: it was found at startup, it was being rebuilt, or its

@@ -1,0 +1,46 @@
+package import LocalBroker
+
+/// Decides what a node does about the health of its data directory. A value without IO or clock.
+///
+/// A failing node stops storing replicas well before it exits. If both disks of a pair fail, neither node then has an
+/// in-sync replica, and both keep serving.
+package struct DiskFaultPolicy: Sendable {
+    package enum Action: Equatable, Sendable {
+        case none
+        case refuseReplicas(reason: String)
+        case acceptReplicas
+        /// Stop without draining, which would read from the disk, so that the replica is promoted.
+        case stepAside(reason: String)
+        /// Stop, because the database is repaired at startup.
+        case repair(reason: String)
+    }
+
+    package static let interval: Duration = .milliseconds(500)
+    /// A single failed write, which is retried after a second, must not cost the partner its replica.
+    private static let refusalDelay: Duration = .seconds(2)
+    private static let stepAsideDelay: Duration = .seconds(15)
+    /// Counting checks instead of time gives a process that was suspended its chance to recover.
+    private static let refusingChecksMin: Int = 8
+
+    /// Nil while replicas are accepted.
+    private var refusingChecks: Int?
+
+    package init() {}
+
+    /// Call it once per `interval`.
+    package mutating func onCheck(_ health: StorageHealth, hasInSyncReplica: Bool) -> Action {
+        switch health {
+        case .working: return self.refusingChecks.take() == nil ? .none : .acceptReplicas
+        case .corrupt(let reason): return .repair(reason: reason)
+        case .failing(let reason, let duration):
+            guard let checks: Int = self.refusingChecks else {
+                guard duration >= Self.refusalDelay else { return .none }
+                self.refusingChecks = 0
+                return .refuseReplicas(reason: reason)
+            }
+            self.refusingChecks = checks + 1
+            let isDue: Bool = duration >= Self.stepAsideDelay && checks >= Self.refusingChecksMin
+            return isDue && hasInSyncReplica ? .stepAside(reason: reason) : .none
+        }
+    }
+}

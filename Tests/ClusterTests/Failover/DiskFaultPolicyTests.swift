@@ -1,0 +1,49 @@
+import LocalBroker
+import Testing
+
+@testable import Cluster
+
+@Suite("Stepping aside for a failing disk")
+struct DiskFaultPolicyTests {
+    /// The actions, by the number of the check, while the disk has been failing since `start` before the first one.
+    private func actions(checks: Int, start: Duration = .zero, hasReplica: Bool) -> [Int: DiskFaultPolicy.Action] {
+        var policy = DiskFaultPolicy()
+        var actions: [Int: DiskFaultPolicy.Action] = [:]
+        for check in 0..<checks {
+            let health = StorageHealth.failing(reason: "error", duration: start + DiskFaultPolicy.interval * check)
+            let action = policy.onCheck(health, hasInSyncReplica: hasReplica)
+            if action != .none { actions[check] = action }
+        }
+        return actions
+    }
+
+    @Test("a node refuses replicas after 2 s, and steps aside after 15 s")
+    func stepsAside() {
+        #expect(
+            self.actions(checks: 31, hasReplica: true)
+                == [4: .refuseReplicas(reason: "error"), 30: .stepAside(reason: "error")]
+        )
+    }
+
+    @Test("a node without an in-sync replica stays")
+    func stays() {
+        #expect(self.actions(checks: 1_000, hasReplica: false) == [4: .refuseReplicas(reason: "error")])
+    }
+
+    @Test("after a suspension, the partner still gets time to learn of the refusal")
+    func suspended() {
+        #expect(
+            self.actions(checks: 10, start: .seconds(600), hasReplica: true)
+                == [0: .refuseReplicas(reason: "error"), 9: .stepAside(reason: "error")]
+        )
+    }
+
+    @Test("a disk that recovers takes replicas again, and corruption is repaired even without a replica")
+    func recovery() {
+        var policy = DiskFaultPolicy()
+        _ = policy.onCheck(.failing(reason: "error", duration: .seconds(5)), hasInSyncReplica: true)
+        #expect(policy.onCheck(.working, hasInSyncReplica: true) == .acceptReplicas)
+        #expect(policy.onCheck(.working, hasInSyncReplica: true) == .none)
+        #expect(policy.onCheck(.corrupt(reason: "row"), hasInSyncReplica: false) == .repair(reason: "row"))
+    }
+}

@@ -1,0 +1,18 @@
+import Testing
+
+@testable import LocalBroker
+
+@Suite("Sessions that end while a member is absent")
+struct EndedSessionLogTests {
+    @Test("a session number that is reused after a restart does not end the copy of another client's session")
+    func reusedNumber() {
+        var log = EndedSessionLog()
+        log.contacts = [LastContact(memberEpoch: 10, ownEpoch: 20)]
+        _ = log.add(ClientID(text: "ended"), storedAs: 3)
+        var peer = OriginalSessions()
+        _ = peer.onEndedElsewhere(log.all)
+        let home = SessionHome(node: 20, number: 3, batch: 1)
+        #expect(peer.fate(of: home, client: ClientID(text: "ended")) == .ended)
+        #expect(peer.fate(of: home, client: ClientID(text: "other")) == .unknown)
+    }
+}

@@ -1,0 +1,157 @@
+import Protocol
+import Testing
+
+@Suite("The simulator's accepted causes")
+struct CheckerTests {
+    private static let second = FaultHistory.second
+
+    /// A cluster that is never started. Client 0 subscribes at node 0, and client 1 has published two messages at node 1.
+    private func simulation(hasReplicas: Bool = true, qos: QoS = .exactlyOnce) throws -> ClusterSimulation {
+        let script: ClusterSimulation.Script = hasReplicas ? .lostBatch : .willsAfterUnreplicatedRestart
+        let simulation = try ClusterSimulation(seed: 2, weather: .all, script: script, shards: 1)
+        let now = simulation.time.now
+        simulation.ledger.isScripted = false
+        for index in 0..<2 {
+            _ = simulation.addClient(isKept: true)
+            simulation.ledger.clients[index].visits = [.init(node: index, epoch: UInt64(index), time: now - 1)]
+            simulation.ledger.messages.append(
+                .init(
+                    publisher: 1,
+                    connection: 1,
+                    node: 1,
+                    epoch: 1,
+                    visit: 0,
+                    topic: "t",
+                    payload: "",
+                    qos: qos,
+                    sentAt: now,
+                    wholeAt: 0
+                )
+            )
+        }
+        simulation.ledger.subscriptions = [.init(client: 0, filter: "t", qos: qos, generation: 0, acknowledgedAt: 0)]
+        return simulation
+    }
+
+    @discardableResult
+    private func receive(_ number: Int, in simulation: ClusterSimulation) -> ClusterLedger.Receipt {
+        let receipt = ClusterLedger.Receipt(
+            isRetained: false,
+            message: number,
+            generation: 0,
+            qos: simulation.ledger.messages[number].qos,
+            time: simulation.time.now + Self.second,
+            visit: 0,
+            packetID: 1
+        )
+        simulation.ledger.clients[0].received.append(receipt)
+        return receipt
+    }
+
+    @Test(
+        "a merge explains a duplicate only without replicas and soon after a fault",
+        arguments: [false, true],
+        [false, true]
+    )
+    func merge(hasReplicas: Bool, isRecent: Bool) throws {
+        let simulation = try self.simulation(hasReplicas: hasReplicas)
+        simulation.ledger.windows.open(.exit, at: simulation.time.now)
+        simulation.ledger.clients[0].splitAt = simulation.time.now
+        simulation.faults.starts[2] = (node: 2, time: simulation.time.now - (isRecent ? 1 : 3) * Self.second)
+        self.receive(0, in: simulation)
+        _ = simulation.checkDuplicate(self.receive(0, in: simulation), of: 0)
+        let expected: Finding.Cause? = !hasReplicas && isRecent ? .historyLost : nil
+        #expect(simulation.findings.map(\.cause) == [expected])
+    }
+
+    @Test("a crash explains a QoS 1 duplicate only within the settling time", arguments: [false, true])
+    func crash(isEarly: Bool) throws {
+        let simulation = try self.simulation(qos: .atLeastOnce)
+        let receipt = self.receive(0, in: simulation)
+        let death = receipt.time + simulation.settlingTime(of: 0) - (isEarly ? 1 : 0)
+        simulation.ledger.deaths[0] = death
+        simulation.ledger.clients[0].visits.append(.init(node: 2, epoch: 2, time: death + 1))
+        #expect(simulation.isUnsettled(receipt, of: 0) == isEarly)
+    }
+
+    @Test("a retransmission may overtake earlier messages only through another process", arguments: [false, true])
+    func retransmission(hasMoved: Bool) throws {
+        let simulation = try self.simulation()
+        let now = simulation.time.now
+        simulation.ledger.clients[1].visits.append(.init(node: hasMoved ? 2 : 1, epoch: hasMoved ? 2 : 1, time: now))
+        simulation.ledger.onResent(1, at: now)
+        self.receive(1, in: simulation)
+        simulation.checkOrder(self.receive(0, in: simulation), of: 0)
+        #expect(simulation.findings.isEmpty == hasMoved)
+    }
+
+    @Test("only a shared subscription's QoS 0 message may overtake a will", arguments: [false, true], [false, true])
+    func overtakenWill(isShared: Bool, isAtMostOnce: Bool) throws {
+        let simulation = try self.simulation(qos: isAtMostOnce ? .atMostOnce : .atLeastOnce)
+        simulation.ledger.clients[1].visits[0].connectedAt = simulation.time.now
+        simulation.ledger.messages[1].connection = 2
+        if isShared { simulation.ledger.subscriptions[0].group = "g" }
+        self.receive(1, in: simulation)
+        simulation.checkWillOrder(self.receive(0, in: simulation), of: 0)
+        #expect(simulation.findings.map { $0.cause == .unqueued } == [isShared && isAtMostOnce])
+    }
+
+    @Test("a crash without a replica explains a QoS 2 duplicate only up to the PUBREL", arguments: [false, true])
+    func unfinishedExchange(isUnfinished: Bool) throws {
+        let simulation = try self.simulation()
+        var first = self.receive(0, in: simulation)
+        var second = first
+        let death = first.time + Self.second
+        first.releasedAt = isUnfinished ? death : first.time
+        second.visit = 1
+        simulation.ledger.areNodesSound = false
+        simulation.ledger.opened.insert(0)
+        simulation.ledger.clients[0].visits.append(.init(node: 0, epoch: 2, time: death + 1))
+        simulation.faults.exits = [
+            .init(node: 0, time: death, isGraceful: false, replicas: [], clients: [0], otherCopies: [:])
+        ]
+        #expect(simulation.historyGap(of: 0, first, second) == (isUnfinished ? .historyLost : nil))
+    }
+
+    @Test(
+        "an abandoned CONNECT explains a second will only across a partition with a promoted replica",
+        arguments: ["presumed", "connected", "linked", "not promoted", "no will"]
+    )
+    func presumedWill(variant: String) throws {
+        let simulation = try self.simulation()
+        let now = simulation.time.now
+        let connectedAt = variant == "connected" ? now - 2 : nil
+        simulation.ledger.clients[1].visits.insert(.init(node: 0, epoch: 0, time: now - 2), at: 0)
+        simulation.ledger.clients[1].visits[0].connectedAt = connectedAt
+        simulation.ledger.messages[0].visit = 1
+        simulation.ledger.messages[0].isWill = variant != "no will"
+        if variant != "not promoted" { simulation.ledger.opened.insert(1) }
+        simulation.faults.noteSeparation(of: variant == "linked" ? 2 : 0, from: 1, isDeclared: true, at: now)
+        self.receive(0, in: simulation)
+        _ = simulation.checkDuplicate(self.receive(0, in: simulation), of: 0)
+        let expected: Finding.Cause? = variant == "presumed" ? .acceptedLate : nil
+        #expect(simulation.findings.map(\.cause) == [expected])
+    }
+
+    @Test(
+        "an anomaly is only counted during overlapping faults or the failure of a node without a disk",
+        arguments: ["none", "single", "successive", "overlapping", "no disk", "recovered", "script"]
+    )
+    func counting(variant: String) throws {
+        let simulation = try self.simulation()
+        let now = simulation.time.now
+        func inject(secondsAgo: UInt64) {
+            let time = now - secondsAgo * Self.second
+            let window = simulation.ledger.windows.open(.exit, at: time, lacksDisk: variant == "no disk")
+            simulation.ledger.windows.close(window, at: time)
+        }
+        let ages: [String: [UInt64]] = [
+            "single": [1], "successive": [20, 1], "overlapping": [5, 1], "no disk": [1], "recovered": [45, 40],
+            "script": [5, 1],
+        ]
+        for age in ages[variant] ?? [] { inject(secondsAgo: age) }
+        simulation.ledger.isScripted = variant == "script"
+        simulation.report(.duplicate, since: now - 30 * Self.second, "")
+        #expect((simulation.broken == nil) == ["overlapping", "no disk"].contains(variant))
+    }
+}

@@ -1,0 +1,371 @@
+import NIOCore
+import Protocol
+
+/// Records what clients were promised and what they got, and says where the two disagree.
+struct ClusterLedger {
+    struct Message {
+        var publisher: Int
+        /// The publisher's connection, and the node and the process that it led to.
+        var connection: Int
+        var node: Int
+        var epoch: UInt64
+        /// The index of that connection in the publisher's visits.
+        var visit: Int
+        var topic: String
+        var payload: String
+        var qos: QoS
+        var sentAt: UInt64
+        /// When all links had last been up for a while since the node started; 0 if never.
+        var wholeAt: UInt64
+        var acknowledgedAt: UInt64?
+        /// Its publisher has sent it again.
+        var isResent = false
+        /// When it was first sent again to another process.
+        var resentElsewhereAt: UInt64?
+        var isWill = false
+        var isRetained = false
+    }
+
+    struct Subscription {
+        var client: Int
+        var filter: String
+        var group: String?
+        var qos: QoS
+        var generation: Int
+        var requestedAt: UInt64 = 0
+        /// The session is not persistent, and its SUBACK took long enough to have stopped waiting for peers.
+        var mayBeUnconfirmed = false
+        var acknowledgedAt: UInt64?
+        /// The boot epochs of nodes that were linked to the client's node when it was told that it is subscribed.
+        var linked: Set<UInt64> = []
+        /// The same nodes, if the session is persistent and all nodes have disks. The subscription then also outlasts
+        /// their restarts, and a new session that its client gets meanwhile.
+        var informedNodes: Set<Int> = []
+        var isUnsubscribed = false
+
+        /// Compares level by level without allocating, as this is called for each message and subscription.
+        func matches(_ topic: String) -> Bool {
+            var filter = self.filter.utf8[...]
+            var topic = topic.utf8[...]
+            while let next = filter.first {
+                if next == UInt8(ascii: "#") { return true }
+                if next == UInt8(ascii: "+") {
+                    filter = filter.dropFirst()
+                    topic = topic.drop { $0 != UInt8(ascii: "/") }
+                } else {
+                    guard topic.first == next else { return false }
+                    filter = filter.dropFirst()
+                    topic = topic.dropFirst()
+                }
+            }
+            return topic.isEmpty
+        }
+    }
+
+    struct Client {
+        /// Counts the sessions it has had.
+        var generation = 0
+        /// When the last one began.
+        var generationAt: UInt64 = 0
+        /// When it was last seen with two sessions, or got a new one while the old one may still have existed.
+        var splitAt: UInt64 = 0
+        /// One of its nodes took as long to accept it as it waits for a silent node.
+        var hasWaited = false
+        /// Where it has connected to, and when.
+        var visits: [Visit] = []
+        /// When it was disconnected.
+        var departures: [UInt64] = []
+        var received: [Receipt] = []
+    }
+
+    struct Visit {
+        var node: Int
+        var epoch: UInt64
+        var time: UInt64
+        /// When CONNACK arrived.
+        var connectedAt: UInt64?
+        /// The boot epochs of the node and of those that it could hear from at that time.
+        var reachable: [UInt64] = []
+
+        var isConnected: Bool { self.connectedAt != nil }
+    }
+
+    /// How a connection with a will ended.
+    enum WillEnd {
+        /// There was another one, or the node ended it.
+        case replaced
+        case dropped
+        /// The client has said goodbye. It may come back before its node has read that.
+        case leaving
+        case left
+    }
+
+    /// The will of one connection.
+    struct Will {
+        var message: Int
+        var client: Int
+        var delay: UInt64
+        /// When the client was told that it is connected, and when the connection ended.
+        var onlineAt: UInt64?
+        var endedAt: UInt64?
+        var end = WillEnd.replaced
+        /// When the connection closed after DISCONNECT.
+        var closedAt: UInt64?
+        /// When the client began its next connection, and when that was accepted.
+        var nextAt: UInt64?
+        var backAt: UInt64?
+    }
+
+    struct Receipt {
+        var isRetained: Bool
+        var message: Int
+        var generation: Int
+        var qos: QoS
+        var time: UInt64
+        /// The index of the connection in the client's visits.
+        var visit: Int
+        var packetID: UInt16
+        /// When PUBREL arrived.
+        var releasedAt: UInt64?
+    }
+
+    var messages: [Message] = []
+    /// How many messages an earlier round of checks has covered.
+    var checkedCount = 0
+    var unchecked: Range<Int> { self.checkedCount..<self.messages.count }
+    var subscriptions: [Subscription] = []
+    var clients: [Client] = []
+    var wills: [Will] = []
+    /// Messages for share groups that a node had taken in for a member, and lost when it died.
+    var lostShares: Set<Int> = []
+    /// When processes ended, by their boot epochs.
+    var deaths: [UInt64: UInt64] = [:]
+    /// The boot epochs of nodes that have a data directory.
+    var storing: Set<UInt64> = []
+    /// The boot epochs of nodes whose copies were opened. Others were back with their disks before that.
+    var opened: Set<UInt64> = []
+    /// Other nodes have copies of sessions.
+    var hasCopies = false
+    var windows = FaultWindows()
+    /// Nodes only seem to be dead at times, so their copies may be opened while their clients go on there.
+    var areDeathsCertain = true
+    /// A backup died while it took over sessions, and there was another one. Messages may come twice, and none may be lost.
+    var hasSecondDeath = false
+    /// The faults are those of a script, after which no message may be missing.
+    var isScripted = false
+    /// No node is declared dead in this run.
+    var areNodesSound = true
+    /// No fault excuses reordering. In a script, no cause excuses any other finding either.
+    var reportsAllAnomalies = false
+    /// Exempts the order of messages from `reportsAllAnomalies`.
+    var allowsReordering = false
+    /// The messages that a full queue was allowed to drop.
+    var droppable: Set<Int> = []
+    /// Clients that are owed messages from every node, even one that was never linked with their own.
+    var owedByAllNodes: Set<Int> = []
+
+    // MARK: While it runs
+
+    /// Records a receipt.
+    ///
+    /// - Returns: why the client should not have received the message at all; nil if it was recorded.
+    mutating func onReceived(_ client: Int, _ publish: Publish, at time: UInt64) -> String? {
+        let payload = String(buffer: publish.payload)
+        guard let number = Int(payload), self.messages.indices.contains(number),
+            self.messages[number].topic == publish.topic
+        else { return "is given what nobody has published: \(publish.topic) \(payload)" }
+        guard self.subscriptions.contains(where: { $0.client == client && $0.matches(publish.topic) }) else {
+            return "is given \(publish.topic) and has not subscribed to it"
+        }
+        let receipt = Receipt(
+            isRetained: publish.retain,
+            message: number,
+            generation: self.clients[client].generation,
+            qos: publish.qos,
+            time: time,
+            visit: self.clients[client].visits.count - 1,
+            packetID: publish.packetID
+        )
+        self.clients[client].received.append(receipt)
+        return nil
+    }
+
+    mutating func onResent(_ number: Int, at time: UInt64) {
+        let message = self.messages[number]
+        self.messages[number].isResent = true
+        guard self.clients[message.publisher].visits.last?.epoch != message.epoch else { return }
+        self.messages[number].resentElsewhereAt = message.resentElsewhereAt ?? time
+    }
+
+    mutating func onReleased(_ client: Int, packetID: UInt16, at time: UInt64) {
+        guard let index = self.clients[client].received.lastIndex(where: { $0.packetID == packetID }) else { return }
+        self.clients[client].received[index].releasedAt = time
+    }
+
+    /// The last live delivery of a message before the client's latest receipt.
+    func previousReceipt(of number: Int, by client: Int) -> Receipt? {
+        self.clients[client].received.dropLast().last { $0.message == number && !$0.isRetained }
+    }
+
+    /// The connection on which a message was first sent, or to which a will belongs.
+    func origin(of number: Int) -> Visit {
+        let message = self.messages[number]
+        return self.clients[message.publisher].visits[message.visit]
+    }
+
+    /// When the client last left a node that had accepted it, before its present connection.
+    func lastLeft(_ client: Int) -> UInt64 {
+        let record = self.clients[client]
+        guard let last = record.visits.dropLast().lastIndex(where: \.isConnected) else { return record.visits[0].time }
+        return min(record.visits[last + 1].time, record.departures.first { $0 > record.visits[last].time } ?? .max)
+    }
+
+    /// When the client last received a message with this packet identifier.
+    func lastUse(of packetID: UInt16, by client: Int) -> UInt64 {
+        self.clients[client].received.last { $0.packetID == packetID }?.time ?? 0
+    }
+
+    func isShared(_ topic: String, by client: Int) -> Bool {
+        self.subscriptions.contains { $0.client == client && $0.group != nil && $0.matches(topic) }
+    }
+
+    func hasStayedConnected(_ client: Int) -> Bool {
+        self.clients[client].visits.count == 1 && self.clients[client].departures.isEmpty
+    }
+
+    func words(_ number: Int) -> String {
+        let message = self.messages[number]
+        let kind: String = message.isWill ? "will" : message.isResent ? "resent message" : "message"
+        return "\(kind) \(number) (\(message.topic) by c\(message.publisher) at n\(message.node), "
+            + "process \(message.epoch), connection \(message.visit), \(message.qos), sent at \(message.sentAt / 1_000_000))"
+    }
+
+    // MARK: Wills
+
+    /// A client's connection is over.
+    mutating func endWill(of client: Int, at time: UInt64, _ end: WillEnd) {
+        for index in self.wills.indices where self.wills[index].client == client && self.wills[index].endedAt == nil {
+            self.wills[index].endedAt = time
+            self.wills[index].end = end
+        }
+    }
+
+    /// The node has heard a client's goodbye.
+    mutating func onGoodbyeHeard(_ client: Int, at time: UInt64) {
+        guard let last = self.wills.lastIndex(where: { $0.client == client }) else { return }
+        guard self.wills[last].end == .leaving else { return }
+        self.wills[last].end = .left
+        self.wills[last].closedAt = time
+    }
+
+    /// A client begins to connect.
+    mutating func onConnecting(_ client: Int, at time: UInt64) {
+        self.endWill(of: client, at: time, .replaced)
+        for index in self.wills.indices where self.wills[index].client == client && self.wills[index].nextAt == nil {
+            self.wills[index].nextAt = time
+        }
+    }
+
+    /// A client's latest connection was accepted.
+    mutating func onConnected(_ client: Int, at time: UInt64) {
+        let own = self.wills.indices.filter { self.wills[$0].client == client }
+        if let last = own.last { self.wills[last].onlineAt = time }
+        for index in own.dropLast() where self.wills[index].backAt == nil { self.wills[index].backAt = time }
+    }
+
+    // MARK: At the end
+
+    /// The visits at whose end the node died while it had the client's session, or may have had it: a session may just
+    /// have been moving away.
+    private func ends(of client: Int, since: UInt64) -> [Int] {
+        let visits = self.clients[client].visits
+        return visits.indices.filter { index in
+            guard let death = self.deaths[visits[index].epoch], death > since else { return false }
+            let next = visits[index...].first { $0.isConnected && $0.epoch != visits[index].epoch }
+            return next.map { death < $0.time + 3_000_000_000 } ?? true
+        }
+    }
+
+    /// Whether the client's session may have been lost with a node since then. A stored session is not lost if its
+    /// client waits for the node to come back.
+    func mayHaveEnded(_ client: Int, isKept: Bool, since: UInt64) -> Bool {
+        if isKept, self.isReplicated(since: since) { return false }
+        return self.ends(of: client, since: since).contains {
+            !isKept || !self.isStored(client, $0) || self.isLeft(client, $0)
+        }
+    }
+
+    /// Whether a dead node still has the client's session in storage while the client has gone elsewhere.
+    func hasLeftSession(_ client: Int) -> Bool {
+        self.ends(of: client, since: 0).contains { self.isStored(client, $0) && self.isLeft(client, $0) }
+    }
+
+    private func isStored(_ client: Int, _ visit: Int) -> Bool {
+        self.storing.contains(self.clients[client].visits[visit].epoch)
+    }
+
+    private func isLeft(_ client: Int, _ visit: Int) -> Bool {
+        let visits = self.clients[client].visits
+        let home = visits[visit]
+        return visits[visit...].prefix { !$0.isConnected || $0.epoch == home.epoch || $0.node != home.node }
+            .contains { $0.node != home.node }
+    }
+
+    /// Something in the client's present session was acknowledged, so it is stored.
+    private func isStored(_ client: Int) -> Bool {
+        let generation = self.clients[client].generation
+        return self.subscriptions.contains {
+            $0.client == client && $0.generation == generation && $0.acknowledgedAt != nil
+        }
+    }
+
+    /// Whether the client must find its session wherever it goes, as there was always a copy when a node died.
+    func isCopied(_ client: Int, since: UInt64) -> Bool {
+        self.isReplicated(since: since) && self.isStored(client)
+    }
+
+    /// Whether the client must find its session: it is back at the node of its last connection, has been nowhere else
+    /// since, and that node has stored the session. Sessions are stored for certain once something in them was
+    /// acknowledged, unless they have just come from another node.
+    func isBack(_ client: Int) -> Bool {
+        guard self.isStored(client) else { return false }
+        let visits = self.clients[client].visits
+        guard let now = visits.last, let last = visits.dropLast().lastIndex(where: \.isConnected) else { return false }
+        // While the node was away its sessions may have moved to one that it cannot reach now.
+        if self.hasCopies, !self.areDeathsCertain, visits[last].epoch != now.epoch { return false }
+        let wasStored = self.deaths[visits[last].epoch].map { $0 > visits[last].time + 1_000_000_000 } ?? true
+        return wasStored && visits[last...].allSatisfy { $0.node == now.node }
+            && (visits[last].epoch == now.epoch || self.storing.contains(now.epoch))
+    }
+
+    /// The nodes that have had the client's session since then, or may have had it: a session may just have been moving
+    /// away.
+    func homes(of client: Int, since: UInt64) -> Set<Int> {
+        let visits = self.clients[client].visits
+        let kept = visits.indices.filter { index in
+            let next = visits[index...].first { $0.isConnected && $0.epoch != visits[index].epoch }
+            return next.map { since < $0.time + 3_000_000_000 } ?? true
+        }
+        return Set(kept.map { visits[$0].node })
+    }
+
+    /// Whether a subscriber must get a message: the subscription was acknowledged before it was sent, and the
+    /// publisher's node knew of it.
+    func isOwed(_ number: Int, to subscription: Subscription) -> Bool {
+        let message = self.messages[number]
+        guard message.acknowledgedAt != nil, message.qos != .atMostOnce, subscription.qos != .atMostOnce,
+            let since = subscription.acknowledgedAt, since < message.sentAt, subscription.matches(message.topic),
+            subscription.generation == self.clients[subscription.client].generation
+                || !subscription.informedNodes.isEmpty, !subscription.isUnsubscribed
+        else { return false }
+        if self.owedByAllNodes.contains(subscription.client) || subscription.informedNodes.contains(message.node) {
+            return true
+        }
+        // A link that has not delivered the subscription by then has timed out.
+        let knownAt = since + (subscription.mayBeUnconfirmed ? ClusterSimulation.acquaintance + FaultHistory.second : 0)
+        return subscription.linked.contains(message.epoch) || message.wholeAt > knownAt
+    }
+
+    /// All messages that a client was given, in any of its sessions.
+    func received(by client: Int) -> Set<Int> { Set(self.clients[client].received.map(\.message)) }
+}

@@ -1,0 +1,116 @@
+import Protocol
+
+/// The loss rule. A missing delivery is excused on its own, from the injected faults and from what clients have seen.
+/// Nothing that a broker reports can excuse one.
+extension ClusterSimulation {
+    /// How long after a failure its sessions may have only one copy.
+    static let exposureTime: UInt64 = 3 * FaultHistory.second
+
+    /// Each acknowledged message has reached every subscription that is owed it.
+    func checkLosses() {
+        for subscription in self.ledger.subscriptions where subscription.group == nil {
+            let received = self.ledger.received(by: subscription.client)
+            for number in self.ledger.unchecked where !self.ledger.messages[number].payload.isEmpty {
+                guard self.ledger.isOwed(number, to: subscription) else { continue }
+                self.tally.deliveries.checked += 1
+                guard !received.contains(number) else { continue }
+                guard self.isExcused(number, subscription) else {
+                    return self.breaks(
+                        "\(self.clients[subscription.client].name) never gets \(self.ledger.words(number)), "
+                            + "subscribed to \(subscription.filter) since \((subscription.acknowledgedAt ?? 0) / 1_000_000)"
+                    )
+                }
+                self.tally.deliveries.excused += 1
+            }
+        }
+    }
+
+    /// Whether a message may be lost, as `docs/guides/delivery-guarantees.md` says.
+    func isExcused(_ number: Int, _ subscription: ClusterLedger.Subscription) -> Bool {
+        guard self.weather != .links else { return false }
+        if self.ledger.droppable.contains(number) { return true }
+        let message = self.ledger.messages[number]
+        guard self.clients[subscription.client].isKept else { return self.mayMissCleanSession(message, subscription) }
+        guard !self.ledger.isScripted, !self.ledger.hasSecondDeath else { return false }
+        return self.mayBeLostWithSession(number, subscription) || self.mayBeLostWithBacklog(message, subscription)
+    }
+
+    // MARK: Persistent sessions
+
+    /// Whether the only copy of the session may have ended, in the memory of a node without a disk. It either held the
+    /// message, or the subscription has received nothing since.
+    private func mayBeLostWithSession(_ number: Int, _ subscription: ClusterLedger.Subscription) -> Bool {
+        let sentAt = self.ledger.messages[number].sentAt
+        return self.faults.exits.contains { exit in
+            guard self.nodes[exit.node].disk == nil, let lostAt = self.lossTime(of: exit),
+                lostAt >= subscription.requestedAt, self.mayHaveHeld(subscription, exit)
+            else { return false }
+            return lostAt >= sentAt
+                || !self.ledger.received(by: subscription.client).contains {
+                    $0 > number && subscription.matches(self.ledger.messages[$0].topic)
+                }
+        }
+    }
+
+    /// When the last copy of a process's sessions may have ended; nil if a replica has survived.
+    func lossTime(of exit: FaultHistory.Exit) -> UInt64? {
+        let next = self.faults.exits.last { $0.time > exit.time && $0.time < exit.time + Self.exposureTime }
+        return next?.time ?? (exit.wasReplicated && self.ledger.areDeathsCertain ? nil : exit.time)
+    }
+
+    private func mayHaveHeld(_ subscription: ClusterLedger.Subscription, _ exit: FaultHistory.Exit) -> Bool {
+        // After a failover, the session can be on a node that its client has never used.
+        if self.hasReplicas, self.faults.exits.contains(where: { $0.time < exit.time }) { return true }
+        let client = self.ledger.clients[subscription.client]
+        guard client.visits.contains(where: { $0.epoch == exit.epoch }) else { return false }
+        // A session that could not migrate stays behind.
+        return self.ledger.homes(of: subscription.client, since: exit.time).contains(exit.node)
+            || self.faults.separated(from: 0, to: exit.time).contains { $0.target == exit.node }
+    }
+
+    /// Whether a node without a disk may have acknowledged the message while the session was unreachable, and then
+    /// ended.
+    private func mayBeLostWithBacklog(
+        _ message: ClusterLedger.Message,
+        _ subscription: ClusterLedger.Subscription
+    ) -> Bool {
+        let acknowledgedAt = message.acknowledgedAt ?? 0
+        let visits = self.ledger.clients[subscription.client].visits
+        let homes = Set(visits.map(\.node))
+        return self.sources(of: message).contains { source in
+            guard self.nodes[source.node].disk == nil, self.ledger.deaths[source.epoch] != nil else { return false }
+            return acknowledgedAt >= message.sentAt + 4_500_000_000
+                || self.membership.farewells.contains { $0.observer == source.node && homes.contains($0.target) }
+                || visits.contains { self.ledger.deaths[$0.epoch, default: .max] < acknowledgedAt }
+        }
+    }
+
+    // MARK: Other sessions
+
+    /// A session that ends with its connection gets nothing that is in transit when a node fails, or that is published
+    /// on a node that has declared its own dead.
+    private func mayMissCleanSession(
+        _ message: ClusterLedger.Message,
+        _ subscription: ClusterLedger.Subscription
+    ) -> Bool {
+        let end = (message.acknowledgedAt ?? message.sentAt) + Self.exposureTime
+        guard self.hasFault(since: message.sentAt - Self.acquaintance),
+            !self.ledger.windows.overlapping(from: message.sentAt, to: end).isEmpty
+        else { return false }
+        let since = subscription.acknowledgedAt ?? 0
+        if self.ledger.deaths[message.epoch] != nil { return true }
+        if self.ledger.mayHaveEnded(subscription.client, isKept: false, since: since) { return true }
+        let homes = Set(self.ledger.clients[subscription.client].visits.map(\.node))
+        let sources = Set(self.sources(of: message).map(\.node))
+        return self.membership.farewells.contains {
+            (sources.contains($0.observer) && homes.contains($0.target))
+                || (sources.contains($0.target) && homes.contains($0.observer))
+        }
+    }
+
+    /// The connections on which a message was sent.
+    func sources(of message: ClusterLedger.Message) -> [ClusterLedger.Visit] {
+        let visits = self.ledger.clients[message.publisher].visits[message.visit...]
+        return visits.filter { $0.time <= (message.isResent ? message.acknowledgedAt ?? 0 : message.sentAt) }
+    }
+}

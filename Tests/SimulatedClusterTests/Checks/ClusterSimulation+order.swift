@@ -1,0 +1,113 @@
+import NIOCore
+import Protocol
+
+@testable import DunlinClusterCore
+
+/// The order rules. Messages of one connection, topic and QoS arrive in order. A will arrives before anything that a
+/// later connection of its client publishes, or not at all.
+extension ClusterSimulation {
+    /// Checks the client's latest receipt, which is its first of an ordinary message.
+    func checkOrder(_ receipt: ClusterLedger.Receipt, of client: Int) {
+        guard !self.ledger.allowsReordering else { return }
+        guard let later = self.ledger.overtaker(client, receipt.message) else { return }
+        let since = self.ledger.messages[receipt.message].sentAt
+        let mayExplain = self.hasFault(since: since - Self.acquaintance) && !self.ledger.reportsAllAnomalies
+        let cause = mayExplain ? self.ledger.causeOfReordering(receipt.message, for: client) : nil
+        self.report(.reordering, cause: cause, since: since, self.describeOrder(receipt, after: later, of: client))
+    }
+
+    /// Checks the client's latest receipt, which is of a will.
+    func checkWillOrder(_ receipt: ClusterLedger.Receipt, of client: Int) {
+        let will = self.ledger.messages[receipt.message]
+        let overtakers = self.ledger.clients[client].received.filter { (other: ClusterLedger.Receipt) -> Bool in
+            let message = self.ledger.messages[other.message]
+            return message.publisher == will.publisher && message.connection > will.connection && !message.isWill
+        }
+        let ordered = overtakers.last { (other: ClusterLedger.Receipt) -> Bool in
+            other.qos != .atMostOnce || !self.ledger.isShared(self.ledger.messages[other.message].topic, by: client)
+        }
+        guard let newer = ordered ?? overtakers.last else { return }
+        self.report(
+            .staleWill,
+            cause: ordered == nil ? .unqueued : self.causeOfStaleWill(receipt, after: newer, of: client),
+            since: self.ledger.origin(of: newer.message).time,
+            self.describeOrder(receipt, after: newer, of: client)
+        )
+    }
+
+    private func causeOfStaleWill(
+        _ receipt: ClusterLedger.Receipt,
+        after newer: ClusterLedger.Receipt,
+        of client: Int
+    ) -> Finding.Cause? {
+        let old = self.ledger.origin(of: receipt.message)
+        let new = self.ledger.origin(of: newer.message)
+        guard old.isConnected else { return .acceptedLate }
+        if let first = self.ledger.previousReceipt(of: receipt.message, by: client),
+            first.generation == receipt.generation, self.isUnsettled(first, of: client)
+        {
+            return .unsettled
+        }
+        if !self.hasAccurateClocks, !self.couldKnow(of: old, at: new) { return .clockSkew }
+        let visits = self.ledger.clients[client].visits
+        if visits[receipt.visit].epoch != visits[newer.visit].epoch {
+            if receipt.generation != newer.generation { return .newSession }
+            if !self.couldKnow(of: new, at: visits[receipt.visit]) { return .uninformed }
+        }
+        return self.historyGap(of: client, newer, receipt)
+    }
+
+    private func describeOrder(
+        _ receipt: ClusterLedger.Receipt,
+        after other: ClusterLedger.Receipt,
+        of client: Int
+    ) -> String {
+        let faults: String = self.describeFaults(since: self.ledger.messages[receipt.message].sentAt)
+        return "\(self.ledger.words(receipt.message)) \(self.describe(receipt, of: client)); "
+            + "after \(self.ledger.words(other.message)) \(self.describe(other, of: client)); \(faults)"
+    }
+}
+
+extension ClusterLedger {
+    /// The message may have passed through a merge, or through a second session of its publisher.
+    fileprivate func causeOfReordering(_ number: Int, for client: Int) -> Finding.Cause? {
+        let message = self.messages[number]
+        let since = message.sentAt
+        if self.isLostWithNode(number, for: client) || self.isSplit(message.publisher, since: since) { return .resent }
+        let lifetime = UInt64(SuccessionCore.Settings().goneMax.nanoseconds)
+        let longPartitions = self.windows.overlapping(from: since, to: since).filter {
+            $0.kind == .unreachable && $0.end != .max && $0.end - $0.start > lifetime
+        }
+        if !longPartitions.isEmpty { return .expiredBacklog }
+        if message.isResent, self.mayHaveTwoSessions(message.publisher, since: since) { return .resent }
+        return !self.isReplicated(since: since) && self.mayHaveTwoSessions(client, since: since) ? .otherSide : nil
+    }
+
+    /// The receipt of a later message from the same connection, on the same topic and at the same QoS.
+    fileprivate func overtaker(_ client: Int, _ number: Int) -> Receipt? {
+        let message = self.messages[number]
+        let generation = self.clients[client].generation
+        // A subscriber that came later may get only the repetition.
+        let wasThere = self.subscriptions.contains {
+            $0.client == client && $0.generation == generation && $0.matches(message.topic)
+                && $0.acknowledgedAt.map { $0 < message.sentAt } == true
+        }
+        // At QoS 0 the first copy may have been lost. If nodes may be declared dead, it may have been lost at any QoS.
+        let isSure = self.areNodesSound && self.clients[client].received.last?.qos != .atMostOnce
+        let isFirst = isSure || !message.isResent
+        // A message that a member has not acknowledged goes to another member later.
+        let members = self.subscriptions.filter { $0.group != nil && $0.matches(message.topic) }.map(\.client)
+        let isShared = members.contains(client)
+        let hasLeft = members.contains { !self.clients[$0].departures.isEmpty || self.clients[$0].visits.count > 1 }
+        guard wasThere, isFirst, !isShared || (!hasLeft && self.areNodesSound) else { return nil }
+        return self.clients[client].received.first { receipt in
+            let other = self.messages[receipt.message]
+            // A retransmission belongs to the new connection, and bypasses a backlog at the old node.
+            if !self.areNodesSound, !self.isScripted, other.resentElsewhereAt ?? .max < receipt.time { return false }
+            return !receipt.isRetained && receipt.message > number && receipt.generation == generation
+                && other.topic == message.topic
+                && other.publisher == message.publisher && other.connection == message.connection
+                && other.qos == message.qos
+        }
+    }
+}

@@ -1,0 +1,65 @@
+/// A departure from exactly-once, in-order delivery.
+struct Finding {
+    enum Kind: String {
+        case duplicate
+        case reordering
+        /// A will was delivered after, or retained instead of, a message of its client's later connection.
+        case staleWill = "stale-will"
+        /// The will of a client that is gone was not retained.
+        case missingWill = "missing-will"
+        /// A subscriber or the store ends on an older retained value than the last one.
+        case staleValue = "stale-value"
+        case surplusRelease = "surplus-pubrel"
+    }
+
+    /// A documented limit of the delivery guarantees.
+    enum Cause: String {
+        /// The publisher sent the message again, and the node could not recognize it.
+        case resent
+        /// The connection or node failed before a PUBACK was certain to be processed and replicated.
+        case unsettled
+        /// The message was delivered at QoS 0, so there was no acknowledgement to record.
+        case downgraded
+        /// A share group's message was assigned again, because its member or a node failed during the delivery.
+        case reassigned
+        /// A retained value was sent again, because an older one had followed it or its node had not had it.
+        case winningValue
+        /// The receipts belong to different sessions of the subscriber.
+        case newSession
+        /// The subscriber connected to a node that was separated from the node with its history.
+        case otherSide
+        /// The history was not replicated, or its replica failed too.
+        case historyLost
+        /// The subscriber resumed an older copy of its session before the newer one had failed over.
+        case failoverPending
+        /// Two processes published a will, and the subscriber's session keeps no history.
+        case willUnrecorded
+        /// A long network partition published the will of a connected client, whose connection ended later.
+        case falseWill
+        /// A node may have accepted an abandoned CONNECT after the client's next one.
+        case acceptedLate
+        /// Only wall clocks could order two events, and they were wrong.
+        case clockSkew
+        /// The node could not hear from any process that knew of the later connection.
+        case uninformed
+        /// Only QoS 0 messages of shared subscriptions overtook a will. They never wait in a subscriber's queue.
+        case unqueued
+        /// A node may have read the old connection's retained message after the new connection's.
+        case lateWrite
+        /// A network partition outlasted the backlog, so its messages arrived by a merge, behind newer ones.
+        case expiredBacklog
+    }
+
+    var kind: Kind
+    var cause: Cause?
+    var text: String
+
+    /// It has no cause, but follows overlapping faults or the failure of a node without a disk.
+    var isCounted: Bool
+
+    var label: String {
+        "\(self.kind.rawValue) cause=\(self.cause?.rawValue ?? (self.isCounted ? "counted" : "unexplained"))"
+    }
+    var line: String { "\(self.label) \(self.text)" }
+    var isViolation: Bool { self.cause == nil && !self.isCounted }
+}

@@ -1,0 +1,40 @@
+import NIOCore
+import Protocol
+
+/// Clocks that are wrong or get set, and messages that expire: none may expire early, and none may get more time than
+/// it had.
+extension ClusterSimulation {
+    private static let expirySeconds: UInt32 = 3_600
+    /// Allows for the way of a message, and for the error of nodes' clock estimates while links are slow.
+    private static let toleranceSeconds: Int64 = 30
+
+    func planClocks(milliseconds: Double) {
+        guard !self.hasAccurateClocks else { return }
+        for _ in 0..<Int.random(in: 0...2, using: &self.generator) {
+            self.plan(in: 0...milliseconds) { [unowned self] in
+                let node = self.pick(self.nodes)
+                node.clock.set(using: &self.generator)
+                self.tell("the clock of \(node.name) is set to \(node.clock.milliseconds)")
+            }
+        }
+    }
+
+    /// Half of all messages expire, long after the simulation has ended. None expires in `pair`, which runs for weeks.
+    func expiry(ofMessage number: Int) -> UInt32? {
+        number.isMultiple(of: 2) && self.pair == nil ? Self.expirySeconds : nil
+    }
+
+    func judgeExpiry(of publish: Publish, for client: VirtualClient) {
+        // Wills do not expire.
+        guard !publish.topic.hasPrefix(Self.willTopic), client.version == .v5 else { return }
+        let payload = String(buffer: publish.payload)
+        guard let number = Int(payload), self.ledger.messages.indices.contains(number) else { return }
+        guard let expiry = self.expiry(ofMessage: number) else { return }
+        guard let left = publish.properties.messageExpiryInterval else {
+            return self.breaks("\(client.name) receives \(payload) as a message that does not expire")
+        }
+        let age = Int64((self.time.now - self.ledger.messages[number].sentAt) / 1_000_000_000)
+        guard abs(Int64(expiry) - age - Int64(left)) > Self.toleranceSeconds else { return }
+        self.breaks("\(client.name) receives \(payload), \(age) s old, with \(left) s left of \(expiry)")
+    }
+}

@@ -1,0 +1,318 @@
+import NIOCore
+import Protocol
+import TestSupport
+
+@testable import Cluster
+@testable import DunlinClusterCore
+@testable import LocalBroker
+
+/// A whole cluster in one thread: real brokers, links, tables and takeovers, on a virtual clock and network, with
+/// clients that act as real ones do. The seed determines everything.
+final class ClusterSimulation: @unchecked Sendable {
+    enum Weather: String, CaseIterable {
+        /// Links are slow and break, but nobody is taken for dead.
+        case links
+        /// Nodes pause for a while, and some are declared dead though they are alive.
+        case pauses
+        /// Processes are killed and hosts vanish; all come back with nothing.
+        case crashes
+        /// Nodes are out of reach of each other, all or some, both ways or one way.
+        case partitions
+        case all
+        /// One host stays unreachable while an operator restarts, drains, adds and replaces other nodes.
+        case outages
+        /// All nodes stop or lose power and return one by one, or a node restarts behind a partition.
+        case sites
+        /// Two nodes with unreliable disks go through dozens of faults over weeks.
+        case pair
+
+        /// Whether all nodes have disks and replicas, and an operator starts and stops them.
+        var isOperated: Bool { self == .outages || self == .sites || self == .pair }
+    }
+
+    let seed: UInt64
+    let weather: Weather
+    var isTelling: Bool
+    let isCompressed: Bool
+    /// At how many others each node has a copy of its sessions.
+    let replicas: Int
+    var hasReplicas: Bool { self.replicas > 0 }
+    /// In place of the weather's faults one node is killed, and its first backup after so many packets between the others.
+    let secondDeathAfter: Int?
+    /// In place of the weather's faults one node is killed, just as the clients of all others change nodes.
+    let movesAtDeath: Bool
+    /// What happens in place of all that is left to chance.
+    let script: Script?
+    /// Nil except in the `pair` profile.
+    let pair: PairSettings?
+    var shardLayout: ShardLayout
+    /// The backup had taken over all sessions by then.
+    var wasSuccessionOver = false
+    let time = VirtualTime()
+    let network: VirtualNetwork
+    var generator: SplitMix64
+    /// Separate, so that an additional write does not use up a number that decides a fault.
+    var diskGenerator: SplitMix64
+    private(set) var nodes: [VirtualNode] = []
+    private(set) var clients: [VirtualClient] = []
+    private(set) lazy var membership = VirtualMembership(simulation: self)
+    var ledger = ClusterLedger()
+    var faults = FaultHistory()
+    var openFaults: [(window: Int, isOver: () -> Bool)] = []
+    private(set) var broken: String?
+    private(set) var story: [String] = []
+    /// Clients do new things, and nodes have faults.
+    var isBusy = true
+    /// Who is gone does not come back.
+    private(set) var isEnding = false
+    /// When all links had last been up for a while, and since when they have been up.
+    var wholeAt: UInt64 = 0
+    var wholeSince: UInt64?
+    /// When the first clients came.
+    var startedAt: UInt64 = 0
+    /// What each client wants to be subscribed to.
+    var wishes: [[(filter: String, qos: QoS)]] = []
+    /// A publisher's QoS on a topic.
+    var publishing: [[(topic: String, qos: QoS)]] = []
+
+    /// Some link may look whole to one of its ends.
+    var hasSilentLinks = false
+    /// The node that clients must not connect to, because their sessions may not exist on its side of the partition.
+    var isolatedHost: VirtualNode?
+    /// The index of the node that has used each boot epoch. The ledger identifies processes by their epoch alone.
+    var epochOwners: [UInt64: Int] = [:]
+    /// Findings never end the run, so that loss is still checked.
+    var isSurvey = false
+    var findings: [Finding] = []
+    var tally = Tally()
+    /// Since when each offline member's first job could have gone to a connected member.
+    var waitingJobs: [String: UInt64] = [:]
+    /// A script's own assertions, run together with the general ones.
+    var finalCheck: (() -> Void)?
+
+    /// Wrong clocks can explain a stale will, so some runs do without them.
+    var hasAccurateClocks: Bool {
+        self.script?.needsAccurateClocks ?? self.pair?.hasAccurateClocks ?? [2, 5].contains(Int(self.seed % 7))
+    }
+
+    private static let subscriberMax = 6
+    static let sharedTopic = "r/all"
+
+    init(
+        seed: UInt64,
+        weather: Weather,
+        secondDeathAfter: Int? = nil,
+        movesAtDeath: Bool = false,
+        script: Script? = nil,
+        shards: Int? = nil,
+        isTelling: Bool = false
+    ) throws {
+        self.pair = weather == .pair ? PairSettings(seed: seed) : nil
+        let preset: Int? = TestEnvironment.number("DUNLIN_SIMULATION_SHARDS").map { Int($0) }
+        self.shardLayout = ShardLayout(
+            seed: seed,
+            count: script == .willBehindReplay ? 2 : shards ?? preset,
+            isScripted: script != nil
+        )
+        self.script = script
+        self.movesAtDeath = movesAtDeath
+        self.secondDeathAfter = secondDeathAfter
+        self.seed = seed
+        self.weather = weather
+        self.isTelling = isTelling
+        self.generator = SplitMix64(seed: seed)
+        self.diskGenerator = SplitMix64(seed: seed.byteSwapped)
+        self.network = VirtualNetwork(time: self.time, seed: self.generator.next(), splitsReads: weather != .pair)
+        // Stalling loops finish compression jobs out of order, so their runs compress more often.
+        let compressedShare: Int = self.shardLayout.stallNanosecondsMax > 0 ? 3 : 1
+        self.isCompressed = Int.random(in: 0..<8, using: &self.generator) < compressedShare
+        guard script == nil else {
+            self.replicas = script == .willsAfterUnreplicatedRestart ? 0 : script == .rivalPromotions ? 2 : 1
+            self.ledger.isScripted = true
+            self.ledger.areNodesSound = false
+            let hasDisk = script?.needsDisks == true || seed % 2 == 0
+            let count: Int = script == .healthyPair ? 2 : script == .reconnectStorm ? 6 : 3
+            self.nodes = (0..<count).map { VirtualNode(index: $0, hasDisk: hasDisk, simulation: self) }
+            return
+        }
+        guard !weather.isOperated else {
+            let count = weather == .pair ? 2 : Int.random(in: 2...5, using: &self.generator)
+            self.replicas = seed % 5 == 0 ? min(2, count - 1) : 1
+            for _ in 0..<count { _ = self.addNode() }
+            self.makeClients()
+            return
+        }
+        let hasReplicas = Int.random(in: 0..<3, using: &self.generator) > 0 || movesAtDeath
+        var count = [2, 2, 3, 3, 3, 4, 5, 7][Int.random(in: 0..<8, using: &self.generator)]
+        if secondDeathAfter != nil || movesAtDeath { count = 3 + count % 2 }
+        let wanted = seed % 9 == 0 ? 3 : seed % 3 == 0 ? 2 : 1
+        self.replicas = secondDeathAfter != nil ? 2 : hasReplicas ? min(wanted, count - 1) : 0
+        let isStoring = self.chance(50)
+        for index in 0..<count {
+            let hasDisk =
+                isStoring && self.chance(secondDeathAfter != nil || movesAtDeath ? 100 : self.hasReplicas ? 95 : 85)
+            self.nodes.append(VirtualNode(index: index, hasDisk: hasDisk, simulation: self))
+        }
+        self.makeClients()
+    }
+
+    private func makeClients() {
+        let topics = ["t/0", "t/1", "w/a/x", "w/b/x", "w/a/y", "s/0", "s/1"]
+        let isSharing = self.chance(40)
+        for index in 0..<Int.random(in: 2...(self.pair == nil ? Self.subscriberMax : 2), using: &self.generator) {
+            let isKept = self.chance(60) || self.movesAtDeath
+            self.clients.append(VirtualClient(index: index, isKept: isKept, simulation: self))
+            var filters = self.chance(50) ? ["t/0"] : ["t/0", "t/1"]
+            if self.chance(50) { filters.append(self.pick(["w/+/x", "w/#", "w/a/+", "w/a/x"])) }
+            if self.chance(60), !isSharing { filters.append(self.pick(["$share/g/s/#", "$share/h/s/0"])) }
+            if self.chance(30) { filters.append("r/#") }
+            if self.chance(50) || self.movesAtDeath { filters.append("\(Self.willTopic)#") }
+            self.wishes.append(
+                filters.map { ($0, self.pick([.atMostOnce, .atLeastOnce, .exactlyOnce, .exactlyOnce])) }
+            )
+            // A share group that all clients are in, none of them at QoS 0.
+            if isSharing {
+                self.wishes[index].append(("$share/g/s/#", self.pick([.atLeastOnce, .exactlyOnce])))
+            }
+            self.publishing.append([])
+        }
+        for publisher in 0..<Int.random(in: 1...(self.pair == nil ? 3 : 1), using: &self.generator) {
+            let index = self.clients.count
+            self.clients.append(VirtualClient(index: index, isKept: self.chance(70), simulation: self))
+            self.wishes.append([])
+            var plan: [(topic: String, qos: QoS)] = topics.map {
+                ($0, self.pick([.atMostOnce, .atLeastOnce, .exactlyOnce]))
+            }
+            // Topics with one writer, so that the last value is known, and one topic that all write to.
+            plan += ["r/\(publisher)", "r/x\(publisher)", Self.sharedTopic].map { ($0, .atLeastOnce) }
+            self.publishing.append(plan)
+        }
+        for client in self.clients where self.chance(50) { client.willDelaySeconds = self.pick([0, 0, 1, 2]) }
+        for client in self.clients where self.movesAtDeath { client.willDelaySeconds = 0 }
+        for client in self.clients where client.willDelaySeconds != nil && !self.movesAtDeath {
+            client.reportsPresence = self.hasAccurateClocks || client.index.isMultiple(of: 2)
+        }
+        for client in self.clients { client.pubAckDelayMilliseconds = self.pick([0, 0, 1, 5, 15, 50]) }
+        if self.hasExtraWork { self.downgradeSubscribers() }
+        self.ledger.clients = self.clients.map { _ in ClusterLedger.Client() }
+        self.ledger.areNodesSound = self.weather == .links
+    }
+
+    // MARK: Chance
+
+    func random(_ milliseconds: ClosedRange<Double>) -> UInt64 {
+        UInt64(Double.random(in: milliseconds, using: &self.generator) * 1e6)
+    }
+
+    func chance(_ percent: Int) -> Bool { Int.random(in: 0..<100, using: &self.generator) < percent }
+
+    func pick<Element>(_ all: [Element]) -> Element { all[Int.random(in: all.indices, using: &self.generator)] }
+
+    func plan(in milliseconds: ClosedRange<Double>, _ body: @escaping () -> Void) {
+        self.time.plan(at: self.time.now + self.random(milliseconds), body)
+    }
+
+    func run(milliseconds: Double) { self.time.run(until: self.time.now + UInt64(milliseconds * 1e6)) }
+
+    // MARK: The story
+
+    func tell(_ line: @autoclosure () -> String) {
+        guard self.isTelling else { return }
+        self.story.append("\(self.time.now / 1_000_000).\(self.time.now / 1_000 % 1_000) \(line())")
+    }
+
+    func breaks(_ rule: String) {
+        guard self.broken == nil else { return }
+        self.broken = rule
+        self.tell("BROKEN: \(rule)")
+    }
+
+    // MARK: Nodes
+
+    var living: [VirtualNode] { self.nodes.filter(\.isAlive) }
+
+    /// All nodes except those that are gone for good.
+    var members: [VirtualNode] { self.nodes.filter { !$0.isRetired } }
+
+    /// Whether the guarantee for `--data` applies.
+    var isDurable: Bool { self.nodes.allSatisfy { $0.disk != nil } }
+
+    /// The nodes that clients choose from.
+    var connectable: [VirtualNode] {
+        guard self.weather.isOperated else { return self.living }
+        return self.nodes.filter { $0.isServing && $0 !== self.isolatedHost }
+    }
+
+    /// Adds a host with an empty disk, without starting it.
+    func addNode() -> VirtualNode {
+        let node = VirtualNode(index: self.nodes.count, hasDisk: true, simulation: self)
+        self.nodes.append(node)
+        return node
+    }
+
+    func start(_ node: VirtualNode) {
+        guard !node.isAlive, node.start == nil else { return }
+        self.noteReturn(of: node)
+        node.begin()
+    }
+
+    func onStarted(_ node: VirtualNode) {
+        self.tell("\(node.name) starts\(node.disk == nil ? "" : " with what it has stored")")
+        if node.disk != nil { self.ledger.storing.insert(node.epoch) }
+        self.faults.starts[node.epoch] = (node: node.index, time: self.time.now)
+        self.membership.onStarted(node)
+    }
+
+    /// In most clusters with copies nodes are killed one at a time: each has a whole copy then, and nothing may be lost.
+    var isKillerPatient: Bool { self.weather == .crashes && self.ledger.hasCopies && self.seed % 4 != 0 }
+
+    func end(_ node: VirtualNode, isTold: Bool) {
+        guard let process = node.process else { return }
+        self.tell("\(node.name) \(node.hasLeft ? "exits" : isTold ? "is killed" : "vanishes")")
+        let wasReplicated = self.hasReplicas && !self.mayLackReplica
+        self.noteOutage(of: node)
+        self.ledger.deaths[process.epoch] = self.time.now
+        self.noteExit(of: node, process, wasReplicated: wasReplicated)
+        self.noteLostShares(of: process)
+        node.end()
+        if !isTold {
+            node.losePower()
+            self.network.silent.insert(node.site)
+        }
+        self.network.end(node.site, isTold: isTold)
+        self.membership.lookAtAll()
+        // Clients that hear nothing more notice it after a while.
+        for client in self.clients where client.node === node {
+            let connection = client.connection
+            self.plan(in: 500...2_000) { if client.connection == connection { client.drop() } }
+        }
+    }
+
+    /// Whether some session is at one node alone. After a death it takes a while until all have copies again.
+    var isShortOfCopies: Bool {
+        !self.network.silent.isEmpty
+            || self.ledger.deaths.values.contains { self.time.now - $0 < Self.exposureTime }
+            || self.living.contains { node in
+                guard let failover = node.process?.failover else { return true }
+                return failover.lacksBackup() || failover.standIns.values.contains { !$0.isOver }
+            }
+    }
+
+    // MARK: Clients
+
+    /// The clients that reconnect when they lose their connections.
+    var regularClients: [VirtualClient] { self.clients.filter { !$0.neverReturns } }
+
+    /// Adds a client that subscribes to nothing.
+    func addClient(name: String? = nil, isKept: Bool = false) -> VirtualClient {
+        let client = VirtualClient(index: self.clients.count, name: name, isKept: isKept, simulation: self)
+        self.clients.append(client)
+        self.wishes.append([])
+        self.publishing.append([])
+        self.ledger.clients.append(ClusterLedger.Client())
+        return client
+    }
+
+    /// From here on nobody comes back who is gone.
+    func endClients() { self.isEnding = true }
+}

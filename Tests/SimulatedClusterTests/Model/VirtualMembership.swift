@@ -1,0 +1,192 @@
+import NIOCore
+
+@testable import Cluster
+@testable import DunlinClusterCore
+@testable import LocalBroker
+
+/// Tells nodes of each other as gossip would: late, and not always correctly.
+final class VirtualMembership {
+    /// A node has been told that another one is gone, or back.
+    struct Farewell {
+        var observer: Int
+        var target: Int
+        var time: UInt64
+    }
+
+    private unowned let simulation: ClusterSimulation
+    /// What each node believes, by the index of the other one.
+    private var views: [Int: [Int: UInt64]] = [:]
+    /// Which nodes are taken for dead, rightly or not, and until when.
+    private var slandered: [Int: UInt64] = [:]
+    private(set) var farewells: [Farewell] = []
+    /// Nodes that were found, for the first time or again.
+    private var reunions: [Farewell] = []
+    /// The nodes that learn that a process has left gracefully, by its boot epoch.
+    private var leaveWitnesses: [UInt64: Set<Int>] = [:]
+
+    /// Interrupted paths only delay traffic: no node is declared dead because of them.
+    var ignoresPartitions = false
+
+    init(simulation: ClusterSimulation) {
+        self.simulation = simulation
+    }
+
+    private var nodes: [VirtualNode] { self.simulation.nodes }
+    private var time: VirtualTime { self.simulation.time }
+
+    func believes(_ observer: Int, in target: Int) -> Bool { self.views[observer]?[target] != nil }
+
+    /// Whether one of two nodes takes the other for gone, or has done so since then.
+    func wereParted(_ one: Int, _ two: Int, since: UInt64) -> Bool {
+        guard self.believes(one, in: two), self.believes(two, in: one) else { return true }
+        let pairs = [[one, two], [two, one]]
+        return self.reunions.contains { $0.time >= since && pairs.contains([$0.observer, $0.target]) }
+    }
+
+    /// A process has begun: it knows nobody.
+    func onStarted(_ node: VirtualNode) {
+        self.views[node.index] = [:]
+        self.lookAtAll()
+    }
+
+    /// Something has changed, and the other nodes will find out.
+    func lookAtAll(fast: Bool = false) {
+        for observer in self.nodes {
+            for target in self.nodes where target !== observer { self.look(observer, target, fast: fast) }
+        }
+    }
+
+    /// From now on, no living node is taken for dead.
+    func rehabilitate() {
+        self.slandered = [:]
+        self.lookAtAll()
+    }
+
+    /// All nodes know all others.
+    var isComplete: Bool {
+        self.simulation.members.allSatisfy { observer in
+            self.nodes.allSatisfy { target in
+                if target.isRetired { return !self.believes(observer.index, in: target.index) }
+                return target === observer
+                    || (target.epoch == self.views[observer.index]?[target.index] && self.isAwake(target))
+            }
+        }
+    }
+
+    /// The names of the other nodes that a node believes to be alive.
+    func peers(of observer: VirtualNode) -> Set<String> {
+        Set(self.nodes.filter { self.believes(observer.index, in: $0.index) }.map(\.name))
+    }
+
+    /// Gossips a node's changed tags to the nodes that can reach it.
+    func announceTags(of target: VirtualNode) {
+        let epoch = target.epoch
+        for observer in self.witnesses(of: target) {
+            guard let process = observer.process else { continue }
+            self.time.plan(at: self.time.now + self.simulation.random(5...60), on: process.loop) {
+                guard target.process?.epoch == epoch else { return }
+                process.links.backups?.note(tags: target.tags, of: target.name)
+                process.links.backups?.updateMembers()
+            }
+        }
+    }
+
+    /// Gossips a graceful leave. Nodes behind a partition see only a failure.
+    func announceLeave(of target: VirtualNode) {
+        let witnesses = self.witnesses(of: target)
+        self.leaveWitnesses[target.epoch] = Set(witnesses.map(\.index))
+        for observer in witnesses { self.look(observer, target, fast: true) }
+    }
+
+    private func witnesses(of target: VirtualNode) -> [VirtualNode] {
+        self.simulation.living.filter { $0 !== target && self.isSeen(target, by: $0) }
+    }
+
+    /// All others take a node for dead for a while.
+    func slander(_ target: VirtualNode, milliseconds: Double) {
+        self.simulation.noteUnreachable([target], nanoseconds: UInt64(milliseconds * 1e6))
+        self.slandered[target.index] = self.time.now + UInt64(milliseconds * 1e6)
+        self.lookAtAll(fast: true)
+        self.time.plan(inMilliseconds: milliseconds) { self.lookAtAll() }
+    }
+
+    /// One node takes another one for dead, and soon learns better.
+    func misjudge(_ target: VirtualNode, by observer: VirtualNode) {
+        self.simulation.noteUnreachable([target], nanoseconds: 0)
+        guard let process = observer.process else { return }
+        self.time.plan(at: self.time.now, on: process.loop) { [unowned self] in
+            self.takeForGone(observer, target)
+            self.look(observer, target, fast: false)
+        }
+    }
+
+    /// A link has proven that a process is dead. All nodes are told.
+    func confirmDead(_ name: String, epoch: UInt64, by observer: VirtualNode) {
+        guard let target = self.nodes.first(where: { $0.name == name }) else { return }
+        if target.process?.epoch == epoch, !target.isClosingLinks {
+            self.simulation.breaks("\(observer.name) holds \(name) for proven dead, and it lives")
+        }
+        self.lookAtAll(fast: true)
+    }
+
+    private func look(_ observer: VirtualNode, _ target: VirtualNode, fast: Bool) {
+        guard let process = observer.process else { return }
+        let delay: ClosedRange<Double> = fast ? 5...60 : self.isSeen(target, by: observer) ? 5...300 : 1_000...4_000
+        let time = self.time.now + self.simulation.random(delay)
+        self.time.plan(at: time, on: process.loop) { [unowned self] in self.find(observer, target) }
+    }
+
+    /// On the observer's loop.
+    private func find(_ observer: VirtualNode, _ target: VirtualNode) {
+        guard let process = observer.process else { return }
+        let known = self.views[observer.index]?[target.index]
+        if self.isSeen(target, by: observer), let epoch = target.process?.epoch {
+            guard known != epoch, let address = try? target.linkAddress else { return }
+            self.simulation.tell("\(observer.name) finds \(target.name)")
+            self.views[observer.index]?[target.index] = epoch
+            self.reunions.append(Farewell(observer: observer.index, target: target.index, time: self.time.now))
+            process.links.backups?.note(tags: target.tags, of: target.name)
+            if target.tags[ReplicaConfiguration.countTag] != nil { process.broker.enableReconciliation() }
+            process.hub.memberAlive(name: target.name, epoch: epoch, address: address)
+            process.links.backups?.updateMembers()
+            observer.noteMember(target, hasLeft: false)
+        } else {
+            self.takeForGone(observer, target)
+        }
+    }
+
+    /// On the observer's loop.
+    private func takeForGone(_ observer: VirtualNode, _ target: VirtualNode) {
+        guard let known = self.views[observer.index]?.removeValue(forKey: target.index) else { return }
+        self.simulation.tell("\(observer.name) takes \(target.name) for gone")
+        self.farewells.append(Farewell(observer: observer.index, target: target.index, time: self.time.now))
+        let hasLeft = self.leaveWitnesses[known]?.contains(observer.index) == true
+        observer.process?.hub.memberGone(name: target.name, epoch: known, hasLeft: hasLeft)
+        observer.process?.links.backups?.updateMembers()
+        observer.noteMember(target, hasLeft: hasLeft)
+        self.simulation.sampleSeparations()
+    }
+
+    /// Whether gossip can get from one node to another, also through other nodes.
+    private func isSeen(_ target: VirtualNode, by observer: VirtualNode) -> Bool {
+        guard self.isAwake(target), self.slandered[target.index, default: 0] <= self.time.now else { return false }
+        if self.ignoresPartitions { return true }
+        var reached: Set<Int> = [observer.index]
+        var edge = [observer]
+        while let node = edge.popLast() {
+            if node === target { return true }
+            for next in self.nodes where !reached.contains(next.index) && self.isAwake(next) {
+                guard !self.simulation.network.isCut(node.site, next.site),
+                    !self.simulation.network.isCut(next.site, node.site)
+                else { continue }
+                reached.insert(next.index)
+                edge.append(next)
+            }
+        }
+        return false
+    }
+
+    private func isAwake(_ node: VirtualNode) -> Bool {
+        node.process.map { !node.hasLeft && $0.loop.pausedUntil <= self.time.now } ?? false
+    }
+}

@@ -1,0 +1,446 @@
+import Logging
+import NIOCore
+import TestSupport
+
+@testable import Cluster
+@testable import DunlinClusterCore
+@testable import DunlinStorage
+@testable import LocalBroker
+
+/// A host with the process that runs there: a real broker with its real side of the cluster. One thread runs it all.
+final class VirtualNode: @unchecked Sendable {
+    let index: Int
+    let name: String
+    /// Its data directory; nil if it has none.
+    private(set) var disk: VirtualDisk?
+    /// The replicas and promoted replicas that the last process left on the disk.
+    private var storedReplicas: [any Storage] = []
+    /// The host is gone for good.
+    var isRetired = false
+    /// The fault window of the last process's exit, if it had a replica and the node has not started since.
+    var replicatedExit: Int?
+    private(set) lazy var drive = VirtualDrive(of: self)
+    /// Whether the process accepts clients.
+    var isServing = false
+    /// The last two stages of a graceful stop.
+    var isClosingLinks = false
+    var hasLeft = false
+    /// The tags that gossip reports to other nodes.
+    var tags: [String: String] = [:]
+    private var hasReplicas: Bool { self.simulation.hasReplicas }
+    let diskDelayMaxMilliseconds: Double
+    unowned let simulation: ClusterSimulation
+    let clock: VirtualClock
+    private(set) var process: Process?
+    /// The number of link jobs that ended processes gave to other loops.
+    private(set) var offloadedCount: UInt64 = 0
+    /// Set while a new process reads its storage and does not take part yet.
+    private(set) var start: (loop: VirtualLoop, executor: VirtualExecutor)?
+    /// Ended processes. Their loops may still hold tasks, which must not be freed earlier.
+    private var earlierProcesses: [Process] = []
+    private(set) var epoch: UInt64 = 0
+    private var standInCount = 0
+
+    final class Process {
+        let epoch: UInt64
+        let startedAt: UInt64
+        let loop: VirtualLoop
+        let executor: VirtualExecutor
+        let broker: Broker
+        let shards: [Shard]
+        let links: ClusterService.Links
+        let service: ClusterService
+        /// The other members that this process or an earlier one has met.
+        var members: [KnownMember]
+        var hasUnstoredMembers = false
+
+        init(
+            epoch: UInt64,
+            loop: VirtualLoop,
+            executor: VirtualExecutor,
+            broker: Broker,
+            service: ClusterService
+        ) {
+            self.epoch = epoch
+            self.startedAt = loop.time.now
+            self.loop = loop
+            self.executor = executor
+            self.broker = broker
+            self.shards = loop.time.onAllLoops { broker.shards.map(\.value) }
+            self.links = service.state.value
+            self.service = service
+            self.members = broker.keptMembers
+        }
+
+        var hub: LinkHub { self.links.hub }
+        var failover: FailoverCoordinator { self.links.failover }
+        var shard: Shard { self.shards[Shard.linkShard] }
+        var sessions: [Session] { self.shards.flatMap { $0.sessions.values } }
+
+        /// During a takeover two shards can have an entry for the client. The one in use is preferred.
+        func session(of client: ClientID) -> Session? {
+            var found: Session?
+            for shard in self.shards where found?.phase != .present { found = shard.sessions[client] ?? found }
+            return found
+        }
+    }
+
+    init(index: Int, hasDisk: Bool, simulation: ClusterSimulation) {
+        self.index = index
+        self.name = "n\(index)"
+        self.disk = hasDisk ? VirtualDisk() : nil
+        self.diskDelayMaxMilliseconds = [0.2, 5, 40][Int.random(in: 0..<3, using: &simulation.generator)]
+        self.simulation = simulation
+        self.clock = VirtualClock(time: simulation.time, name: self.name, using: &simulation.generator)
+        if simulation.hasAccurateClocks { self.clock.synchronize() }
+    }
+
+    var site: VirtualSite { .node(self.index) }
+    var isAlive: Bool { self.process != nil }
+    var linkAddress: SocketAddress {
+        get throws { try VirtualNetwork.address(ofNode: self.index, port: 7947) }
+    }
+    var clientAddress: SocketAddress {
+        get throws { try VirtualNetwork.address(ofNode: self.index, port: 1883) }
+    }
+
+    /// Starts a process. The simulation is told when it takes part, or that it cannot.
+    func begin() {
+        let loop = VirtualLoop(self.simulation.time)
+        let executor = VirtualExecutor(loop)
+        self.start = (loop, executor)
+        Task(executorPreference: executor) {
+            do {
+                // The boot epoch comes from the wall clock. Adjusting that keeps it equal to the stored epoch.
+                while !self.claimEpoch(self.clock.milliseconds) { self.clock.skipMillisecond() }
+                let broker = try await self.makeBroker(loop, executor)
+                let found = try await self.findReplicas()
+                guard !loop.isDead else { return }
+                self.process = try self.join(broker, found: found, loop, executor)
+                self.start = nil
+                self.simulation.onStarted(self)
+            } catch {
+                if !loop.isDead { self.simulation.breaks("\(self.name) cannot start: \(error)") }
+            }
+        }
+    }
+
+    /// Returns false if another node has used this boot epoch.
+    private func claimEpoch(_ epoch: UInt64) -> Bool {
+        guard self.simulation.epochOwners[epoch, default: self.index] == self.index else { return false }
+        self.simulation.epochOwners[epoch] = self.index
+        return true
+    }
+
+    private func findReplicas() async throws -> [OwnerCopies] {
+        var copies: [StoredCopy] = []
+        for storage in self.storedReplicas {
+            if let copy = try await StoredCopy(storage: storage, directory: nil) { copies.append(copy) }
+        }
+        return await OwnerCopies.group(copies, in: nil, self.logger)
+    }
+
+    /// Replaces the data directory of a stopped node, which loses its replicas.
+    func replaceDisk(with disk: VirtualDisk) {
+        self.disk = disk
+        self.storedReplicas = []
+        self.simulation.faults.diskReplacements[self.index] = self.simulation.time.now
+    }
+
+    /// As `Broker.make`, on the virtual loop.
+    func makeBroker(
+        _ loop: VirtualLoop,
+        _ executor: VirtualExecutor,
+        _ configuration: BrokerConfiguration? = nil
+    ) async throws -> Broker {
+        let clock = self.clock
+        let now = clock.reading
+        var configuration = configuration ?? self.configuration
+        let loops = configuration.standsIn == nil ? self.simulation.shardLayout.makeLoops(first: loop) : [loop]
+        configuration.shards = loops.count
+        if loops.count > 1 { self.simulation.tell("\(self.name) has \(loops.count) shards") }
+        // Without a disk there is something to copy all the same.
+        if case .none = configuration.storage,
+            let disk: any Storage = self.disk ?? (self.hasReplicas ? MemoryStorage.forCopies() : nil)
+        {
+            let storage = VirtualStorage(
+                disk: disk,
+                loop: loop,
+                simulation: self.simulation,
+                delayMaxMilliseconds: self.disk == nil ? 0 : self.diskDelayMaxMilliseconds,
+                identifiers: StorageIdentifiers(self.simulation),
+                drive: self.drive
+            )
+            configuration.storage = .custom(storage)
+        }
+        let storage = try await BrokerStorage.open(configuration, at: now)
+        let shared = BrokerShared(
+            configuration: configuration,
+            access: try AccessControl(configuration),
+            storage: storage?.writer,
+            eventLoops: loops,
+            clock: storage?.clock ?? SteadyClock(startMilliseconds: now.wallMilliseconds, at: now.uptime),
+            wallClock: { clock.milliseconds },
+            boot: now.boot,
+            seed: self.simulation.generator.next()
+        )
+        try await storage?.loadRetained(into: shared)
+        let shards = loop.time.onAllLoops { loops.indices.map { Broker.makeShard($0, on: loops[$0], shared) } }
+        // Otherwise the other nodes are asked first.
+        if configuration.standsIn != nil || storage?.hasHadCopies != true {
+            try await storage?.loadSessions(into: shards, shared)
+        } else {
+            storage?.writer.hold()
+        }
+        return Broker(
+            shared: shared,
+            shards: shards,
+            group: loop,
+            storage: storage,
+            identity: storage?.identity ?? BrokerIdentity(configuration, nowMilliseconds: now.wallMilliseconds),
+            executor: executor
+        )
+    }
+
+    /// Opens the links, and accepts clients once the node has the tables of the others.
+    private func join(
+        _ broker: Broker,
+        found: [OwnerCopies],
+        _ loop: VirtualLoop,
+        _ executor: VirtualExecutor
+    ) throws -> Process {
+        // Like gossip, for a clock that was set back since the last start: the boot epoch still grows.
+        self.epoch = max(self.epoch + 1, broker.identity.bootEpoch)
+        while !self.claimEpoch(self.epoch) { self.epoch += 1 }
+        let replicas = self.replicaConfiguration(of: broker)
+        self.tags = replicas.tags
+        let transport = VirtualTransport(
+            network: self.simulation.network,
+            loop: loop,
+            site: self.site,
+            address: try self.linkAddress
+        )
+        var configuration = self.clusterConfiguration
+        if broker.hasHadCopies { configuration.lastBootEpoch = broker.lastBootEpoch }
+        let links = ClusterService.makeLinks(
+            of: broker,
+            configuration,
+            transport: transport,
+            generator: SplitMix64(seed: self.simulation.generator.next())
+        ) { [unowned self] name, epoch in
+            self.simulation.membership.confirmDead(name, epoch: epoch, by: self)
+        }
+        if self.hasReplicas {
+            configuration.replicas = replicas
+            links.value.beginCopies(
+                of: broker,
+                configuration,
+                found: found,
+                room: ReplicaRoom(always: nil),
+                maker: VirtualStandInMaker(node: self, host: broker, loop: loop, processExecutor: executor)
+            )
+        }
+        let service = ClusterService(
+            broker: broker,
+            state: links,
+            linkAddress: transport.address,
+            replicaTags: replicas.tags
+        )
+        self.simulation.checkInvariants(of: links.value, on: loop)
+        _ = links.value.hub.listen(host: "", port: 0)
+        let listener = try ListenerContext(.init(host: "127.0.0.1", port: 1883), of: broker.shared.configuration)
+        let address = try self.clientAddress
+        let network = self.simulation.network
+        let site = self.site
+        let loops = broker.shards.compactMap { $0.eventLoop as? VirtualLoop }
+        let place = { [unowned self] in self.simulation.shardLayout.pick(loops) }
+        let lifecycle = self.lifecycle(of: service, on: loop)
+        let loadsSessions = broker.hasHadCopies
+        let listen = NIOLoopBound<() -> Void>(
+            {
+                network.listen(at: address, site: site, loop: place) { channel in
+                    for own in broker.shards where own.eventLoop === channel.eventLoop {
+                        let connection = Connection(shard: own.value, listener: listener)
+                        try channel.pipeline.syncOperations.addHandler(connection)
+                    }
+                }
+            },
+            eventLoop: loop
+        )
+        Task(executorPreference: executor) {
+            _ = await lifecycle.join(loadsSessions: loadsSessions, patience: nil)
+            if !loop.isDead { await broker.acceptClients() }
+            guard !loop.isDead else { return }
+            listen.value()
+            self.isServing = true
+            self.simulation.tell("\(self.name) accepts clients")
+        }
+        return Process(epoch: self.epoch, loop: loop, executor: executor, broker: broker, service: service)
+    }
+
+    /// Call this before replication begins, which advances the batch number.
+    private func replicaConfiguration(of broker: Broker) -> ReplicaConfiguration {
+        var replicas = ReplicaConfiguration(count: self.simulation.replicas, hasStorage: self.disk != nil)
+        replicas.isAutomatic = self.simulation.script == .deathAfterJoin
+        if self.disk != nil { replicas.lastBootEpoch = broker.lastBootEpoch }
+        replicas.lastBatch = broker.lastStoredBatch
+        replicas.withoutReplica = self.simulation.pair?.withoutReplica ?? .degrade
+        return replicas
+    }
+
+    /// Each has a port of its own.
+    func standInTransport(_ loop: VirtualLoop) throws -> VirtualTransport {
+        self.standInCount += 1
+        let address = try VirtualNetwork.address(ofNode: self.index, port: 20_000 + self.standInCount)
+        return VirtualTransport(network: self.simulation.network, loop: loop, site: self.site, address: address)
+    }
+
+    /// The process is killed.
+    func end() {
+        guard let process = self.process else { return }
+        process.loop.isDead = true
+        if self.disk != nil {
+            let replicas: [any Storage] = process.failover.keeper?.stores.compactMap(\.wholeStorage) ?? []
+            let promoted: [any Storage] = process.failover.succession?.promotedStorages ?? []
+            self.storedReplicas = replicas + promoted
+        }
+        self.isServing = false
+        self.isClosingLinks = false
+        self.hasLeft = false
+        self.offloadedCount += process.hub.workers?.offloadedCount ?? 0
+        self.earlierProcesses.append(process)
+        self.process = nil
+    }
+
+    /// Call it after `end`.
+    func losePower() {
+        self.disk?.losePower(using: &self.simulation.diskGenerator)
+        for case let replica as VirtualDisk in self.storedReplicas {
+            replica.losePower(using: &self.simulation.diskGenerator)
+        }
+    }
+
+    /// The world ends.
+    func forget() {
+        self.end()
+        self.start?.loop.isDead = true
+        self.start?.executor.end()
+        for process in self.earlierProcesses {
+            process.broker.storage?.host.close()
+            process.failover.finishFirstWords()
+            process.hub.finishFirstSync(false)
+            process.executor.end()
+            process.links.takeover = nil
+            process.links.host.onFirstPeer = nil
+        }
+    }
+
+    private var configuration: BrokerConfiguration {
+        var configuration = BrokerConfiguration()
+        configuration.name = self.name
+        configuration.showsStorage = self.disk != nil
+        configuration.maximumConnections = 1000
+        // `$SYS` topics are paced by the real clock.
+        configuration.systemIntervalSeconds = 0
+        if self.simulation.script == .slowSubscriber {
+            configuration.maximumQueuedMessages = ClusterSimulation.smallQueueLimit
+            configuration.maximumInflight = 1
+        }
+        if self.simulation.script == .replacedWorkers { configuration.queueMemoryBytes = 512 }
+        if self.simulation.script == .presumedWills { configuration.failoverWillDelaySeconds = 2 }
+        self.simulation.pair?.apply(to: &configuration)
+        configuration.logger = self.logger
+        return configuration
+    }
+
+    var clusterConfiguration: ClusterConfiguration {
+        var configuration = ClusterConfiguration(name: self.name, bootEpoch: self.epoch, logger: self.logger)
+        configuration.links.compressionLevel = self.simulation.isCompressed ? 1 : nil
+        // Simulated batches are small. These limits send some of them to other loops, and keep some on the link loop.
+        configuration.links.offload.messagesMin = 1 + Int(self.simulation.seed % 3) / 2
+        configuration.links.offload.segmentBytesMin = 40
+        configuration.links.offload.busyBytes = 0
+        // Shorter than a stall, so that the link loop takes jobs back.
+        if self.simulation.seed % 4 < 2 { configuration.links.offload.patience = .milliseconds(2) }
+        if self.simulation.script == .deepOutbox {
+            configuration.links.sender.bytesMax = ClusterSimulation.smallLinkBytes
+        }
+        configuration.paging = self.simulation.pagingSettings
+        configuration.replicas.withoutReplica = self.simulation.pair?.withoutReplica ?? .degrade
+        return configuration
+    }
+
+    var logger: Logger {
+        var log = StoryLog(node: self.name, simulation: self.simulation)
+        if !self.simulation.isTelling { log.logLevel = .notice }
+        return Logger(label: self.name) { _ in log }
+    }
+}
+
+/// Adds the node's log to the story. One thread runs it all.
+private struct StoryLog: LogHandler, @unchecked Sendable {
+    let node: String
+    unowned let simulation: ClusterSimulation
+    var logLevel = Logger.Level.trace
+    var metadata: Logger.Metadata = [:]
+
+    init(node: String, simulation: ClusterSimulation) {
+        self.node = node
+        self.simulation = simulation
+    }
+
+    subscript(metadataKey key: String) -> Logger.Metadata.Value? {
+        get { self.metadata[key] }
+        set { self.metadata[key] = newValue }
+    }
+
+    func log(event: LogEvent) {
+        self.simulation.checkPagingTimeout(at: self.node, event.metadata ?? [:])
+        guard self.simulation.isTelling else { return }
+        let facts = (event.metadata ?? [:]).sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }
+        self.simulation.tell("\(self.node) \(event.level): \(event.message) \(facts.joined(separator: " "))")
+    }
+}
+
+/// Makes stand-ins on loops of their own, in the process that has the copy.
+private struct VirtualStandInMaker: StandInMaker, @unchecked Sendable {
+    unowned let node: VirtualNode
+    let host: Broker
+    let loop: VirtualLoop
+    let processExecutor: VirtualExecutor
+
+    var executor: (any TaskExecutor)? { self.processExecutor }
+
+    var replicaStorage: StoredCopy.StorageFactory? {
+        guard self.node.disk != nil else { return nil }
+        return { VirtualDisk(on: self.node.drive) }
+    }
+
+    func make(_ copy: StoredCopy, willsHeldSeconds: UInt32) async throws -> StandIn {
+        self.node.simulation.ledger.opened.insert(copy.head.epoch)
+        let now = self.host.nowMilliseconds.shifted(by: -copy.head.shift)
+        let clock = StoredClock(self.node.clock.reading, steadyMilliseconds: now)
+        try await copy.storage.write([.put(.setting(clock.setting))], isDurable: false)
+        let name = StandIn.name(of: copy.head.process, at: self.node.name)
+        let former = copy.freed.formerNodes(copy.head.epoch)
+        let configuration = self.host.standInConfiguration(
+            name,
+            copy.storage,
+            willsHeldSeconds,
+            former,
+            batch: copy.head.position.batch,
+            turn: copy.turn
+        )
+        let loop = VirtualLoop(self.loop.time, inProcessOf: self.loop)
+        let broker = try await self.node.makeBroker(loop, self.processExecutor, configuration)
+        let cluster = try await ClusterService.start(
+            broker: broker,
+            configuration: StandIn.configuration(of: broker.identity, from: self.node.clusterConfiguration),
+            sharedRetained: self.host.retained,
+            transport: self.node.standInTransport(loop),
+            generator: SplitMix64(seed: copy.head.epoch)
+        )
+        self.node.simulation.checkInvariants(of: cluster.state.value, on: loop)
+        return StandIn(copy, broker: broker, cluster: cluster, isOwnerDead: willsHeldSeconds == 0)
+    }
+}

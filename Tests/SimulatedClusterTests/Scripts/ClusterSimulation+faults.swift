@@ -1,0 +1,195 @@
+import NIOCore
+import Protocol
+
+@testable import Cluster
+@testable import DunlinClusterCore
+
+/// What goes wrong, by weather.
+extension ClusterSimulation {
+    func planFaults(milliseconds: Double) {
+        if let packets = self.secondDeathAfter {
+            return self.plan(in: 1_000...2_000) { [unowned self] in self.killNodeAndBackup(after: packets) }
+        }
+        guard !self.movesAtDeath else { return self.plan(in: 1_000...2_000) { [unowned self] in self.killAndMove() } }
+        self.planClocks(milliseconds: milliseconds)
+        for _ in 0..<Int.random(in: 0...8, using: &self.generator) {
+            self.plan(in: 0...milliseconds) { [unowned self] in self.breakLink() }
+        }
+        for _ in 0..<Int.random(in: 1...3, using: &self.generator) {
+            self.plan(in: 0...milliseconds) { [unowned self] in self.disturb() }
+        }
+    }
+
+    private func disturb() {
+        guard self.isBusy else { return }
+        switch self.weather {
+        case .links, .outages, .sites, .pair: self.breakLink()
+        case .pauses: if self.chance(60) { self.pause() } else { self.slander() }
+        case .crashes: if !self.living.isEmpty { self.crash(self.pick(self.living)) }
+        case .partitions: self.part()
+        case .all:
+            switch Int.random(in: 0..<4, using: &self.generator) {
+            case 0: self.pause()
+            case 1: self.slander()
+            case 2: if !self.living.isEmpty { self.crash(self.pick(self.living)) }
+            default: self.part()
+            }
+        }
+    }
+
+    /// A connection between two nodes breaks. One end is told of it, or both.
+    func breakLink() {
+        guard self.isBusy else { return }
+        let links = self.network.live.filter { connection in
+            if case .node = connection.opener { true } else { false }
+        }
+        guard !links.isEmpty else { return }
+        let link = self.pick(links)
+        // In this weather nobody is silent for long.
+        let kind = Int.random(
+            in: 0..<(self.weather == .links || self.weather == .outages ? 8 : 10),
+            using: &self.generator
+        )
+        self.tell("the connection from \(link.opener) to \(link.called) is reset, \(kind)")
+        self.faults.linkResets.append(self.time.now)
+        if kind >= 8 {
+            self.hasSilentLinks = true
+            let ends = self.nodes.filter { [link.opener, link.called].contains($0.site) }
+            self.noteUnreachable(ends, nanoseconds: 5 * FaultHistory.second)
+        }
+        link.reset(opener: kind != 8, called: kind != 9)
+    }
+
+    private func pause() {
+        guard let node = self.living.randomElement(using: &self.generator) else { return }
+        self.stall(node, nanoseconds: self.random(self.chance(50) ? 10...1_000 : 1_000...6_500))
+    }
+
+    func stall(_ node: VirtualNode, nanoseconds time: UInt64) {
+        guard let process = node.process else { return }
+        self.noteUnreachable([node], nanoseconds: time)
+        self.faults.pauses.append(
+            FaultHistory.Pause(epoch: process.epoch, start: self.time.now, end: self.time.now + time)
+        )
+        self.tell("\(node.name) stops for \(time / 1_000_000) ms")
+        process.loop.pausedUntil = max(process.loop.pausedUntil, self.time.now + time)
+        // A link that is silent for too long is given up by one side.
+        self.hasSilentLinks = true
+        self.membership.lookAtAll()
+        self.time.plan(at: self.time.now + time) { [unowned self] in self.membership.lookAtAll() }
+    }
+
+    private func slander() {
+        guard let node = self.living.randomElement(using: &self.generator) else { return }
+        let time = Double.random(in: 50...3_000, using: &self.generator)
+        self.tell("\(node.name) is taken for dead")
+        self.membership.slander(node, milliseconds: time)
+    }
+
+    /// Messages are on their way to members of share groups when the members' node dies, or are sent before others know
+    /// of its death.
+    private func publishToGroups(than dying: VirtualNode) {
+        for publisher in self.clients where publisher.isOnline && publisher.node !== dying {
+            guard !self.publishing[publisher.index].isEmpty else { continue }
+            for milliseconds in [0.0...0, 0...1, 1...100, 100...1_000] {
+                self.plan(in: milliseconds) { [unowned self] in
+                    self.publish(publisher, topic: self.pick(["s/0", "s/1"]), qos: .atLeastOnce, retain: false)
+                }
+            }
+        }
+    }
+
+    func crash(_ node: VirtualNode) {
+        guard self.living.count > 1, node.isAlive else { return }
+        if self.isKillerPatient, self.isShortOfCopies {
+            self.time.plan(inMilliseconds: 100) { [unowned self] in if self.isBusy { self.crash(node) } }
+            return
+        }
+        let isTold = self.chance(70)
+        if !isTold { self.hasSilentLinks = true }
+        if self.chance(50) { self.publishToGroups(than: node) }
+        self.end(node, isTold: isTold)
+        self.plan(in: self.chance(30) ? 5...100 : 500...6_000) { [unowned self] in
+            guard self.isBusy else { return }
+            self.network.silent.remove(node.site)
+            self.start(node)
+        }
+    }
+
+    /// Kills the node with most sessions, and the one that takes them over when so many packets have gone between nodes.
+    private func killNodeAndBackup(after packets: Int) {
+        let kept = { (node: VirtualNode) in self.clients.count { $0.isKept && $0.node === node } }
+        guard let node = self.living.max(by: { kept($0) < kept($1) }),
+            let backups = node.process?.links.backups?.inStep, backups.count == 2,
+            let backup = self.nodes.first(where: { $0.name == backups[0].name })
+        else { return self.breaks("a node has no two backups") }
+        let owner = NodeID(name: node.name, epoch: node.epoch)
+        self.ledger.hasSecondDeath = true
+        self.end(node, isTold: true)
+        var left = packets
+        self.network.onPacketBetweenNodes = { [unowned self] in
+            left -= 1
+            self.wasSuccessionOver = !self.isBusy || backup.process?.failover.hasSuccessor(owner) == true
+            guard left <= 0 || self.wasSuccessionOver else { return }
+            self.network.onPacketBetweenNodes = nil
+            self.time.plan(inMilliseconds: 0) { if self.isBusy { self.end(backup, isTold: true) } }
+        }
+    }
+
+    /// Kills a node, and its clients go elsewhere. The sessions at the others are on their way when its stand-in appears.
+    private func killAndMove() {
+        let dying = self.pick(self.living)
+        let isTold = self.chance(70)
+        if !isTold { self.hasSilentLinks = true }
+        self.end(dying, isTold: isTold)
+        for client in self.clients {
+            guard let home = client.node else { continue }
+            self.plan(in: 0...60) { [unowned self] in
+                if home === dying { client.drop() }
+                self.connect(client, to: self.pick(self.living.filter { $0 !== home }), closingFirst: true)
+                guard home !== dying, !isTold || self.chance(50) else { return }
+                self.moveOn(client, until: self.time.now + (isTold ? 500_000_000 : 4_000_000_000))
+            }
+        }
+    }
+
+    /// The client changes nodes again soon after each time that it is connected.
+    private func moveOn(_ client: VirtualClient, until end: UInt64) {
+        self.plan(in: 0...100) { [unowned self] in
+            guard self.time.now < end, self.isBusy else { return }
+            if client.isOnline {
+                self.connect(client, to: self.pick(self.living.filter { $0 !== client.node }), closingFirst: true)
+            }
+            self.moveOn(client, until: end)
+        }
+    }
+
+    private func part() {
+        var cuts: [(VirtualSite, VirtualSite)] = []
+        switch Int.random(in: 0..<3, using: &self.generator) {
+        case 0:
+            let side = self.nodes.filter { _ in self.chance(50) }.map(\.site)
+            let other = self.nodes.map(\.site).filter { !side.contains($0) }
+            for one in side { for two in other { cuts += [(one, two), (two, one)] } }
+        case 1:
+            let one = self.pick(self.nodes).site
+            let two = self.pick(self.nodes).site
+            if one != two { cuts = [(one, two), (two, one)] }
+        default:
+            let one = self.pick(self.nodes).site
+            let two = self.pick(self.nodes).site
+            if one != two { cuts = [(one, two)] }
+        }
+        guard !cuts.isEmpty else { return }
+        self.tell("paths are cut: \(cuts)")
+        self.hasSilentLinks = true
+        for (one, two) in cuts { self.network.cut(one, two) }
+        self.membership.lookAtAll()
+        let time = self.random(100...7_000)
+        self.time.plan(at: self.time.now + time) { [unowned self] in
+            self.tell("paths are whole: \(cuts)")
+            for (one, two) in cuts { self.network.heal(one, two) }
+            self.membership.lookAtAll()
+        }
+    }
+}

@@ -1,0 +1,60 @@
+import Protocol
+
+@testable import LocalBroker
+
+/// A node that has no sessions freezes repeatedly, each time too briefly to be declared dead.
+extension ClusterSimulation {
+    private static let freezeMilliseconds: UInt64 = 900
+
+    func freezeUnrelatedNode(_ roles: Roles) {
+        self.ledger.reportsAllAnomalies = true
+        let publisher = self.join(roles.owner, isKept: false)
+        let returning = self.join(roles.owner, subscribing: ["t/0"])
+        let visitor = self.join(roles.backup, isKept: false)
+
+        self.freeze(roles.third) {
+            let payload = "\(self.ledger.messages.count)"
+            self.publish(publisher, topic: "r/0", qos: .atLeastOnce, retain: true)
+            self.expectDuringFreeze("the retained message is acknowledged") { !publisher.hasUnacknowledged }
+            let stores = self.nodes.compactMap { $0.process?.broker.retained }
+            if stores.count(where: { self.retained("r/0", in: $0) == payload }) < 2 {
+                self.breaks("an acknowledged retained message is on fewer than two nodes")
+            }
+        }
+
+        let newcomer = self.addClient(isKept: true)
+        newcomer.awayUntil = returning.awayUntil
+        let clients = [newcomer, returning, visitor]
+        self.freeze(roles.third) {
+            for client in clients { self.connect(client, to: roles.owner, closingFirst: true) }
+            self.expectDuringFreeze("all clients are connected") { clients.allSatisfy(\.isOnline) }
+            // The frozen node finds this CONNECT and the claim that bypassed it at the same time.
+            self.move(newcomer, to: roles.third)
+        }
+        self.move(newcomer, to: roles.owner)
+
+        // A migration needs the frozen node's marker.
+        self.freeze(roles.third) {
+            self.send(5, by: publisher)
+            self.move(returning, to: roles.backup)
+            self.send(5, by: publisher)
+        }
+        self.waitForRecovery()
+        for client in clients where !client.isOnline { self.breaks("\(client.name) was disconnected") }
+    }
+
+    private func freeze(_ node: VirtualNode, during steps: () -> Void) {
+        self.waitForRecovery()
+        self.stall(node, nanoseconds: Self.freezeMilliseconds * 1_000_000)
+        steps()
+        // A failure detection that is still pending would coincide with the next freeze.
+        self.runWhileSound(milliseconds: 4_000)
+    }
+
+    /// Slow networks and lagging loops can use up the whole freeze by themselves.
+    private func expectDuringFreeze(_ what: String, _ condition: () -> Bool) {
+        guard self.network.delayMaxMilliseconds <= 10, self.shardLayout.stallNanosecondsMax == 0
+        else { return self.wait(what, until: condition) }
+        self.wait(what, milliseconds: Double(Self.freezeMilliseconds - 50), until: condition)
+    }
+}

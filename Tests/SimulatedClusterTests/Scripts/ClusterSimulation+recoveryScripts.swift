@@ -1,0 +1,192 @@
+import Protocol
+
+@testable import Cluster
+@testable import DunlinClusterCore
+@testable import LocalBroker
+
+/// Scripts for the cases of `RecoveryBranch` that random faults seldom reach.
+extension ClusterSimulation {
+    func migrateWithUnstoredReceipt(_ roles: Roles) {
+        self.join(roles.owner, subscribing: ["t/0"]).drop()
+        let publisher = self.join(roles.owner)
+        roles.owner.drive.inject(.writeErrors)
+        self.send(1, by: publisher)
+        self.runWhileSound(milliseconds: 200)
+        self.move(publisher, to: roles.third)
+        self.waitForAcknowledgements(publisher)
+        self.end(roles.owner, isTold: true)
+        roles.owner.drive.repair()
+    }
+
+    func restartWithDelayedWill(_ roles: Roles) {
+        self.join(roles.backup, subscribing: ["\(Self.willTopic)#"])
+        let device = self.addClient(isKept: true)
+        device.neverReturns = true
+        device.willDelaySeconds = 1
+        self.move(device, to: roles.owner)
+        self.runWhileSound(milliseconds: 1_500)
+        self.ledger.owedByAllNodes = [0]
+        for node in self.nodes { self.end(node, isTold: true) }
+        for node in self.nodes { self.startAndWait(node) }
+        self.waitForRecovery()
+    }
+
+    func promoteOnFailingDisk(_ roles: Roles) {
+        self.join(roles.owner, subscribing: ["t/0"]).drop()
+        let publisher = self.join(roles.third, isKept: false)
+        self.send(3, by: publisher)
+        self.runWhileSound(milliseconds: 2_000)
+        roles.backup.drive.inject(.writeErrors)
+        self.end(roles.owner, isTold: true)
+        roles.owner.replaceDisk(with: VirtualDisk())
+        self.send(3, by: publisher)
+        self.runWhileSound(milliseconds: 3_000)
+        roles.backup.drive.repair()
+    }
+
+    func restartDuringPromotion(_ roles: Roles) {
+        self.join(roles.owner, subscribing: ["t/0"]).drop()
+        self.ledger.owedByAllNodes = [0]
+        let publisher = self.join(roles.third, isKept: false)
+        self.send(3, by: publisher)
+        self.runWhileSound(milliseconds: 2_000)
+        roles.backup.drive.inject(.hung)
+        self.end(roles.owner, isTold: true)
+        self.wait("the promotion begins") { roles.backup.process?.failover.core.opening.isEmpty == false }
+        self.startAndWait(roles.owner)
+        for client in [publisher, self.join(roles.owner, isKept: false)] { self.send(3, by: client) }
+        self.runWhileSound(milliseconds: 1_000)
+        roles.backup.drive.repair()
+        self.waitForRecovery()
+    }
+
+    func missDeparture(_ roles: Roles) {
+        self.holdJobsInIsolation(roles)
+        self.stopGracefully(roles.owner)
+        self.runWhileSound(milliseconds: 2_000)
+        self.stopGracefully(roles.backup)
+        // Release 0.4.0 stores no member records, and a repaired database discards them.
+        let disk = roles.backup.disk
+        Task(executorPreference: roles.third.process?.executor) {
+            try? await disk?.write([.delete(.setting(Stored.Setting.memberRecordsName))], isDurable: true)
+        }
+        self.runWhileSound(milliseconds: 10)
+        self.startAndWait(roles.backup)
+        self.healPartition()
+        self.waitForJobs()
+    }
+
+    func missFailover(_ roles: Roles) {
+        self.holdJobsInIsolation(roles)
+        self.end(roles.owner, isTold: true)
+        self.runWhileSound(milliseconds: 8_000)
+        roles.owner.replaceDisk(with: VirtualDisk())
+        self.startAndWait(roles.owner)
+        self.healPartition()
+        self.waitForJobs()
+    }
+
+    func forwardJobsWithoutMember(_ roles: Roles) {
+        let member = self.holdJobsInIsolation(roles)
+        for node in [roles.owner, roles.third] { node.process?.failover.keeper?.room = ReplicaRoom(always: .diskShort) }
+        self.move(member, to: roles.backup)
+        self.runWhileSound(milliseconds: 1_000)
+        self.end(roles.owner, isTold: true)
+        self.end(roles.backup, isTold: true)
+        self.healPartition()
+        self.startAndWait(roles.owner)
+        self.runWhileSound(milliseconds: 3_000)
+        roles.third.process?.failover.keeper?.room = ReplicaRoom(always: nil)
+        self.startAndWait(roles.backup)
+        self.waitForRecovery()
+    }
+
+    func keepRetainedValueInQueue(_ roles: Roles) {
+        let subscriber = self.join(roles.owner, subscribing: ["r/#"])
+        let publisher = self.join(roles.owner, isKept: false)
+        self.publish(publisher, topic: "r/0", qos: .atLeastOnce, retain: true)
+        self.runWhileSound(milliseconds: 1_000)
+        subscriber.drop()
+        // Replication has its own connection, which is opened after the links.
+        let connections = self.network.live.filter { $0.opener == roles.owner.site }
+        let replication = connections.last { $0.called == roles.backup.site }
+        for link in connections where link !== replication { link.reset(opener: false, called: false) }
+        self.publish(publisher, topic: "r/0", qos: .atLeastOnce, retain: true)
+        self.runWhileSound(milliseconds: 500)
+        self.end(roles.owner, isTold: true)
+        roles.owner.replaceDisk(with: VirtualDisk())
+        self.hasSilentLinks = true
+        self.runWhileSound(milliseconds: 6_000)
+        self.move(subscriber, to: roles.backup)
+        self.runWhileSound(milliseconds: 8_000)
+    }
+
+    func promoteTwice(_ roles: Roles) {
+        self.waitForReplicas()
+        self.join(roles.owner, subscribing: ["t/0"]).drop()
+        let publisher = self.join(roles.third, isKept: false)
+        self.send(3, by: publisher)
+        self.waitForAcknowledgements(publisher)
+        self.isolate(roles.third)
+        self.end(roles.owner, isTold: false)
+        self.wait("both replicas are promoted", stepMilliseconds: 0.05) {
+            // Neither node can finish its adoption before the partition heals.
+            for node in self.living
+            where node.drive.fault == nil
+                && node.process?.failover.standIns.keys.contains(where: { $0.name == roles.owner.name }) == true
+            {
+                node.drive.inject(.hung)
+            }
+            return self.living.allSatisfy { $0.drive.fault != nil }
+        }
+        self.healPartition()
+        self.runWhileSound(milliseconds: 1_500)
+        for node in self.nodes { node.drive.repair() }
+        self.send(3, by: publisher)
+        self.runWhileSound(milliseconds: 8_000)
+    }
+
+    func replayAheadOfWill(_ roles: Roles) {
+        guard let shard = roles.third.process?.shards[1], let loop = shard.eventLoop as? VirtualLoop else { return }
+        let device = self.join(roles.owner, hasWill: true, reportsPresence: true)
+        let subscriber = self.join(roles.third, isKept: false)
+        while self.broken == nil, shard.sessions[subscriber.clientID]?.connection == nil {
+            self.move(subscriber, to: roles.third)
+        }
+        self.wishes[subscriber.index] = [("\(Self.willTopic)#", .atMostOnce)]
+        self.subscribe(subscriber)
+        self.wait("the subscription is sent to the peers", stepMilliseconds: 0.01) {
+            roles.third.process?.hub.ownTable.count == 1
+        }
+        loop.pausedUntil = self.time.now + 3 * FaultHistory.second
+        self.runWhileSound(milliseconds: 200)
+        self.move(device, to: roles.owner)
+    }
+
+    /// The third node is isolated, and takes jobs for a group whose only member is offline at the first node.
+    @discardableResult
+    private func holdJobsInIsolation(_ roles: Roles) -> VirtualClient {
+        let member = self.join(roles.owner, subscribing: ["$share/g/s/#"])
+        let publisher = self.join(roles.third, isKept: false)
+        member.drop()
+        self.isolate(roles.third)
+        self.send(3, on: "s/0", by: publisher)
+        self.runWhileSound(milliseconds: 6_000)
+        self.send(3, on: "s/0", by: publisher)
+        self.waitForAcknowledgements(publisher)
+        return member
+    }
+
+    private func waitForJobs() {
+        self.runWhileSound(milliseconds: 5_000)
+        self.move(self.clients[0], to: self.pick(self.living))
+        // QoS 2 jobs that may have reached the failed process wait until its backlog expires.
+        self.wait("the member has all jobs", milliseconds: 70_000, stepMilliseconds: 100) {
+            self.ledger.received(by: 0).count == self.ledger.messages.count
+        }
+    }
+
+    private func waitForAcknowledgements(_ publisher: VirtualClient) {
+        self.wait("the messages are acknowledged") { !publisher.hasUnacknowledged }
+    }
+}

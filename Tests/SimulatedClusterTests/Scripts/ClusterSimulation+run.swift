@@ -1,0 +1,272 @@
+import NIOCore
+import Protocol
+
+@testable import Cluster
+@testable import DunlinClusterCore
+@testable import LocalBroker
+
+/// The course of a run: a start, a time with faults, and an end at which everything must be in order.
+extension ClusterSimulation {
+    /// - Returns: what is wrong; nil if all is well.
+    func run() -> String? {
+        let isAlone = self.script == .deathAfterJoin
+        self.watchIdentifiers()
+        self.network.onCut = { [unowned self] in self.noteCut(from: $0, to: $1) }
+        for node in isAlone ? [self.nodes[0]] : self.nodes { self.start(node) }
+        self.watch()
+        self.run(milliseconds: 3_000)
+        if self.wholeSince == nil, !isAlone { self.breaks("the links do not stand after three seconds") }
+        self.startedAt = self.time.now
+        self.ledger.hasCopies = self.hasReplicas
+        self.ledger.areDeathsCertain = self.weather == .crashes || self.weather == .links
+        if let script = self.script {
+            self.play(script)
+        } else if self.weather == .outages {
+            self.playOutage()
+        } else if self.weather == .sites {
+            self.playSiteFailures()
+        } else if let pair = self.pair {
+            self.playPair(pair)
+        } else {
+            self.playByChance()
+        }
+        self.calmDown()
+        self.runUntilWhole()
+        if self.weather.isOperated { self.finishOutage() }
+        self.settle()
+        self.probe()
+        self.judge()
+        self.forgetRetiredNodes()
+        self.checkWillsOfDoomedDevices()
+        self.leave()
+        self.end()
+        return self.broken
+    }
+
+    private func playByChance() {
+        for client in self.clients {
+            self.plan(in: 0...500) { [unowned self] in
+                self.connect(client, to: self.pick(self.living), closingFirst: true)
+            }
+        }
+        self.addWillSubscriber()
+        self.run(milliseconds: 1_000)
+        for node in self.nodes.prefix(3) where !self.movesAtDeath { self.addDoomedDevice(at: node) }
+        let seconds = Double(Int.random(in: 4...12, using: &self.generator))
+        self.planWork(until: self.time.now + UInt64(seconds * 1e9))
+        self.planExtraWork()
+        self.planFaults(milliseconds: seconds * 1_000)
+        self.runWhileSound(milliseconds: seconds * 1_000)
+    }
+
+    /// Frees everything, in an order in which nothing is missing too early.
+    private func end() {
+        self.endClients()
+        for node in self.nodes { node.end() }
+        self.time.end()
+        self.network.end()
+        self.time.end()
+        for node in self.nodes { node.forget() }
+    }
+
+    func runWhileSound(milliseconds: Double) {
+        let end = self.time.now + UInt64(milliseconds * 1e6)
+        while self.time.now < end, self.broken == nil { self.run(milliseconds: min(100, milliseconds)) }
+    }
+
+    // MARK: Looking
+
+    /// Records from time to time whether all links are up.
+    private func watch() {
+        if self.membership.isComplete, self.living.allSatisfy({ $0.process?.hub.isInStep ?? false }) {
+            let since = self.wholeSince ?? self.time.now
+            self.wholeSince = since
+            if self.time.now - since > 1_500_000_000 { self.wholeAt = self.time.now }
+        } else {
+            self.wholeSince = nil
+        }
+        self.closeEndedFaults()
+        self.watchSessions()
+        self.watchJobs()
+        self.checkPageWindows()
+        self.sampleSeparations()
+        self.time.plan(inMilliseconds: 100) { [unowned self] in self.watch() }
+    }
+
+    /// Two sessions of a client at a time.
+    private func watchSessions() {
+        for client in self.regularClients where client.isKept {
+            let sessions = self.living.compactMap { $0.process?.session(of: client.clientID) }
+                .filter { $0.state.provisional == nil }
+            if sessions.count(where: { $0.phase == .present && $0.crossing == nil }) > 1 { self.split(client) }
+        }
+    }
+
+    /// Whether all nodes are alive and know each other, with links in both directions and equal tables.
+    var isWhole: Bool {
+        let members = self.members
+        return members.allSatisfy { node in
+            guard let process = node.process else { return false }
+            // Nodes that stand in for dead ones come and go.
+            let links = process.hub.statistics.filter { link in members.contains { $0.name == link.peer } }
+            guard links.count == members.count - 1 else { return false }
+            return links.allSatisfy { link in
+                guard link.isInStep, let peer = self.nodes.first(where: { $0.name == link.peer })?.process else {
+                    return false
+                }
+                return peer.epoch == link.peerEpoch && peer.hub.ownTable.digest == link.tableDigest
+                    && peer.hub.ownTable.sequence == link.tableSequence
+            }
+        }
+    }
+
+    // MARK: Work
+
+    private func planWork(until end: UInt64) {
+        for client in self.clients where !self.publishing[client.index].isEmpty {
+            self.keepPublishing(client, until: end)
+        }
+        for client in self.clients where self.chance(70) && !self.movesAtDeath { self.keepMoving(client, until: end) }
+    }
+
+    func keepPublishing(_ client: VirtualClient, until end: UInt64) {
+        self.plan(in: self.chance(20) ? 0...2 : 5...400) { [unowned self] in
+            guard self.time.now < end, self.isBusy else { return }
+            self.publishSomething(client)
+            self.keepPublishing(client, until: end)
+        }
+    }
+
+    func publishSomething(_ client: VirtualClient) {
+        guard client.canPublish else { return }
+        let (topic, qos) = self.pick(self.publishing[client.index])
+        let retain = topic.hasPrefix("r/")
+        self.publish(client, topic: topic, qos: qos, retain: retain, isEmpty: retain && self.chance(25))
+    }
+
+    func keepMoving(_ client: VirtualClient, until end: UInt64) {
+        guard !client.neverReturns else { return }
+        self.plan(in: self.chance(25) ? 0...20 : 200...4_000) { [unowned self] in
+            guard self.time.now < end, self.isBusy else { return }
+            self.roam(client)
+            self.keepMoving(client, until: end)
+        }
+    }
+
+    /// The client disconnects or changes nodes, unless it is staying offline.
+    func roam(_ client: VirtualClient) {
+        guard client.awayUntil <= self.time.now else { return }
+        if self.chance(30) {
+            // Some clients stay away for longer than the delays of their wills.
+            if self.chance(40) { client.awayUntil = self.time.now + self.random(1_000...5_000) }
+            if self.chance(30) { client.sayGoodbye() } else { client.drop() }
+        } else if self.waitedFor(by: client) == nil, !self.connectable.isEmpty {
+            self.connect(client, to: self.pick(self.connectable), closingFirst: self.chance(50))
+        }
+    }
+
+    // MARK: The end
+
+    /// All faults are over.
+    private func calmDown() {
+        self.isBusy = false
+        self.tell("all faults are over")
+        self.network.silent.subtract(self.members.map(\.site))
+        self.network.healAll()
+        for node in self.members { self.start(node) }
+        self.membership.rehabilitate()
+    }
+
+    /// Links come back within two seconds after the nodes have found each other. Those that start together with copies first wait
+    /// for each other's words, for two seconds more. If only one end knows that a link is broken, five seconds of silence come
+    /// first.
+    func runUntilWhole() {
+        guard self.broken == nil else { return }
+        let patience = self.time.now + 12_000_000_000
+        while self.time.now < patience, !self.membership.isComplete { self.run(milliseconds: 50) }
+        if !self.membership.isComplete { return self.breaks("nodes do not know each other after the faults") }
+        let usual: UInt64 = self.hasReplicas ? 4_500_000_000 : 2_000_000_000
+        let limit = self.time.now + (self.hasSilentLinks ? 8_000_000_000 : usual)
+        while self.time.now < limit, !self.isWhole { self.run(milliseconds: 50) }
+        if !self.isWhole { self.breaks("links or tables are not in order after the faults: \(self.whatIsNotWhole)") }
+    }
+
+    private var whatIsNotWhole: String {
+        self.nodes.flatMap { node in
+            (node.process?.hub.statistics ?? []).filter { !$0.isInStep }.map { "\(node.name)-\($0.peer) \($0.state)" }
+        }.joined(separator: ", ")
+    }
+
+    /// Clients come back, and messages on their way arrive.
+    func settle(forMilliseconds milliseconds: Double = 3_000) {
+        self.wait("all nodes accept clients") { self.members.allSatisfy(\.isServing) }
+        let limit = self.time.now + 40_000_000_000
+        while self.broken == nil, self.time.now < limit,
+            !self.regularClients.allSatisfy({ $0.isOnline && !$0.hasUnacknowledged })
+        {
+            self.run(milliseconds: 100)
+        }
+        for client in self.regularClients where !client.isOnline {
+            self.breaks("\(client.name) cannot connect any more")
+        }
+        for client in self.clients where client.hasUnacknowledged {
+            self.breaks("\(client.name) has \(client.unacknowledgedCount) messages that are never acknowledged")
+        }
+        self.runWhileSound(milliseconds: milliseconds)
+    }
+
+    /// Without faults now, each node sends messages to all subscribers.
+    private func probe() {
+        guard self.broken == nil else { return }
+        var probes: [VirtualClient] = []
+        for node in self.members {
+            let client = self.addClient()
+            probes.append(client)
+            self.connect(client, to: node, closingFirst: true)
+        }
+        self.runWhileSound(milliseconds: 500)
+        for client in probes {
+            for topic in ["t/0", "t/1", "w/a/x", "s/0"] {
+                self.publish(client, topic: topic, qos: .exactlyOnce, retain: false)
+            }
+        }
+        self.runWhileSound(milliseconds: 3_000)
+        for client in probes where client.hasUnacknowledged || !client.isOnline {
+            self.breaks("\(client.name) publishes in vain at \(client.node?.name ?? "?")")
+        }
+    }
+
+    /// Routes and wills are kept for a host that may return, until the operator runs `node forget`.
+    private func forgetRetiredNodes() {
+        for process in self.living.compactMap(\.process) {
+            for name in self.nodes.filter(\.isRetired).map(\.name) {
+                self.time.plan(at: self.time.now, on: process.loop) { process.failover.forget(name) }
+            }
+        }
+    }
+
+    /// All clients leave and their sessions end. Nothing may be left of them.
+    private func leave() {
+        guard self.broken == nil else { return }
+        self.endClients()
+        let connected = self.clients.filter(\.isOnline)
+        for client in self.clients { client.drop() }
+        self.run(milliseconds: 2_000)
+        self.checkRetainedWills(of: connected)
+        for client in self.clients where client.isKept || client.neverReturns { self.forget(client) }
+        self.runWhileSound(milliseconds: 15_000)
+        // A node that takes a better backup just now tells the others so.
+        for _ in 0..<10
+        where self.living.contains(where: { $0.process?.hub.statistics.contains { $0.queuedMessages > 0 } == true }) {
+            self.run(milliseconds: 100)
+        }
+        self.judgeRest()
+    }
+
+    /// A last connection of each client discards its session.
+    private func forget(_ client: VirtualClient) {
+        let last = self.addClient(name: client.name)
+        self.connect(last, to: self.pick(self.members), closingFirst: true)
+        self.time.plan(inMilliseconds: 3_000) { last.drop() }
+    }
+}

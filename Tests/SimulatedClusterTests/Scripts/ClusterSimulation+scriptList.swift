@@ -1,0 +1,251 @@
+/// Sequences that random faults rarely produce. Three nodes have one replica each, and the seed chooses their disks and timing.
+/// All checks apply, and no node failure or network partition excuses a lost message.
+extension ClusterSimulation {
+    enum Script: String, CaseIterable {
+        /// Copies begin by themselves when a second node joins, and the first one dies as soon as it has a backup.
+        case deathAfterJoin
+        /// A batch is lost with the connection to the backup, and the node dies soon after.
+        case lostBatch
+        /// A node dies with messages that its backup has not got, of its own publisher and of another node's.
+        case deathBeforeCopy
+        /// A node dies with messages that its backup has, before their publisher has an answer.
+        case deathBeforeAnswer
+        /// A node dies while a session leaves it, and has confirmed messages from behind their marker.
+        case deathOfOldOwner
+        /// A node dies before its backup has a session that has come to it, whose client has published meanwhile.
+        case deathOfNewOwner
+        /// A client changes sides in a cut, in the middle of QoS 2 messages.
+        case changeOfSides
+        /// A node is cut off for a few seconds before its backup has a session that has come to it. Another session with the same
+        /// filter leaves its copy.
+        case moveBeforeCut
+        /// A node goes on without a backup, dies, and is back after its old copy was opened.
+        case oldCopy
+        /// A node dies after it has changed backups, and the former one still has a copy.
+        case formerBackup
+        /// A node dies while a move between the two others waits for its marker.
+        case lostMarker
+        /// A marker reaches the new owner, and the old owner takes its sender for dead for a moment.
+        case earlyMarker
+        /// A node has answered a claim, and takes the one that asks for dead before the answer is there.
+        case lostAnswer
+        /// A node dies just after a member of a share group has left it, with messages that its copy still has.
+        case movedMember
+        /// Messages for share groups are in flight to a node that is killed.
+        case groupsAtDeath
+        /// The same, but the node is only cut off, and its copy is opened.
+        case groupsInCut
+        /// The same, but its host is gone for longer than others keep anything for it.
+        case groupsInLongSilence
+        /// A node dies with QoS 2 messages for a connected subscriber that are not yet replicated.
+        case deathBeforeDelivery
+        /// A node dies after receiving a PUBREC that is not yet replicated.
+        case deathBeforeRelease
+        /// The target of a migration dies before it has replicated the session, so the source must still have it.
+        case unreplicatedMigration
+        /// The target has replicated the session, but dies before the source learns of that.
+        case unconfirmedMigration
+        /// A client claims its session from a promoted replica that is not yet linked with the publisher's node.
+        case claimBeforeLink
+        /// A node restarts, with or without its data, before the publisher's node knows of its promoted replica.
+        case restartBeforeLink
+        /// A node that was declared dead returns while a client waits for its promoted replica.
+        case returnDuringClaim
+        /// A node dies while its replica node and the publisher's node have declared each other dead.
+        case deathInPartition
+        /// A client with a will stays connected to a node that is isolated for ten seconds.
+        case connectedBehindPartition
+        /// The node of an offline client is isolated three times in a row.
+        case repeatedPartitions
+        /// Clients unsubscribe at an isolated node while the other side has provisional copies of their sessions.
+        case unsubscribeBehindPartition
+        /// Clients end their sessions with Clean Start at an isolated node.
+        case cleanStartBehindPartition
+        /// A node dies before it has received the provisional copy that it is merging into its own session.
+        case deathDuringMerge
+        /// A client acknowledges messages before its node notices that it is isolated.
+        case acknowledgedBeforeDetection
+        /// A client drains its queue at the replica node while its own node is stalled.
+        case drainDuringStall
+        /// A client drains its queue at the replica node, which fails before the isolated node returns.
+        case failureAfterDrain
+        /// A client drains its queue and moves to a node that joins during a five-minute outage.
+        case joinDuringLongOutage
+        /// All nodes stop gracefully. The last one restarts twice, and meets an outdated replica of its sessions.
+        case orderlyRestarts
+        /// As `orderlyRestarts`, with five minutes before and after the client drains its queue.
+        case slowOrderlyRestarts
+        /// Two new nodes run without any fault, and so keep no ledger or delivery history.
+        case healthyPair
+        /// A stalled node resumes after its clients have failed over.
+        case willsAfterStall
+        /// An isolated node publishes the wills of clients that have failed over.
+        case willsBehindPartition
+        /// A node restarts with the stored wills of clients that have failed over.
+        case willsAfterRestart
+        /// As `willsAfterRestart`, without replication.
+        case willsAfterUnreplicatedRestart
+        /// The link that carries a will to a third node is delayed during a takeover.
+        case willOnDelayedLink
+        /// Devices change nodes at the same moment, in a cluster that is large enough to defer relayed connections.
+        case reconnectStorm
+        /// Clients connect, migrate and publish retained messages while a node without sessions is frozen.
+        case frozenUnrelatedNode
+        /// Two sessions change places while an isolated node has a backlog for them.
+        case backlogAfterMigration
+        /// A session migrates within 500 ms of the end of a partition.
+        case migrationAroundHeal
+        /// A forwarded backlog takes longer than the destination waits for it.
+        case delayedForwarding
+        /// A session migrates 40 times during a partition.
+        case manyRemnants
+        /// The source of a migration fails after it has received a backlog for the session.
+        case remnantFailover
+        /// As `remnantFailover`, but the source restarts at once.
+        case remnantRestart
+        /// As `remnantFailover`, after the session has returned to the source.
+        case remnantBesideSession
+        /// As `remnantFailover`, after Clean Start has ended the session.
+        case remnantAfterCleanStart
+        /// As `remnantFailover`, but the source stops gracefully.
+        case remnantAtStop
+        /// The destination fails before it has stored a forwarded backlog.
+        case unconfirmedBacklog
+        /// A session has migrated twice, and the node in between fails while it forwards a backlog.
+        case brokenChain
+        /// A node dies during a steady stream from a peer, with deliveries that have not reached their subscriber.
+        case deathDuringDeferral
+        /// An idle node dies as soon as its lazy deletions must have been replicated.
+        case deathAfterLazyWrite
+        /// A steady subscriber is slower than a publisher on another node.
+        case slowSubscriber
+        /// A link loses packets, or is reset, while a persistent client subscribes.
+        case subscriptionOnLossyLink
+        /// All nodes stop gracefully, and take messages as they start again in the same order.
+        case staggeredRestart
+        /// An isolated node takes messages, loses power and is restarted.
+        case isolatedRestart
+        /// An isolated node takes more messages than a link holds.
+        case deepOutbox
+        /// A partition lasts longer than the links keep a backlog.
+        case longPartition
+        /// A session migrates while the node that has messages for it is down.
+        case migrationPastOutbox
+        /// The disk of a node with an outbox is lost.
+        case outboxFailover
+        /// A promoted replica stores a message, its host dies, and the primary returns first.
+        case deathBeforeAdoption
+        /// A restarted node promotes a replica that lacks a session, while a third node publishes to that session.
+        case oldReplica
+        /// As `oldReplica`, but the replica node has kept running, and the primary has stopped using it.
+        case abandonedReplica
+        /// A node discards sessions that were adopted, and then gets no routes from the adopting node.
+        case restartAfterAdoption
+        /// The destination of a migration dies after the arriving session has taken messages for its share group.
+        case arrivingMember
+        /// A client acknowledges messages while another node is silent and not yet declared dead.
+        case silentBystander
+        /// A client acknowledges messages while the source of its migration may still have them on disk.
+        case acknowledgedAfterMigration
+        /// A node restarts before any peer has heard of a client's latest connection.
+        case unannouncedConnection
+        /// Workers with deep queues are replaced by new ones, while their sessions end or their node dies.
+        case replacedWorkers
+        /// A node dies while it passes an offline member's QoS 2 jobs to other nodes.
+        case deathDuringJobTransfer
+        /// A partition outlasts the delay of the wills of clients that stay connected, or are gone.
+        case presumedWills
+        /// Both sides of a partition write to one retained topic.
+        case retainedConflict
+        /// A publisher changes nodes with a QoS 2 message that its failing node could not store.
+        case receiptOnFailingDisk
+        /// A delayed will becomes due while its node is starting, and the subscriber's node is down.
+        case willDuringStartup
+        /// A replica cannot be promoted until its disk works again.
+        case promotionOnFailingDisk
+        /// An isolated node has jobs for a node that leaves, and the only witness loses its member records.
+        case jobsAfterMissedDeparture
+        /// An isolated node has jobs for a node that fails over and returns with an empty disk.
+        case jobsAfterMissedFailover
+        /// A backlog of jobs reaches a node from which the group's only member has migrated out of reach.
+        case jobsForUnreachableMember
+        /// A retained value survives only in the replica of a queue.
+        case retainedValueOnlyInQueue
+        /// Both sides of a partition promote replicas of one node.
+        case rivalPromotions
+        /// A new subscriber's shard stalls while a device's will and its next birth message wait in the mailbox.
+        case willBehindReplay
+        /// A node restarts and takes messages while the promotion of its replica waits for a disk.
+        case restartDuringPromotion
+
+        /// Whether it simulates minutes, which needs the optimized build.
+        var isLong: Bool {
+            switch self {
+            case .groupsInLongSilence, .joinDuringLongOutage, .slowOrderlyRestarts, .longPartition: true
+            default: false
+            }
+        }
+
+        var needsDisks: Bool {
+            switch self {
+            case .oldCopy, .deathAfterJoin, .joinDuringLongOutage, .orderlyRestarts, .slowOrderlyRestarts: true
+            case .staggeredRestart, .isolatedRestart, .deepOutbox, .longPartition, .migrationPastOutbox,
+                .outboxFailover, .deathBeforeAdoption:
+                true
+            case .healthyPair, .willsAfterRestart, .willsAfterUnreplicatedRestart: true
+            case .restartAfterAdoption, .arrivingMember: true
+            case .receiptOnFailingDisk, .willDuringStartup, .promotionOnFailingDisk, .jobsAfterMissedDeparture,
+                .jobsAfterMissedFailover, .jobsForUnreachableMember, .retainedValueOnlyInQueue, .rivalPromotions,
+                .restartDuringPromotion:
+                true
+            case .oldReplica, .abandonedReplica, .silentBystander, .acknowledgedAfterMigration, .unannouncedConnection:
+                true
+            default: false
+            }
+        }
+
+        var needsAccurateClocks: Bool {
+            switch self {
+            case .willsAfterStall, .willsBehindPartition, .willOnDelayedLink, .reconnectStorm: true
+            case .frozenUnrelatedNode, .presumedWills, .retainedConflict: true
+            case .willsAfterRestart, .willsAfterUnreplicatedRestart: true
+            default: false
+            }
+        }
+
+        /// By whose rules it is judged.
+        var weather: Weather {
+            switch self {
+            case .lostBatch, .deathBeforeCopy, .deathBeforeAnswer, .lostMarker, .movedMember, .groupsAtDeath: .crashes
+            case .deathAfterJoin, .deathOfOldOwner, .deathOfNewOwner: .crashes
+            case .deathBeforeDelivery, .deathBeforeRelease, .unreplicatedMigration, .unconfirmedMigration: .crashes
+            case .claimBeforeLink, .restartBeforeLink, .deathInPartition: .crashes
+            case .returnDuringClaim, .connectedBehindPartition, .repeatedPartitions: .partitions
+            case .unsubscribeBehindPartition, .cleanStartBehindPartition, .deathDuringMerge: .partitions
+            case .changeOfSides, .moveBeforeCut, .groupsInCut, .earlyMarker, .lostAnswer: .partitions
+            case .oldCopy, .formerBackup, .groupsInLongSilence: .all
+            case .acknowledgedBeforeDetection, .willsBehindPartition, .willOnDelayedLink: .partitions
+            case .drainDuringStall, .willsAfterStall, .frozenUnrelatedNode: .pauses
+            case .failureAfterDrain, .joinDuringLongOutage, .orderlyRestarts, .slowOrderlyRestarts: .all
+            case .willsAfterRestart, .willsAfterUnreplicatedRestart: .all
+            case .backlogAfterMigration, .migrationAroundHeal, .delayedForwarding, .manyRemnants: .partitions
+            case .remnantFailover, .remnantRestart, .remnantBesideSession, .remnantAfterCleanStart: .all
+            case .remnantAtStop, .unconfirmedBacklog, .brokenChain: .all
+            case .staggeredRestart, .isolatedRestart, .deepOutbox, .longPartition, .migrationPastOutbox,
+                .outboxFailover, .deathBeforeAdoption:
+                .all
+            case .oldReplica, .abandonedReplica, .silentBystander, .acknowledgedAfterMigration, .unannouncedConnection:
+                .all
+            case .restartAfterAdoption, .arrivingMember: .all
+            case .receiptOnFailingDisk, .willDuringStartup, .promotionOnFailingDisk, .jobsAfterMissedDeparture,
+                .jobsAfterMissedFailover, .jobsForUnreachableMember, .retainedValueOnlyInQueue, .rivalPromotions,
+                .restartDuringPromotion:
+                .all
+            case .replacedWorkers, .deathDuringJobTransfer: .crashes
+            case .presumedWills, .retainedConflict: .partitions
+            case .deathDuringDeferral, .deathAfterLazyWrite: .crashes
+            case .healthyPair, .subscriptionOnLossyLink, .slowSubscriber, .reconnectStorm, .willBehindReplay: .links
+            }
+        }
+    }
+}

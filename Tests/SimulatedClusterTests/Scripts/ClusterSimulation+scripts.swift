@@ -1,0 +1,391 @@
+import Protocol
+
+@testable import Cluster
+@testable import DunlinClusterCore
+@testable import LocalBroker
+
+/// Runs a `Script`.
+extension ClusterSimulation {
+    struct Roles {
+        var owner: VirtualNode
+        var backup: VirtualNode
+        var third: VirtualNode
+    }
+
+    func play(_ script: Script) {
+        self.isBusy = false
+        let owner = self.nodes[0]
+        guard script != .deathAfterJoin else { return self.die(owner, afterJoinOf: self.nodes[1]) }
+        guard script != .healthyPair else { return self.stayHealthy(owner, self.nodes[1]) }
+        self.wait("each node has a backup") {
+            !self.hasReplicas || self.nodes.allSatisfy { self.backup(of: $0) != nil }
+        }
+        let partner: VirtualNode? = self.hasReplicas ? self.backup(of: owner) : self.nodes[1]
+        guard let backup = partner,
+            let third = self.nodes.first(where: { $0 !== owner && $0 !== backup })
+        else { return }
+        let roles = Roles(owner: owner, backup: backup, third: third)
+        switch script {
+        case .deathAfterJoin, .healthyPair: break
+        case .staggeredRestart: self.restartOneByOne()
+        case .isolatedRestart: self.restartBehindPartition(roles)
+        case .deepOutbox: self.exceedLinkBacklog(roles, seconds: 0)
+        case .longPartition: self.exceedLinkBacklog(roles, seconds: 32 * 60)
+        case .migrationPastOutbox: self.migrateBeforeOutboxDrains(roles)
+        case .outboxFailover: self.loseDiskWithOutbox(roles)
+        case .deathBeforeAdoption: self.dieBeforeAdoption(roles)
+        case .oldReplica, .abandonedReplica: self.promoteOldReplica(roles, isRestarted: script == .oldReplica)
+        case .silentBystander: self.acknowledgeBesideSilentNode(roles)
+        case .acknowledgedAfterMigration: self.acknowledgeAfterMigration(roles)
+        case .unannouncedConnection: self.restartWithUnannouncedConnection(roles)
+        case .restartAfterAdoption: self.restartAfterAdoption(roles)
+        case .arrivingMember: self.dieWithArrivingMember(roles)
+        case .replacedWorkers: self.replaceWorkers(roles)
+        case .deathDuringJobTransfer: self.dieDuringJobTransfer(roles)
+        case .presumedWills: self.outlastWills(roles)
+        case .retainedConflict: self.writeOnBothSides(roles)
+        case .receiptOnFailingDisk: self.migrateWithUnstoredReceipt(roles)
+        case .willDuringStartup: self.restartWithDelayedWill(roles)
+        case .promotionOnFailingDisk: self.promoteOnFailingDisk(roles)
+        case .jobsAfterMissedDeparture: self.missDeparture(roles)
+        case .jobsAfterMissedFailover: self.missFailover(roles)
+        case .jobsForUnreachableMember: self.forwardJobsWithoutMember(roles)
+        case .retainedValueOnlyInQueue: self.keepRetainedValueInQueue(roles)
+        case .rivalPromotions: self.promoteTwice(roles)
+        case .willBehindReplay: self.replayAheadOfWill(roles)
+        case .restartDuringPromotion: self.restartDuringPromotion(roles)
+        case .lostBatch: self.loseBatch(roles)
+        case .deathBeforeCopy: self.dieWhilePublishing(roles, cutFrom: backup)
+        case .deathBeforeAnswer: self.dieWhilePublishing(roles, cutFrom: third)
+        case .deathOfOldOwner: self.dieAsOldOwner(roles)
+        case .deathOfNewOwner: self.dieAsNewOwner(roles)
+        case .changeOfSides: self.changeSides(roles)
+        case .moveBeforeCut: self.moveBeforeCut(roles)
+        case .oldCopy: self.openOldCopy(roles)
+        case .formerBackup: self.changeBackups(roles)
+        case .lostMarker: self.loseMarker(roles)
+        case .earlyMarker: self.markEarly(roles)
+        case .lostAnswer: self.loseAnswer(roles)
+        case .movedMember: self.moveMember(roles)
+        case .groupsAtDeath, .groupsInCut, .groupsInLongSilence: self.publishToGroups(roles, script)
+        case .deathBeforeDelivery: self.dieBeforeDelivery(roles)
+        case .deathBeforeRelease: self.dieBeforeRelease(roles)
+        case .unreplicatedMigration: self.dieAfterMigration(roles, cutFrom: backup)
+        case .unconfirmedMigration: self.dieAfterMigration(roles, cutFrom: third)
+        case .claimBeforeLink, .restartBeforeLink, .deathInPartition: self.promoteOutOfSight(roles, script)
+        case .returnDuringClaim: self.returnDuringClaim(roles)
+        case .connectedBehindPartition: self.stayConnectedBehindPartition(roles)
+        case .repeatedPartitions: self.repeatPartitions(roles)
+        case .unsubscribeBehindPartition: self.unsubscribeBehindPartition(roles)
+        case .deathDuringMerge: self.dieDuringMerge(roles)
+        case .cleanStartBehindPartition: self.cleanStartBehindPartition(roles)
+        case .acknowledgedBeforeDetection: self.acknowledgeBeforeDetection(roles)
+        case .drainDuringStall: self.drainDuringStall(roles)
+        case .failureAfterDrain: self.failAfterDrain(roles)
+        case .joinDuringLongOutage: self.joinDuringLongOutage(roles)
+        case .orderlyRestarts, .slowOrderlyRestarts: self.restartInOrder(roles, isSlow: script.isLong)
+        case .willsAfterStall: self.resumeWithWills(roles)
+        case .willsBehindPartition: self.publishWillsBehindPartition(roles)
+        case .willsAfterRestart, .willsAfterUnreplicatedRestart: self.restartWithWills(roles)
+        case .frozenUnrelatedNode: self.freezeUnrelatedNode(roles)
+        case .reconnectStorm: self.reconnectAtOnce(roles)
+        case .willOnDelayedLink: self.delayWillDuringTakeover(roles)
+        case .backlogAfterMigration: self.migrateBothWays(roles)
+        case .migrationAroundHeal: self.migrateAroundHeal(roles)
+        case .delayedForwarding: self.delayForwarding(roles)
+        case .manyRemnants: self.migrateBeyondRemnantLimit(roles)
+        case .remnantFailover: self.failWithRemnant(roles, path: [backup])
+        case .remnantRestart: self.failWithRemnant(roles, path: [backup], restarts: true)
+        case .remnantBesideSession: self.failWithRemnant(roles, path: [backup, owner])
+        case .remnantAfterCleanStart: self.cleanStartWithRemnant(roles)
+        case .remnantAtStop: self.stopWithRemnant(roles)
+        case .unconfirmedBacklog: self.failWhileForwarding(roles, path: [backup], forwarder: owner)
+        case .brokenChain: self.failWhileForwarding(roles, path: [backup, owner], forwarder: backup)
+        case .deathDuringDeferral: self.dieDuringDeferral(roles)
+        case .subscriptionOnLossyLink: self.subscribeOnLossyLink(roles)
+        case .slowSubscriber: self.outpaceSubscriber(roles)
+        case .deathAfterLazyWrite: self.dieAfterLazyWrite(roles)
+        }
+        self.runWhileSound(milliseconds: 3_000)
+        for client in self.regularClients {
+            client.awayUntil = 0
+            if client.node == nil { self.connect(client, to: third, closingFirst: true) }
+        }
+        self.runWhileSound(milliseconds: 1_000)
+    }
+
+    // MARK: The scripts
+
+    private func die(_ owner: VirtualNode, afterJoinOf second: VirtualNode) {
+        self.run(milliseconds: 3_000)
+        let client = self.join(owner, subscribing: ["t/0"])
+        // The timers of the two nodes may be due in either order.
+        self.time.run(until: self.time.now + self.random(0...200))
+        self.start(second)
+        self.wait("the first node has a backup", stepMilliseconds: 1) {
+            self.backup(of: owner) != nil && second.process?.hub.isInStep == true
+        }
+        // A real node takes time to open a copy. If it is alone then and has not begun, its clients do not wait.
+        if second.process?.failover.hasCopies(owner.name) != true {
+            self.breaks("the backup has not begun with copies")
+        }
+        self.end(owner, isTold: true)
+        self.move(client, to: second)
+        self.runWhileSound(milliseconds: 3_000)
+    }
+
+    private func loseBatch(_ roles: Roles) {
+        self.join(roles.owner, subscribing: ["t/0"]).drop()
+        let publisher = self.join(roles.owner, isKept: false)
+        // A comparison of the copy would mend it. One table is compared each second, so the seed decides which one is next.
+        self.time.run(until: self.time.now + self.random(0...6_000))
+        self.network.cut(roles.owner.site, roles.backup.site)
+        self.send(3, by: publisher)
+        self.run(milliseconds: 300)
+        for link in self.network.live where link.opener == roles.owner.site && link.called == roles.backup.site {
+            link.reset(opener: true, called: true)
+        }
+        self.network.healAll()
+        self.run(milliseconds: 500)
+        self.send(1, by: publisher)
+        self.wait("all is acknowledged") { !publisher.hasUnacknowledged }
+        self.end(roles.owner, isTold: true)
+    }
+
+    private func dieWhilePublishing(_ roles: Roles, cutFrom node: VirtualNode) {
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        subscriber.drop()
+        self.join(roles.third, subscribing: ["t/0"])
+        let publishers = [self.join(roles.owner), self.join(roles.third)]
+        self.network.cut(roles.owner.site, node.site)
+        for publisher in publishers { self.send(3, by: publisher) }
+        self.run(milliseconds: 500)
+        self.end(roles.owner, isTold: true)
+        self.network.healAll()
+        self.run(milliseconds: 500)
+        self.move(subscriber, to: roles.third)
+        self.move(publishers[0], to: roles.third)
+    }
+
+    private func dieAsOldOwner(_ roles: Roles) {
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let publisher = self.join(roles.backup, isKept: false)
+        self.network.cut(roles.third.site, roles.owner.site)
+        self.connect(subscriber, to: roles.backup, closingFirst: true)
+        self.run(milliseconds: 400)
+        self.send(3, by: publisher)
+        self.wait("all is acknowledged") { !publisher.hasUnacknowledged }
+        self.end(roles.owner, isTold: true)
+        self.send(3, by: publisher)
+        self.network.healAll()
+    }
+
+    private func dieAsNewOwner(_ roles: Roles) {
+        self.join(roles.third, isKept: false, subscribing: ["t/0"])
+        let publisher = self.join(roles.third)
+        self.connect(publisher, to: roles.owner, closingFirst: true)
+        self.wait("the session has come", stepMilliseconds: 0.005) {
+            roles.owner.process?.session(of: publisher.clientID)?.connection != nil
+        }
+        self.network.cut(roles.owner.site, roles.backup.site)
+        self.wait("its client is connected") { publisher.isOnline }
+        self.send(3, by: publisher)
+        self.run(milliseconds: 1_500)
+        self.end(roles.owner, isTold: true)
+        self.network.healAll()
+        self.move(publisher, to: roles.third)
+    }
+
+    private func changeSides(_ roles: Roles) {
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let near = self.join(roles.owner, isKept: false)
+        let far = self.join(roles.backup, isKept: false)
+        self.isolate(roles.owner)
+        self.send(5, by: far)
+        self.runWhileSound(milliseconds: 5_000)
+        self.send(5, by: near)
+        self.wait("a message has come", stepMilliseconds: 0.02) { !subscriber.unreleased.isEmpty }
+        self.move(subscriber, to: roles.backup)
+    }
+
+    private func moveBeforeCut(_ roles: Roles) {
+        let other = self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.join(roles.third, subscribing: ["t/0"])
+        let publisher = self.join(roles.backup, isKept: false)
+        self.connect(subscriber, to: roles.owner, closingFirst: true)
+        self.wait("the session has come", stepMilliseconds: 0.005) {
+            roles.owner.process?.session(of: subscriber.clientID)?.connection != nil
+        }
+        self.isolate(roles.owner)
+        self.move(other, to: roles.backup)
+        self.run(milliseconds: 100)
+        self.send(3, by: publisher)
+        self.wait("all is acknowledged") { !publisher.hasUnacknowledged }
+        self.network.healAll()
+        self.membership.lookAtAll()
+    }
+
+    private func openOldCopy(_ roles: Roles) {
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        subscriber.drop()
+        let publisher = self.join(roles.owner, isKept: false)
+        self.isolate(roles.owner)
+        self.runWhileSound(milliseconds: 5_000)
+        self.send(3, by: publisher)
+        self.wait("all is acknowledged") { !publisher.hasUnacknowledged }
+        self.end(roles.owner, isTold: true)
+        self.network.healAll()
+        self.move(subscriber, to: roles.backup)
+    }
+
+    private func changeBackups(_ roles: Roles) {
+        self.isolate(roles.backup)
+        self.wait("there is another backup") { self.backup(of: roles.owner) === roles.third }
+        self.join(roles.owner, subscribing: ["t/0"]).drop()
+        let publisher = self.join(roles.owner, isKept: false)
+        self.send(3, by: publisher)
+        self.network.healAll()
+        self.membership.lookAtAll()
+        self.wait("all is acknowledged, and all are linked") { !publisher.hasUnacknowledged && self.isWhole }
+        self.end(roles.owner, isTold: true)
+    }
+
+    private func loseMarker(_ roles: Roles) {
+        let subscriber = self.join(roles.backup, subscribing: ["t/0"])
+        for node in [roles.backup, roles.third] { self.network.cut(roles.owner.site, node.site) }
+        self.connect(subscriber, to: roles.third, closingFirst: true)
+        self.run(milliseconds: 400)
+        self.end(roles.owner, isTold: true)
+        self.network.healAll()
+        self.wait("the client has its session", milliseconds: 1_200) { subscriber.isOnline }
+    }
+
+    private func markEarly(_ roles: Roles) {
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let publisher = self.join(roles.third, isKept: false)
+        self.network.cut(roles.third.site, roles.owner.site)
+        self.send(3, by: publisher)
+        self.run(milliseconds: 200)
+        self.connect(subscriber, to: roles.backup, closingFirst: true)
+        self.run(milliseconds: 400)
+        self.send(3, by: publisher)
+        self.run(milliseconds: 200)
+        self.membership.misjudge(roles.third, by: roles.owner)
+        self.run(milliseconds: 1)
+        self.network.healAll()
+        // The rules excuse the order for a client that moves while a living node is taken for dead.
+        self.wait("the client has all messages", milliseconds: 3_000) {
+            self.ledger.received(by: subscriber.index).count == 6
+        }
+        let order = self.ledger.clients[subscriber.index].received.map(\.message)
+        if order != Array(0..<6) {
+            self.report(order.count > 6 ? .duplicate : .reordering, since: 0, "\(subscriber.name) receives \(order)")
+        }
+    }
+
+    private func loseAnswer(_ roles: Roles) {
+        // The client's last node is waited for, though the session there has ended.
+        let client = self.join(roles.third, isKept: false)
+        client.resumes = true
+        client.drop()
+        self.run(milliseconds: 500)
+        self.network.cut(roles.third.site, roles.owner.site)
+        self.connect(client, to: roles.owner, closingFirst: true)
+        self.run(milliseconds: 400)
+        self.membership.misjudge(roles.owner, by: roles.third)
+        self.run(milliseconds: 1)
+        for link in self.network.live where link.opener == roles.third.site && link.called == roles.owner.site {
+            link.reset(opener: true, called: true)
+        }
+        self.network.healAll()
+        self.wait("the client is connected", milliseconds: 3_000) { client.isOnline }
+    }
+
+    private func moveMember(_ roles: Roles) {
+        let member = self.join(roles.owner, subscribing: ["$share/g/s/#"])
+        member.drop()
+        self.send(4, on: "s/0", by: self.join(roles.third, isKept: false))
+        self.runWhileSound(milliseconds: 1_000)
+        self.join(roles.backup, subscribing: ["$share/g/s/#"])
+        self.network.cut(roles.owner.site, roles.backup.site)
+        self.move(member, to: roles.third)
+        self.end(roles.owner, isTold: true)
+        self.network.healAll()
+    }
+
+    private func publishToGroups(_ roles: Roles, _ script: Script) {
+        self.join(roles.owner, isKept: false, subscribing: ["$share/g/s/1"])
+        self.join(roles.owner, subscribing: ["$share/h/s/0"])
+        self.join(roles.third, isKept: false, subscribing: ["$share/g/s/1", "$share/h/s/0"])
+        let opener = self.join(roles.owner, subscribing: ["t/0"])
+        let publisher = self.join(roles.backup, isKept: false)
+        if script == .groupsInCut {
+            self.isolate(roles.owner)
+        } else {
+            self.end(roles.owner, isTold: script == .groupsAtDeath)
+        }
+        for topic in ["s/0", "s/1"] { self.send(10, on: topic, by: publisher) }
+        self.runWhileSound(milliseconds: 5_000)
+        self.move(opener, to: roles.backup)
+        if script == .groupsInLongSilence { self.run(milliseconds: 31 * 60_000) }
+    }
+
+    // MARK: Their steps
+
+    private func backup(of node: VirtualNode) -> VirtualNode? {
+        let name = node.process?.links.backups?.inStep.first?.name
+        return self.nodes.first { $0.name == name }
+    }
+
+    func wait(
+        _ what: String,
+        milliseconds: Double = 15_000,
+        stepMilliseconds: Double = 5,
+        until condition: () -> Bool
+    ) {
+        let deadline = self.time.now + UInt64(milliseconds * 1e6)
+        while self.broken == nil, !condition() {
+            if self.time.now > deadline { self.breaks("not within \(Int(milliseconds)) ms: \(what)") }
+            self.run(milliseconds: stepMilliseconds)
+        }
+    }
+
+    /// Connects a new client, which connects again only when the script says so, or is over.
+    @discardableResult
+    func join(
+        _ node: VirtualNode,
+        isKept: Bool = true,
+        hasWill: Bool = false,
+        reportsPresence: Bool = false,
+        subscribing filters: [String] = []
+    ) -> VirtualClient {
+        let client = self.addClient(isKept: isKept)
+        if hasWill { client.willDelaySeconds = 0 }
+        client.reportsPresence = reportsPresence
+        self.wishes[client.index] = filters.map { ($0, .exactlyOnce) }
+        client.awayUntil = self.time.now + 3_600_000_000_000
+        self.move(client, to: node)
+        self.wait("it is subscribed") { self.ledger.subscriptions.allSatisfy { $0.acknowledgedAt != nil } }
+        self.run(milliseconds: 500)
+        return client
+    }
+
+    func move(_ client: VirtualClient, to node: VirtualNode) {
+        self.connect(client, to: node, closingFirst: true)
+        self.wait("\(client.name) is connected") { client.isOnline }
+    }
+
+    func send(_ count: Int, on topic: String = "t/0", by client: VirtualClient) {
+        for _ in 0..<count { self.publish(client, topic: topic, qos: .exactlyOnce, retain: false) }
+    }
+
+    func isolate(_ node: VirtualNode) {
+        self.tell("\(node.name) is cut off")
+        self.hasSilentLinks = true
+        for other in self.nodes where other !== node {
+            self.network.cut(node.site, other.site)
+            self.network.cut(other.site, node.site)
+        }
+        self.membership.lookAtAll()
+    }
+}
