@@ -218,8 +218,9 @@ extension SessionMigration {
         for state in reply.states {
             self.unite(state, into: session, tail: tail)
             session.isUnstored = true
-            // Unlike an original, a provisional copy cannot know that the will was published or withdrawn.
-            guard session.state.provisional != nil, session.delayedWill == nil, let absence: Absence = state.absence
+            // A provisional or restored copy cannot know that the will was published or withdrawn.
+            guard session.state.provisional != nil || session.mayLackWill, session.delayedWill == nil,
+                let absence: Absence = state.absence
             else { continue }
             self.restoreWill(of: absence, in: session)
             self.shard.scheduleTimer(of: session)

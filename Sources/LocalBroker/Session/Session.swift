@@ -181,6 +181,8 @@ final class Session {
     var since: UInt64 = 0
     /// The position in the `ConnectionLog` when retained messages were last read for a new subscription; 0 if never.
     var replaySerial: UInt64 = 0
+    /// Its client was connected to an earlier process, and the database has no wills at all, as in a restored backup.
+    var mayLackWill: Bool = false
 
     init(clientID: ClientID, slot: UInt32, owner: SessionDirectory.Owner, phase: Phase) {
         self.clientID = clientID

@@ -206,13 +206,17 @@ extension BrokerStorage {
                 shared.routes.apply(operations, published: { continuation.resume() })
             }
         }
+        let lacksWills: Bool = lastWill == 0
         // A promoted replica whose primary may be alive never accepts clients, and postpones its wills anyway.
         shared.wills.awaitsRoutes.store(standsIn?.willsHeldSeconds ?? 0 == 0, ordering: .relaxed)
         // A will that is due must not be published before the routes of all shards exist.
         for (shard, folded) in zip(shards, remnants) {
             try await shard.eventLoop.submit {
                 for remnant in folded.reversed() { shard.value.migration.fold(remnant) }
-                for session in shard.value.sessions.values { shard.value.scheduleTimer(of: session) }
+                for session in shard.value.sessions.values {
+                    session.mayLackWill = session.origin == .loadedConnected && lacksWills
+                    shard.value.scheduleTimer(of: session)
+                }
             }.get()
         }
         if let shard = shards.first {
