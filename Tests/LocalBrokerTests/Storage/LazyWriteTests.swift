@@ -53,6 +53,21 @@ private final class ManualWriter: Sendable {
         }
     }
 
+    /// Advances the clock by one retry interval at a time while `body` runs.
+    static func runWithRetries(_ body: (ManualWriter) async throws -> Void) async throws {
+        try await Self.run { bench async throws in
+            let clock = Task { [loop = bench.loop] in
+                while (try? await Task.sleep(for: .milliseconds(10))) != nil {
+                    await loop.advanceTime(by: .milliseconds(1))
+                }
+            }
+            defer { clock.cancel() }
+            try await body(bench)
+            clock.cancel()
+            await clock.value
+        }
+    }
+
     func advance(until condition: @escaping @Sendable () -> Bool) async throws -> Bool {
         try await eventually {
             await self.loop.advanceTime(by: .milliseconds(100))
@@ -119,7 +134,7 @@ struct LazyWriteTests {
 
     @Test("lazy changes join the retry on a full disk")
     func fullDisk() async throws {
-        try await ManualWriter.run { bench async throws in
+        try await ManualWriter.runWithRetries { bench async throws in
             bench.storage.error = .full(reason: "test")
             bench.submit("1", .immediate)
             #expect(try await eventually { bench.writer.isFailing })
@@ -133,7 +148,7 @@ struct LazyWriteTests {
 
     @Test("a custom storage gets a failed separate write again before any later one")
     func failedSeparateWrite() async throws {
-        try await ManualWriter.run { bench async throws in
+        try await ManualWriter.runWithRetries { bench async throws in
             bench.storage.error = .full(reason: "test")
             await #expect(throws: StorageError.full(reason: "test")) { try await bench.writeSeparately("1") }
             await #expect(throws: StorageError.failed(reason: "an earlier write is still being retried")) {

@@ -102,7 +102,7 @@ struct ConnectionLogTests {
         #expect(current?.mergeEpoch == 9)
     }
 
-    @Test("ledgers distinguish clients, connections and presumed wills within one stream")
+    @Test("ledgers distinguish clients and connections, but not a presumed will from the real one")
     func ledgerKeys() {
         let connections = [self.connection(1, 1), self.connection(1, 1), self.connection(1, 2), self.connection(2, 1)]
         var ids = connections.map { MessageID(willOf: $0) }
@@ -118,7 +118,7 @@ struct ConnectionLogTests {
             }
         }
         let streams = Set(keys.map(\.stream))
-        #expect(keys.count == 4)
+        #expect(keys.count == 3)
         #expect(streams.count == 1)
         #expect(ids[0].connection == AcceptedConnection(client: 1, epoch: ids[1].connection.epoch + 1))
     }
