@@ -13,4 +13,7 @@ extension String {
         let primary: String = parts.dropLast(2).joined(separator: "~")
         return "\(primary) (promoted replica)"
     }
+
+    /// Whether this is the internal name of a promoted replica. Does not allocate for a name without a tilde.
+    package var isPromotedReplicaName: Bool { self.utf8.contains(UInt8(ascii: "~")) && self.nodeDisplayName != self }
 }

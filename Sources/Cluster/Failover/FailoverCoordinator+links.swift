@@ -1,6 +1,7 @@
 import DunlinClusterCore
 import LocalBroker
 import NIOCore
+import Support
 
 extension FailoverCoordinator: PeerRoutePolicy {}
 

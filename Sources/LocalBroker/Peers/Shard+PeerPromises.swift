@@ -361,9 +361,7 @@ extension PeerOutlet {
     }
 
     /// A promoted replica is not a second node, because it may run in this process.
-    fileprivate var isPromotedReplica: Bool {
-        self.name.utf8.contains(UInt8(ascii: "~")) && self.name.nodeDisplayName != self.name
-    }
+    fileprivate var isPromotedReplica: Bool { self.name.isPromotedReplicaName }
 
     /// - Returns: how many waits were given up that depended on the peer.
     fileprivate func releaseWaits(begunBy time: NIODeadline) -> Int {

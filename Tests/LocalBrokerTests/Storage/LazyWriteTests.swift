@@ -10,6 +10,8 @@ import Testing
 
 /// A running writer whose clock moves only when a test advances it.
 private final class ManualWriter: Sendable {
+    private static let retryTime = Duration.microseconds(1)
+
     let loop = NIOAsyncTestingEventLoop()
     let storage = FaultyStorage()
     let writer: StorageWriter
@@ -22,7 +24,7 @@ private final class ManualWriter: Sendable {
             sync: .always,
             shards: 2,
             delayMilliseconds: delay,
-            retryTime: .milliseconds(1),
+            retryTime: Self.retryTime,
             logger: logger
         )
     }
@@ -53,24 +55,17 @@ private final class ManualWriter: Sendable {
         }
     }
 
-    /// Advances the clock by one retry interval at a time while `body` runs.
-    static func runWithRetries(_ body: (ManualWriter) async throws -> Void) async throws {
-        try await Self.run { bench async throws in
-            let clock = Task { [loop = bench.loop] in
-                while (try? await Task.sleep(for: .milliseconds(10))) != nil {
-                    await loop.advanceTime(by: .milliseconds(1))
-                }
-            }
-            defer { clock.cancel() }
-            try await body(bench)
-            clock.cancel()
-            await clock.value
-        }
+    /// Advances the clock by retry intervals, which are too short to add up to the deadline of a lazy write.
+    func retry(until condition: @escaping @Sendable () -> Bool) async throws -> Bool {
+        try await self.advance(by: TimeAmount(Self.retryTime), until: condition)
     }
 
-    func advance(until condition: @escaping @Sendable () -> Bool) async throws -> Bool {
+    func advance(
+        by step: TimeAmount = .milliseconds(100),
+        until condition: @escaping @Sendable () -> Bool
+    ) async throws -> Bool {
         try await eventually {
-            await self.loop.advanceTime(by: .milliseconds(100))
+            await self.loop.advanceTime(by: step)
             return condition()
         }
     }
@@ -134,28 +129,29 @@ struct LazyWriteTests {
 
     @Test("lazy changes join the retry on a full disk")
     func fullDisk() async throws {
-        try await ManualWriter.runWithRetries { bench async throws in
+        try await ManualWriter.run { bench async throws in
             bench.storage.error = .full(reason: "test")
             bench.submit("1", .immediate)
             #expect(try await eventually { bench.writer.isFailing })
             bench.submit("2")
             let attempts = bench.storage.attempts
-            #expect(try await eventually { bench.storage.attempts > attempts + 1 })
+            #expect(try await bench.retry { bench.storage.attempts > attempts + 1 })
             bench.storage.error = nil
-            #expect(try await eventually { bench.storage.writes == [[ManualWriter.change("2")]] })
+            #expect(try await bench.retry { bench.storage.writes == [[ManualWriter.change("2")]] })
         }
     }
 
     @Test("a custom storage gets a failed separate write again before any later one")
     func failedSeparateWrite() async throws {
-        try await ManualWriter.runWithRetries { bench async throws in
+        try await ManualWriter.run { bench async throws in
             bench.storage.error = .full(reason: "test")
             await #expect(throws: StorageError.full(reason: "test")) { try await bench.writeSeparately("1") }
+            let recovery = Task { try await bench.retry { bench.storage.error == nil && !bench.writer.isFailing } }
             await #expect(throws: StorageError.failed(reason: "an earlier write is still being retried")) {
                 try await bench.writeSeparately("2")
             }
             bench.storage.error = nil
-            #expect(try await eventually { !bench.writer.isFailing })
+            #expect(try await recovery.value)
             try await bench.writeSeparately("3")
             #expect(bench.storage.writes == [[ManualWriter.change("1")], [ManualWriter.change("3")]])
         }

@@ -107,18 +107,19 @@ struct ConnectionLogTests {
         let connections = [self.connection(1, 1), self.connection(1, 1), self.connection(1, 2), self.connection(2, 1)]
         var ids = connections.map { MessageID(willOf: $0) }
         ids[0].markPresumed()
-        var keys: Set<MessageID> = []
+        var keys: [MessageID] = []
         withMessage(topic: "w", payload: "gone") { (message: MessageView) -> Void in
             var log = OutboundLog()
             log.append(message, qos: .atLeastOnce, retain: false, subscriptionIdentifier: 0)
             var will = message
             for id in ids {
                 will.id = id
-                keys.insert(MessageID(of: will, log.entry(0), shares: ShareNumbers()))
+                keys.append(MessageID(of: will, log.entry(0), shares: ShareNumbers()))
             }
         }
         let streams = Set(keys.map(\.stream))
-        #expect(keys.count == 3)
+        #expect(keys[0] == keys[1])
+        #expect(Set(keys).count == 3)
         #expect(streams.count == 1)
         #expect(ids[0].connection == AcceptedConnection(client: 1, epoch: ids[1].connection.epoch + 1))
     }

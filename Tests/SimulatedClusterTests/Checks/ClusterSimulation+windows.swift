@@ -75,7 +75,7 @@ extension ClusterLedger {
     func isReplicated(since: UInt64) -> Bool {
         self.hasCopies
             && self.windows.overlapping(from: since).allSatisfy {
-                $0.kind == .replicatedExit || $0.kind == .unreachable && self.areDeathsCertain
+                $0.kind == .replicatedExit || [.unreachable, .suspension].contains($0.kind) && self.areDeathsCertain
             }
     }
 

@@ -6,6 +6,8 @@ struct FaultWindows {
         case exit
         /// A network partition, a frozen process, a half-open link or a wrong verdict of the failure detector.
         case unreachable
+        /// All hosts were suspended to let time pass, which breaks their links.
+        case suspension
         case disk
     }
 

@@ -118,7 +118,8 @@ extension ClusterSimulation {
         let step = hours * 1_200 * FaultHistory.second
         // Links time out, including those of a promoted replica.
         if self.living.contains(where: { $0.process?.hub.peers.isEmpty == false }) {
-            self.noteUnreachable(self.nodes, nanoseconds: 3 * step + 6 * FaultHistory.second)
+            let end = self.time.now + 3 * step + 6 * FaultHistory.second
+            self.noteFault(.suspension, of: self.nodes) { [unowned self] in self.time.now >= end }
         }
         for _ in 0..<3 {
             self.runFor(2_000...2_000)

@@ -167,7 +167,7 @@ extension ClusterSimulation {
         case jobsAfterMissedDeparture
         /// An isolated node has jobs for a node that fails over and returns with an empty disk.
         case jobsAfterMissedFailover
-        /// A backlog of jobs reaches a node from which the group's only member has migrated out of reach.
+        /// A backlog of jobs arrives after the group's only member has migrated to an unreachable node.
         case jobsForUnreachableMember
         /// A retained value survives only in the replica of a queue.
         case retainedValueOnlyInQueue

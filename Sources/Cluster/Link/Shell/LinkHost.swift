@@ -107,11 +107,9 @@ package protocol LinkHost: AnyObject {
 
     /// The node's clocks.
     var clocks: LinkClocks { get }
-
 }
 
 extension LinkHost {
-
     package func whenRoutesAreStored(_ done: @escaping () -> Void) { done() }
 }
 

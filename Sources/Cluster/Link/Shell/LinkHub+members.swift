@@ -277,7 +277,3 @@ extension LinkHub {
         return counted
     }
 }
-
-extension String {
-    var isPromotedReplicaName: Bool { self.nodeDisplayName != self }
-}
