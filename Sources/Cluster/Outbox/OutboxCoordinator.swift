@@ -92,9 +92,14 @@ final class OutboxCoordinator {
 
     func onAdded(_ peer: LinkPeer) {
         guard let lane: OutboxLane = self.lanes.first(where: { $0.outlet === peer.outlet }) else { return }
+        let lacksBacklog: Bool = lane.member.epoch == Redirection.unknownNode && !lane.isParked
         if exchange(&lane.isParked, with: false) { peer.oldRoutes = self.routes.all }
         if lane.member.name == peer.name { lane.member.epoch = peer.epoch }
         lane.activate()
+        if lacksBacklog, self.failover.core.successors[peer.name]?.epoch == peer.epoch {
+            lane.mergeWait = MergeWait(now: self.hub.loop.now)
+            lane.divert()
+        }
         self.scheduleReview(in: .zero)
     }
 
@@ -232,6 +237,7 @@ final class OutboxCoordinator {
         self.assignSegments()
         for lane in self.lanes where lane.isActive {
             lane.gaps = gaps
+            self.reviewMergeWait(of: lane)
             if lane.hasRoom { lane.endDiversionIfCaughtUp() }
             self.queue.storage.setStoring(lane.outlet.isAway || lane.outlet.isDiverted, for: lane.outlet.slot)
         }
@@ -242,9 +248,17 @@ final class OutboxCoordinator {
         self.router.setExpectsBacklog(gaps.isEmpty && self.members.expectsRedirections)
         self.members.report(hasMessages: hasMessages)
         self.sender.resume(gaps: gaps)
-        if hasMessages, self.hub.loop.now < self.lastEvent + Self.reviewPeriod {
+        if hasMessages && self.hub.loop.now < self.lastEvent + Self.reviewPeriod
+            || self.lanes.contains(where: { $0.isActive && $0.mergeWait != nil })
+        {
             self.scheduleReview(in: Self.reviewInterval)
         }
+    }
+
+    private func reviewMergeWait(of lane: OutboxLane) {
+        guard lane.mergeWait != nil else { return }
+        let isBusy: Bool = self.hub.peers[lane.outlet.name]?.isInStep != true || self.failover.isMerging()
+        if lane.mergeWait?.isOver(isBusy: isBusy, now: self.hub.loop.now) == true { lane.mergeWait = nil }
     }
 
     private func reviewLanes(isComplete: Bool) {

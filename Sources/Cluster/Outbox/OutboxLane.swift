@@ -19,6 +19,8 @@ final class OutboxLane: OutletBacking {
     /// The links have no state for the member, so all of its messages are diverted.
     var isParked: Bool = false
     var isLinked: Bool = false
+    /// While it is set, messages are diverted and stay in the outbox.
+    var mergeWait: MergeWait?
     /// The cluster's gaps, as of the last review.
     var gaps: Set<SegmentProgress.Gap> = []
 
@@ -132,7 +134,7 @@ final class OutboxLane: OutletBacking {
     }
 
     func endDiversionIfCaughtUp() {
-        guard self.outlet.isDiverted, !self.outlet.isAway else { return }
+        guard self.outlet.isDiverted, !self.outlet.isAway, self.mergeWait == nil else { return }
         self.outlet.isDiverted = self.queue.segments.contains { $0.lane === self && $0.progress.isQueued }
     }
 

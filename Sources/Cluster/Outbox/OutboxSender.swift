@@ -43,7 +43,7 @@ final class OutboxSender {
     }
 
     private func link(of segment: OutboxSegment, _ gaps: Set<SegmentProgress.Gap>) -> OutgoingLink? {
-        guard segment.progress.isQueued, let lane: OutboxLane = segment.lane, lane.isLinked,
+        guard segment.progress.isQueued, let lane: OutboxLane = segment.lane, lane.isLinked, lane.mergeWait == nil,
             !gaps.contains(.member(lane.outlet.name))
         else { return nil }
         return self.hub.peers[lane.outlet.name]?.outgoing

@@ -13,10 +13,25 @@ extension Connection {
 
     var openReceipts: [PeerPromise] { self.acknowledgements.openReceipts + (self.delayed?.receiptsInRetry ?? []) }
 
+    /// Whether reading pauses until a resumed session is replicated. If that takes long, its QoS 2 messages are delayed
+    /// instead, so that the client's acknowledgements are still read.
+    func stallsForReplica(of session: Session) -> Bool {
+        self.shard.now + SessionMigration.copyPatience - .milliseconds(500) < session.copyAwaitedUntil && !self.isEnding
+    }
+
+    @inline(__always)
+    private func awaitsReplica(_ packet: PublishedPacket) -> Bool {
+        packet.qos == .exactlyOnce && self.shard.now < self.session?.copyAwaitedUntil ?? .distantPast && !self.isEnding
+    }
+
     /// Returns whether a new QoS 1 or 2 message may be routed now. Otherwise it is delayed or refused.
     @inline(__always)
     func admits(_ message: MessageView, _ packet: PublishedPacket) -> Bool {
-        if self.delayed == nil, !packet.isRepeated, self.delivery.refusal(of: message) == nil { return true }
+        if self.delayed == nil, !packet.isRepeated, !self.awaitsReplica(packet),
+            self.delivery.refusal(of: message) == nil
+        {
+            return true
+        }
         return self.admitsDuringFault(message, packet)
     }
 
@@ -42,13 +57,14 @@ extension Connection {
 
     private func refusal(of message: MessageView, _ packet: PublishedPacket) -> Delivery.Refusal? {
         if let refusal = self.delivery.refusal(of: message) { return refusal }
+        if self.awaitsReplica(packet) { return .unreplicatedSession }
         // The original has been routed although it could not be stored, so every reconnect would queue another copy.
         guard packet.isRepeated, let refusal = self.delivery.writeRefusal else { return nil }
         return self.delivery.needsDiskSpace(message) ? refusal : nil
     }
 
     private func waits(for refusal: Delivery.Refusal) -> Bool {
-        guard self.version == .v5 else { return true }
+        guard self.version == .v5, refusal != .unreplicatedSession else { return true }
         // The operator has asked for the other refusals, and a bridge has its messages sent again.
         guard refusal == .storage, !self.isBridgeLink else { return false }
         let now: NIODeadline = self.shard.now

@@ -10,6 +10,8 @@ extension Delivery {
         case storage
         /// No replica is in sync, and the operator has chosen to reject messages then.
         case noReplica
+        /// The publisher has just resumed its session, and the replica could not yet recognize a retransmission.
+        case unreplicatedSession
         case queueFull
     }
 

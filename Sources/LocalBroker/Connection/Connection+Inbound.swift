@@ -133,7 +133,7 @@ extension Connection {
         _ session: Session
     ) throws(ProtocolError) -> Bool {
         let packet = PublishedPacket(publish)
-        if packet.qos == .exactlyOnce, self.shard.now < session.copyAwaitedUntil, !self.isEnding {
+        if packet.qos == .exactlyOnce, self.stallsForReplica(of: session) {
             self.stall(.missingCopy)
             return false
         }

@@ -4,7 +4,7 @@ import Protocol
 /// The destination side: receiving a session from the source node and passing it to the shard that claimed it.
 extension SessionMigration {
     /// Longer than the timeout for an unresponsive replica node.
-    private static let copyPatience: TimeAmount = .seconds(3)
+    static let copyPatience: TimeAmount = .seconds(3)
 
     // MARK: On the link shard
 

@@ -43,7 +43,6 @@ extension ClusterSimulation {
         }
         if first.qos == .atMostOnce, message.qos != .atMostOnce { return .downgraded }
         if message.isWill, !self.hasReplicas || !self.clients[client].isKept { return .willUnrecorded }
-        if self.isFalseWill(first) { return .falseWill }
         if self.mayBePresumed(message) { return .acceptedLate }
         // These scripts fail a node whose replica is in sync.
         if self.ledger.isScripted, self.ledger.areDeathsCertain, !self.ledger.isUnsure(since: message.sentAt) {
@@ -70,16 +69,6 @@ extension ClusterSimulation {
         guard old.epoch != new.epoch else { return false }
         return self.faults.wasSeparated(new.node, message.node, from: message.sentAt, to: second.time)
             || self.faults.exits.contains { [new.node, message.node].contains($0.node) && $0.time < second.time }
-    }
-
-    private func isFalseWill(_ receipt: ClusterLedger.Receipt) -> Bool {
-        guard let will = self.ledger.wills.first(where: { $0.message == receipt.message }),
-            receipt.time < will.endedAt ?? 0
-        else { return false }
-        let postponement = UInt64(SuccessionCore.Settings().willPostponement.nanoseconds)
-        return self.ledger.windows.overlapping(from: receipt.time, to: receipt.time).contains {
-            $0.kind == .unreachable && $0.start + postponement <= receipt.time
-        }
     }
 
     /// Whether the client's previous, abandoned CONNECT may have claimed its session from a promoted replica. That node
@@ -116,7 +105,9 @@ extension ClusterSimulation {
         {
             settledAt = min(settledAt, receipt.time + self.settlingTime(of: client))
         }
-        if self.nodes[record.visits[receipt.visit].node].drive.hadFault(from: receipt.time, to: settledAt) {
+        if self.ledger.deaths[epoch] != nil,
+            self.nodes[record.visits[receipt.visit].node].drive.hadFault(from: receipt.time, to: settledAt)
+        {
             return true
         }
         if record.visits[receipt.visit + 1].time < settledAt { return true }

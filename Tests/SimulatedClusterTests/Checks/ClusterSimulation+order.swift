@@ -1,8 +1,6 @@
 import NIOCore
 import Protocol
 
-@testable import DunlinClusterCore
-
 /// The order rules. Messages of one connection, topic and QoS arrive in order. A will arrives before anything that a
 /// later connection of its client publishes, or not at all.
 extension ClusterSimulation {
@@ -74,11 +72,6 @@ extension ClusterLedger {
         let message = self.messages[number]
         let since = message.sentAt
         if self.isLostWithNode(number, for: client) || self.isSplit(message.publisher, since: since) { return .resent }
-        let lifetime = UInt64(SuccessionCore.Settings().goneMax.nanoseconds)
-        let longPartitions = self.windows.overlapping(from: since, to: since).filter {
-            $0.kind == .unreachable && $0.end != .max && $0.end - $0.start > lifetime
-        }
-        if !longPartitions.isEmpty { return .expiredBacklog }
         if message.isResent, self.mayHaveTwoSessions(message.publisher, since: since) { return .resent }
         return !self.isReplicated(since: since) && self.mayHaveTwoSessions(client, since: since) ? .otherSide : nil
     }

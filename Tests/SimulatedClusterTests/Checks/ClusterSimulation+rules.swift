@@ -9,6 +9,7 @@ import Protocol
 /// What is promised, looked at when all is over.
 extension ClusterSimulation {
     func judge() {
+        self.awaitRetainedRepair()
         self.judgeConnections()
         self.checkLosses()
         self.judgeIdentifiers()
@@ -69,6 +70,15 @@ extension ClusterSimulation {
                     "\(client.name) ends on '\(last)' instead of \(self.ledger.words(first))"
                 )
             }
+        }
+    }
+
+    /// A value that only a queue has kept is restored seconds after its delivery, and then spreads by anti-entropy.
+    private func awaitRetainedRepair() {
+        guard !self.ledger.deaths.isEmpty else { return }
+        self.wait("the retained stores converge") {
+            let digests = self.living.compactMap { $0.process?.broker.retained.digests(nowMilliseconds: 0) }
+            return digests.allSatisfy { $0 == digests[0] }
         }
     }
 

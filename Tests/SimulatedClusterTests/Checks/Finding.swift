@@ -34,8 +34,6 @@ struct Finding {
         case failoverPending
         /// Two processes published a will, and the subscriber's session keeps no history.
         case willUnrecorded
-        /// A long network partition published the will of a connected client, whose connection ended later.
-        case falseWill
         /// A node may have accepted an abandoned CONNECT after the client's next one.
         case acceptedLate
         /// Only wall clocks could order two events, and they were wrong.
@@ -46,8 +44,6 @@ struct Finding {
         case unqueued
         /// A node may have read the old connection's retained message after the new connection's.
         case lateWrite
-        /// A network partition outlasted the backlog, so its messages arrived by a merge, behind newer ones.
-        case expiredBacklog
     }
 
     var kind: Kind

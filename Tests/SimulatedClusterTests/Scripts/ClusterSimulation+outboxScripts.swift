@@ -40,6 +40,26 @@ extension ClusterSimulation {
         self.healWhilePublishing(publisher)
     }
 
+    func healAfterExpiredBacklog(_ roles: Roles) {
+        self.ledger.reportsAllAnomalies = true
+        self.stopGracefully(roles.third)
+        self.join(roles.owner, subscribing: ["t/0"])
+        let publisher = self.join(roles.backup, isKept: false)
+        self.waitForReplicas()
+        self.isolate(roles.owner)
+        self.runWhileSound(milliseconds: 8_000)
+        self.time.skip(nanoseconds: 3_600 * FaultHistory.second)
+        self.runWhileSound(milliseconds: 2_000)
+        self.sendAndWait(3, by: publisher)
+        self.healPartition()
+        for _ in 0..<100 {
+            self.send(1, by: publisher)
+            self.runWhileSound(milliseconds: 10)
+        }
+        self.runWhileSound(milliseconds: 3_000)
+        self.switchOn(roles.third)
+    }
+
     func migrateBeforeOutboxDrains(_ roles: Roles) {
         let subscriber = self.subscribeAndIsolate(roles)
         self.fillOutbox(of: roles.third)

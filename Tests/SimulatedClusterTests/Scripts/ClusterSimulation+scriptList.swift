@@ -177,6 +177,8 @@ extension ClusterSimulation {
         case willBehindReplay
         /// A node restarts and takes messages while the promotion of its replica waits for a disk.
         case restartDuringPromotion
+        /// A publisher is busy when a partition heals that has outlasted the backlog for an adopted session.
+        case healAfterExpiredBacklog
 
         /// Whether it simulates minutes, which needs the optimized build.
         var isLong: Bool {
@@ -196,7 +198,7 @@ extension ClusterSimulation {
             case .restartAfterAdoption, .arrivingMember: true
             case .receiptOnFailingDisk, .willDuringStartup, .promotionOnFailingDisk, .jobsAfterMissedDeparture,
                 .jobsAfterMissedFailover, .jobsForUnreachableMember, .retainedValueOnlyInQueue, .rivalPromotions,
-                .restartDuringPromotion:
+                .restartDuringPromotion, .healAfterExpiredBacklog:
                 true
             case .oldReplica, .abandonedReplica, .silentBystander, .acknowledgedAfterMigration, .unannouncedConnection:
                 true
@@ -239,7 +241,7 @@ extension ClusterSimulation {
             case .restartAfterAdoption, .arrivingMember: .all
             case .receiptOnFailingDisk, .willDuringStartup, .promotionOnFailingDisk, .jobsAfterMissedDeparture,
                 .jobsAfterMissedFailover, .jobsForUnreachableMember, .retainedValueOnlyInQueue, .rivalPromotions,
-                .restartDuringPromotion:
+                .restartDuringPromotion, .healAfterExpiredBacklog:
                 .all
             case .replacedWorkers, .deathDuringJobTransfer: .crashes
             case .presumedWills, .retainedConflict: .partitions

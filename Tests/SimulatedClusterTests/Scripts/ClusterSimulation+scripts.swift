@@ -54,6 +54,7 @@ extension ClusterSimulation {
         case .rivalPromotions: self.promoteTwice(roles)
         case .willBehindReplay: self.replayAheadOfWill(roles)
         case .restartDuringPromotion: self.restartDuringPromotion(roles)
+        case .healAfterExpiredBacklog: self.healAfterExpiredBacklog(roles)
         case .lostBatch: self.loseBatch(roles)
         case .deathBeforeCopy: self.dieWhilePublishing(roles, cutFrom: backup)
         case .deathBeforeAnswer: self.dieWhilePublishing(roles, cutFrom: third)
