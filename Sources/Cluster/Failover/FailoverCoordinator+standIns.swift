@@ -357,6 +357,7 @@ extension FailoverCoordinator {
     func dismissStandIn(of owner: NodeID) {
         if !self.isStandIn(owner.name) { self.broker?.onReturned(bootEpoch: owner.epoch) }
         if self.core.successors[owner.name]?.epoch == owner.epoch {
+            self.outbox?.returningMember = owner
             self.core.successors[owner.name] = nil
             self.absentAtReunion = Set(
                 self.records.absent.filter { !self.hasSuccessor(NodeID(name: $0, epoch: $1.epoch)) }.keys

@@ -23,6 +23,8 @@ final class OutboxCoordinator {
     private let router: OutboxRouter
     private(set) var routes: StoredRoutes
     private var lanes: [OutboxLane] = []
+    /// The member that is being added, if its sessions were adopted while it was running.
+    var returningMember: NodeID?
     private var isStarted: Bool = false
     private var hasDurablePeer: Bool = false
     /// Messages beyond `unassignedBytesMax` since the last review.
@@ -96,7 +98,7 @@ final class OutboxCoordinator {
         if exchange(&lane.isParked, with: false) { peer.oldRoutes = self.routes.all }
         if lane.member.name == peer.name { lane.member.epoch = peer.epoch }
         lane.activate()
-        if lacksBacklog, self.failover.core.successors[peer.name]?.epoch == peer.epoch {
+        if self.returningMember.take()?.name == peer.name, lacksBacklog {
             lane.mergeWait = MergeWait(now: self.hub.loop.now)
             lane.divert()
         }

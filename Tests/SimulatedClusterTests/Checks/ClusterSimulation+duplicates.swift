@@ -1,6 +1,7 @@
 import NIOCore
 import Protocol
 
+@testable import Cluster
 @testable import DunlinClusterCore
 @testable import LocalBroker
 
@@ -105,9 +106,10 @@ extension ClusterSimulation {
         {
             settledAt = min(settledAt, receipt.time + self.settlingTime(of: client))
         }
-        if self.ledger.deaths[epoch] != nil,
-            self.nodes[record.visits[receipt.visit].node].drive.hadFault(from: receipt.time, to: settledAt)
-        {
+        // A node replicates only what it has written, so one that steps aside takes its last PUBACKs with it.
+        let node = self.nodes[record.visits[receipt.visit].node]
+        let hasEnded = node.drive.isSteppingAside || node.process?.hub.configuration.epoch != epoch
+        if hasEnded, node.drive.hadFault(from: receipt.time, to: settledAt) {
             return true
         }
         if record.visits[receipt.visit + 1].time < settledAt { return true }
