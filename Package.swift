@@ -160,7 +160,9 @@ let package = Package(
         // Questions to a running node and their answers.
         .target(
             name: "DunlinControl",
-            dependencies: ["Protocol", "LocalBroker", "Cluster", "Gossip", "Support", nioCore, nioPosix, logging],
+            dependencies: [
+                "Protocol", "LocalBroker", "Cluster", "Gossip", "Support", nioCore, nioPosix, nioSSL, logging,
+            ],
             path: "Sources/Control",
             swiftSettings: settings
         ),

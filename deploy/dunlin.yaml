@@ -249,6 +249,10 @@
 #uplink-in: [commands/#]
 #uplink-prefix: site7/
 
+# Remote topics for the cluster's health, and for whether the uplink is connected.
+#uplink-health-topic: site7/health
+#uplink-state-topic: site7/online
+
 # Credentials for the remote broker.
 #uplink-user: gateway-7
 #uplink-password-file: /etc/dunlin/uplink-password

@@ -6,7 +6,7 @@ package enum AdminCommands {
         [
             MembersCommand.self, StatusCommand.self, ClientsCommand.self, TopCommand.self, TraceCommand.self,
             QueueCommand.self, RetainedCommand.self, BridgesCommand.self, DeadLettersCommand.self, CheckCommand.self,
-            ReloadCommand.self, DrainCommand.self, ForgetCommand.self, ImportCommand.self,
+            DismissCommand.self, ReloadCommand.self, DrainCommand.self, ForgetCommand.self, ImportCommand.self,
         ]
     }
 

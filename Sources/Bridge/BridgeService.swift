@@ -29,6 +29,7 @@ package actor BridgeService {
     private var bridges: [String: ManagedBridge]
     private var peers: PlacementPeers = PlacementPeers()
     private var lastRunnerNumber: Int = 0
+    private var health: [[UInt8]] = []
     /// Each reload waits for the one before it.
     private var lastReload: Task<Void, Never>?
     private var isReloading: Bool = false
@@ -154,6 +155,12 @@ package actor BridgeService {
                 deadLetters: sessions.first { $0.name == name && $0.holdsDeadLetters }?.queuedMessages ?? 0
             )
         }
+    }
+
+    /// Has the bridges with a `health-topic` send the first of these payloads that fits.
+    package func setHealth(_ payloads: [[UInt8]]) {
+        self.health = payloads
+        for bridge in self.bridges.values { bridge.runner?.setHealth(payloads) }
     }
 
     /// Has no effect unless this node runs the bridge.
@@ -304,6 +311,7 @@ package actor BridgeService {
         bridge.runner = runner
         bridge.runnerNumber = number
         bridge.history.onStart()
+        runner.setHealth(self.health)
         runner.onPeers(bridge.history.activity)
         Task {
             guard self.activeBridge(name, runnerNumber: number) != nil else { return }

@@ -324,6 +324,8 @@ package final class ClusterService: Sendable {
                 var status = status
                 status.outbox = state.value.failover.outbox?.status ?? []
                 status.replicas = state.value.replicaStatus
+                let received: Int = state.value.takeover?.pagingLog.receivedBytes ?? 0
+                status.adoptions = state.value.failover.succession?.adoptions(receivedBytes: received) ?? []
                 return status
             }
         }

@@ -10,6 +10,7 @@ package struct ClusterStatus: Sendable, Equatable {
     /// By name.
     package var links: [LinkStatistics] = []
     package var outbox: [OutboxStatus] = []
+    package var adoptions: [AdoptionStatus] = []
     /// Nil if this node has no backups and keeps no copies.
     package var replicas: ReplicaStatus?
 

@@ -80,6 +80,7 @@ public final class Console: Service {
         }
         if let tls = self.state.withLock(\.tls) {
             node.broker.watchFiles("HTTPS certificate", tls.files) { try tls.reload() }
+            node.certificateFiles.set(certificate: tls.files.first, authority: nil, of: .listener("console"))
         }
         if let file = self.configuration.passwordFile {
             node.broker.watchFiles("console passwords", [file]) { [weak self] in try self?.readPasswords() }

@@ -23,7 +23,7 @@ package struct DeadMembers: ControlQuestion {
             let stopped: [String] = await ring?.stoppedMembers() ?? []
             let members: [Member] = await ring?.members() ?? []
             // Gossip drops a dead member after a week or a restart.
-            let unlisted: Set<String> = Set(recorded.filter { !$0.value }.keys).subtracting(
+            let unlisted: Set<String> = Set(recorded.filter { !$0.value }.keys).union(replacements.dead).subtracting(
                 members.map(\.name) + stopped
             )
             let replaced: Set<String> = replacements.replaced

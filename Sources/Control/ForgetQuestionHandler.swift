@@ -26,8 +26,18 @@ package struct ForgetQuestionHandler: Sendable {
     private let ring: GossipNode
     private let cluster: ClusterService?
     private let logger: Logger
+    /// Calls `MemberReplacements.forget`.
+    private let forgetFailure: @Sendable (_ name: String, _ isDryRun: Bool) -> Bool
 
-    package init(node: String, broker: Broker, ring: GossipNode, cluster: ClusterService?, logger: Logger) {
+    package init(
+        node: String,
+        broker: Broker,
+        ring: GossipNode,
+        cluster: ClusterService?,
+        logger: Logger,
+        forgetFailure: @escaping @Sendable (_ name: String, _ isDryRun: Bool) -> Bool
+    ) {
+        self.forgetFailure = forgetFailure
         self.node = node
         self.broker = broker
         self.ring = ring
@@ -67,7 +77,7 @@ package struct ForgetQuestionHandler: Sendable {
         }
         guard presence != .live else { return ForgetLocallyQuestion.Answer(isKnown: true, isLive: true) }
         let holdsData: Bool = await self.holdsData(of: name)
-        let isKnown: Bool = presence == .departed || holdsData
+        let isKnown: Bool = self.forgetFailure(name, question.isDryRun) || presence == .departed || holdsData
         if !question.isDryRun {
             await self.cluster?.forget(member: name)
             // If storage is failing, the only consequence is that a restarted node probes the member for an hour.

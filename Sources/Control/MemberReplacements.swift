@@ -18,6 +18,15 @@ package struct MemberReplacements: Sendable {
 
     var replaced: Set<String> { Set(self.members.filter { $0.state == .replaced }.map { $0.name }) }
 
+    /// The members that have failed and are not replaced. Unlike gossip, this remembers them for longer than a week.
+    var dead: [String] { self.members.filter { $0.state == .dead }.map { $0.name } }
+
+    /// - Returns: whether the member had failed.
+    package mutating func forget(_ name: String, isDryRun: Bool) -> Bool {
+        defer { if !isDryRun { self.members.removeAll { $0.name == name } } }
+        return self.dead.contains(name)
+    }
+
     package mutating func onEvent(_ event: MembershipEvent) {
         switch event {
         case .joined(let member) where member.tags["role"] == "dunlin":

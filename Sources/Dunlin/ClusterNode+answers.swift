@@ -17,6 +17,7 @@ extension ClusterNode {
             try await $0.answer(on: status, answerLocally: handler)
         }
         answers.add(QueueQuestion.self) { [status = self.statusCollector] in try await $0.answer(on: status) }
+        answers.add(DismissQuestion.self, self.dismissHandler)
         let handler: ForgetQuestionHandler? = self.forgetHandler
         answers.add(ForgetQuestion.self) { question in
             guard let handler else { throw ControlFailure.isAlone }
@@ -34,7 +35,9 @@ extension ClusterNode {
             ring: ring,
             cluster: self.cluster,
             logger: self.logger
-        )
+        ) { [feed = self.memberFeed] name, isDryRun in
+            feed.replacements.withLock { $0.forget(name, isDryRun: isDryRun) }
+        }
     }
 
     /// Answers what changes nothing.
@@ -100,7 +103,7 @@ extension ClusterNode {
     }
 
     /// Compares the nodes for `node check`. Nil without clustering or links.
-    private var consistencyCheck: (@Sendable () async throws -> CheckQuestion.Answer)? {
+    var consistencyCheck: (@Sendable () async throws -> CheckQuestion.Answer)? {
         guard let ring: GossipNode = self.ring, let cluster: ClusterService = self.cluster else { return nil }
         return { [status = self.statusCollector, directory = self.directoryService, feed = self.memberFeed] in
             async let bridges: BridgeSurvey = BridgeSurvey.take(from: status)
@@ -196,6 +199,7 @@ extension ClusterNode {
         }
         if self.hasAuthenticatedLinks, let add = self.state.withLock({ $0.consoleAnswers }) { add(&answers) }
         self.addBridgePlacement(to: &answers)
+        self.addHealthRequests(to: &answers, refusal: isProven ? nil : Self.refusal(by: self.name))
         self.cluster?.answerQuestions { [answers] question in
             ByteBuffer(
                 bytes: await answers.answer(Array(buffer: question), bytesMax: ControlMessage.peerAnswerBytesMax)

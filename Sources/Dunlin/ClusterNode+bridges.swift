@@ -19,6 +19,7 @@ extension ClusterNode {
         configuration.bridges = bridges
         let plans: [BridgePlan] = try configuration.bridgePlans()
         try configuration.checkBridgeFiles(node: self.name)
+        self.monitorCertificates(of: bridges)
         await self.bridgeService.update(plans: plans, policies: configuration.bridgePolicies)
     }
 

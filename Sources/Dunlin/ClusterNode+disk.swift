@@ -60,9 +60,11 @@ extension ClusterNode {
                     metadata: ["reason": "\(reason)"]
                 )
                 await self.cluster?.setRefusesReplicas(true)
+                await self.healthService.requestSurvey()
             case .acceptReplicas:
                 self.logger.notice("storage is working again")
                 await self.cluster?.setRefusesReplicas(false)
+                await self.healthService.requestSurvey()
             case .stepAside(let reason): return self.fate.fail(.storageFailing(reason))
             case .repair(let reason): return self.fate.fail(.storageCorrupt(reason))
             }

@@ -51,10 +51,14 @@ private struct LifecycleDelegate: NodeLifecycleDelegate {
 
     func awaitBridgeSuccessors() async { await self.node.bridgeService.awaitSuccessors() }
 
-    func willCloseLinks() async { await self.node.directoryService.stop() }
+    func willCloseLinks() async {
+        await self.node.healthService.stop()
+        await self.node.directoryService.stop()
+    }
 
     func leaveCluster() async {
         await self.node.ring?.leave()
+        await self.node.healthService.waitUntilStopped()
         await self.node.ring?.shutdown()
     }
 }

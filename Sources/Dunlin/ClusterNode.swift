@@ -32,6 +32,7 @@ public final class ClusterNode: Service {
     let bridgeService: BridgeService
     let directoryService: DirectoryService
     let alertMonitor: AlertMonitor
+    let healthService: HealthService
     package let peerHistories = PeerHistories()
     let state = Mutex(State())
 
@@ -68,7 +69,10 @@ public final class ClusterNode: Service {
         self.ring = ring
         self.fate = fate
         self.memberFeed = memberFeed
-        self.alertMonitor = AlertMonitor { memberFeed.replacements.withLock { $0 } }
+        let alertFile = AlertFile(directory: configuration.dataPath, logger: configuration.logger)
+        self.alertMonitor = AlertMonitor(losses: alertFile.stored.losses, broker: broker, logger: configuration.logger)
+        { memberFeed.replacements.withLock { $0 } }
+        self.healthService = HealthService(monitor: self.alertMonitor, file: alertFile, logger: configuration.logger)
         self.directoryService = DirectoryService(
             broker: broker,
             cluster: cluster,
@@ -158,6 +162,9 @@ public final class ClusterNode: Service {
                 memberFeed: memberFeed,
                 bridges: bridges
             )
+            node.monitorCertificates()
+            // The next start would not know of corruption that this one has repaired.
+            await node.healthService.store()
             node.answerOtherNodes()
             return node
         } catch {
@@ -201,6 +208,7 @@ public final class ClusterNode: Service {
         let listeners = self.configuration.broker.listeners.map { "\($0.name)=\(addresses[$0.name] ?? "off")" }
             .joined(separator: " ")
         self.logger.info("Dunlin \(BrokerVersion.current), node \(self.name), accepting clients: \(listeners)")
+        await self.healthService.start(on: self)
         return true
     }
 
@@ -242,6 +250,7 @@ public final class ClusterNode: Service {
         watch.cancel()
         await watch.value
         if let error = self.fate.error, [.storageFailing, .storageCorrupt, .dataRetired].contains(error.code) {
+            if error.code == .storageCorrupt { await self.healthService.store() }
             conduct.onDiskFault(error)
             await self.abandon()
             throw error
@@ -273,6 +282,7 @@ public final class ClusterNode: Service {
 
     private func end() async {
         await self.lifecycle().stop()
+        await self.healthService.store()
         self.fate.end()
         self.memberFeed.end()
     }

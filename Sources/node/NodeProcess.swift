@@ -58,6 +58,11 @@ struct NodeProcess {
             await console?.stop()
             throw error
         }
+        node.certificateFiles.set(
+            certificate: nil,
+            authority: self.options.access.service.authTlsCa?.path,
+            of: .authenticationService
+        )
         node.onStopRequest { [stopping = self.stopping] in stopping.requestStop() }
         if let console {
             node.show(self.settings.items)

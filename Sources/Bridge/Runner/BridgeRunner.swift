@@ -56,6 +56,12 @@ package final class BridgeRunner: Sendable {
         self.context.eventLoop.execute { self.shell().retryDeadLetters() }
     }
 
+    /// - Parameter payloads: versions of the health message, in decreasing size.
+    func setHealth(_ payloads: [[UInt8]]) {
+        guard self.context.plan.configuration.healthTopic != nil else { return }
+        self.context.eventLoop.execute { self.shell().setHealth(payloads) }
+    }
+
     /// Reports the result of a poll, on which the QoS of a running connection depends.
     package func onPeers(_ peers: PeerActivity) {
         guard self.context.plan.sendsExactlyOnce else { return }

@@ -46,6 +46,7 @@ final class RunnerShell {
     private var remoteSession: RemoteSession
     private var recovery: SessionRecovery
     private var offers: RetainedOffers
+    private var health: [[UInt8]] = []
     private var memory: SpliceMemory = SpliceMemory(salt: .random(in: 0...UInt64.max))
     private let deadLetters: DeadLetterConnection
     private var generator: SystemRandomNumberGenerator = SystemRandomNumberGenerator()
@@ -106,6 +107,11 @@ final class RunnerShell {
     func retryDeadLetters() {
         if case .ended = self.phase { return }
         self.deadLetters.retry()
+    }
+
+    func setHealth(_ payloads: [[UInt8]]) {
+        self.health = payloads
+        if case .spliced(let shell) = self.phase { shell.setHealth(payloads) }
     }
 
     func onPeers(_ peers: PeerActivity) {
@@ -270,6 +276,7 @@ final class RunnerShell {
         let splice: Splice = Splice(plan: self.plan, setup: setup, memory: self.memory, now: now)
         let shell: SpliceShell = SpliceShell(splice, local: local, remote: remote, counters: self.context.counters)
         self.phase = .spliced(shell)
+        if !self.health.isEmpty { shell.setHealth(self.health) }
         shell.start { event in
             switch event {
             case .sending: self.onSending()

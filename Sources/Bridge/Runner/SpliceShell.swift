@@ -83,6 +83,11 @@ final class SpliceShell {
         self.apply()
     }
 
+    func setHealth(_ payloads: [[UInt8]]) {
+        self.splice.setHealth(payloads, now: .now())
+        self.apply()
+    }
+
     func refreshRetained() {
         self.splice.refreshRetained(now: .now())
         self.apply()

@@ -132,7 +132,7 @@ extension BridgeConfiguration {
         let lists: [(direction: BridgeRule.Direction, rules: [BridgeRule])] = [
             (.outgoing, self.outgoing), (.incoming, self.incoming), (.both, self.both),
         ]
-        guard lists.contains(where: { !$0.rules.isEmpty }) else {
+        guard lists.contains(where: { !$0.rules.isEmpty }) || self.healthTopic != nil else {
             throw self.invalid("out", "at least one rule is required; add a filter such as plant/# to out, in or both")
         }
         for (direction, rules) in lists {
@@ -235,12 +235,16 @@ extension BridgeConfiguration {
     private func validateStateTopics() throws(BridgeConfigurationError) {
         for case (let key, let topic?) in [
             ("state-topic", self.stateTopic), ("local-state-topic", self.localStateTopic),
+            ("health-topic", self.healthTopic),
         ]
         where !TopicName.isValid(topic) {
             throw self.invalid(
                 key,
                 "\"\(topic.logged)\" is not a topic; use one without wildcards, such as site7/online"
             )
+        }
+        if self.healthTopic != nil, self.healthTopic == self.stateTopic {
+            throw self.invalid("health-topic", "it must differ from state-topic; use one such as site7/health")
         }
         if self.localStateTopic?.hasPrefix("$bridge/") == true {
             throw self.invalid("local-state-topic", "local topics under $bridge are reserved; choose another topic")

@@ -89,6 +89,8 @@ public struct BridgeConfiguration: Hashable, Sendable {
     public var stateTopic: String?
     /// A local topic with the same values.
     public var localStateTopic: String?
+    /// The remote topic for the cluster's health, a retained JSON message that bypasses the queue; nil for none.
+    public var healthTopic: String?
     /// Nil to recognize the service by its host name.
     public var service: Service?
     /// The source IP address of connections; nil for any.

@@ -108,6 +108,7 @@ package struct BridgePlan: Sendable {
                 rules.flatMap { [$0.topics, $0.destination ?? $0.topics, $0.qos.rawValue.description] + $0.except }
             )
         }
+        if let topic: String = settings.healthTopic { groups.append([topic]) }
         let text: String = groups.map { $0.map { "\($0.utf8.count):\($0)" }.joined() }.joined(separator: ";")
         return String(CRC32.checksum(text.utf8), radix: 16)
     }

@@ -10,6 +10,7 @@ struct RefusalSearch: Sendable {
         case subscription(String)
         case removal(String)
         case state
+        case health
         /// A retained QoS 0 message, by its remote topic.
         case retained([UInt8])
     }
@@ -41,6 +42,7 @@ struct RefusalSearch: Sendable {
             case .subscription(let filter): "the subscription to \(filter.logged)"
             case .removal(let filter): "the removal of the subscription to \(filter.logged)"
             case .state: "the state-topic"
+            case .health: "the health-topic"
             case .retained(let topic): "the retained message \(String(decoding: topic, as: UTF8.self).logged)"
             }
         let others: String = self.refused.count > 1 ? " and \(self.refused.count - 1) more" : ""

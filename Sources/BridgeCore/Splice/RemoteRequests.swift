@@ -2,12 +2,13 @@ import NIOCore
 import Protocol
 import Support
 
-/// The splice's own packets that have identifiers: SUBSCRIBE, UNSUBSCRIBE and the PUBLISH of the state topic.
+/// The splice's own packets that have identifiers: SUBSCRIBE, UNSUBSCRIBE and the state and health messages.
 struct RemoteRequests {
     private enum Request {
         case subscribe([Subscription])
         case unsubscribe([String])
         case state
+        case health
     }
 
     private static let timeoutSeconds: Int64 = 20
@@ -15,6 +16,10 @@ struct RemoteRequests {
     /// The identifier that the local broker used most recently.
     var localPacketID: UInt16 = 0
     private let state: Publish?
+    /// Its payload is empty until the health is known.
+    private var health: Publish?
+    private var isHealthDue: Bool = false
+    private var lastHealthPacketID: UInt16?
     private let filtersPerPacket: Int
     private let retryPause: TimeAmount
     private let subscriptions: [Subscription]
@@ -34,7 +39,7 @@ struct RemoteRequests {
     private let awaitsBacklog: Bool
 
     init(plan: BridgePlan, setup: SpliceSetup, limits: RemoteLimits) {
-        self.state = plan.configuration.stateTopic.map {
+        let message: (String) -> Publish = {
             Publish(
                 topic: $0,
                 payload: ByteBuffer(),
@@ -42,6 +47,8 @@ struct RemoteRequests {
                 retain: setup.retainsState && limits.allowsRetain(on: Array($0.utf8))
             )
         }
+        self.state = plan.configuration.stateTopic.map(message)
+        self.health = plan.configuration.healthTopic.map(message)
         self.filtersPerPacket = plan.limits.filtersPerSubscribe ?? 64
         self.retryPause = .seconds(Int64(plan.configuration.maximumRetrySeconds))
         self.unsentRemovals = setup.removedFilters
@@ -116,6 +123,36 @@ struct RemoteRequests {
         self.sendState(value, &flow, &effects)
     }
 
+    /// Chooses the first of the payloads that the remote broker's limits allow.
+    mutating func setHealth(_ payloads: [[UInt8]], limits: RemoteLimits, _ effects: inout SpliceEffects) {
+        guard let name: String = self.health?.topic, var payload: [UInt8] = payloads.first else { return }
+        let (topic, headerBytes): ([UInt8], Int) = (Array(name.utf8), name.utf8.count + 10)
+        let problem: ([UInt8]) -> String? = {
+            limits.violation(topic: topic, payloadBytes: $0.count, packetBytes: $0.count + headerBytes)
+        }
+        payload = payloads.first { problem($0) == nil } ?? payload
+        self.health?.payload = ByteBuffer(bytes: payload)
+        self.lastHealthPacketID = nil
+        self.isHealthDue = problem(payload) == nil && self.health?.payload != effects.memory.confirmedHealth
+        if let reason: String = problem(payload) { Self.report(self.health, "health-topic", reason, &effects) }
+    }
+
+    mutating func publishHealthIfDue(_ flow: inout OutgoingFlow, _ effects: inout SpliceEffects) {
+        guard self.isHealthDue, effects.memory.refusals.trial == nil else { return }
+        self.isHealthDue = false
+        self.deferred.removeAll { $0.subject == .health }
+        if !self.deferIfSuspect(.health, .health, effects.memory.refusals) { self.send(.health, &flow, &effects) }
+    }
+
+    private static func report(_ message: Publish?, _ setting: String, _ reason: String, _ effects: inout SpliceEffects)
+    {
+        guard let message, effects.memory.reportedRefusals.insert(setting).inserted else { return }
+        let problem: String = "the remote broker refused the \(setting): \(reason)"
+        effects.notices.append(
+            .rejected(topic: message.topic.logged, size: max(1, message.payload.readableBytes), reason: problem)
+        )
+    }
+
     /// Sends the next deferred request if it is due and nothing is in flight.
     mutating func continueTrials(isRunning: Bool, _ flow: inout OutgoingFlow, _ effects: inout SpliceEffects) {
         if let packetID = self.trialPacketID, !flow.reservedIDs.contains(packetID) {
@@ -151,6 +188,8 @@ struct RemoteRequests {
             Self.send(.unsubscribe(Unsubscribe(packetID: packetID, filters: batch)), &effects)
         case .state:
             self.sendState("1", &flow, &effects)
+        case .health:
+            if let health { self.lastHealthPacketID = self.publish(health, as: .health, &flow, &effects) }
         }
     }
 
@@ -168,9 +207,22 @@ struct RemoteRequests {
     private mutating func sendState(_ value: String, _ flow: inout OutgoingFlow, _ effects: inout SpliceEffects) {
         guard var publish = self.state else { return }
         publish.payload = ByteBuffer(string: value)
+        _ = self.publish(publish, as: .state, &flow, &effects)
+    }
+
+    /// Uses QoS 0 rather than wait for a full window.
+    ///
+    /// - Returns: the packet identifier, if there is one.
+    private mutating func publish(
+        _ message: Publish,
+        as request: Request,
+        _ flow: inout OutgoingFlow,
+        _ effects: inout SpliceEffects
+    ) -> UInt16? {
+        var publish: Publish = message
         if !flow.hasFreeSlot { publish.qos = .atMostOnce }
         if publish.qos != .atMostOnce {
-            publish.packetID = self.reserve(for: .state, &flow, now: effects.now)
+            publish.packetID = self.reserve(for: request, &flow, now: effects.now)
             flow.reservedSlots += 1
         } else {
             effects.memory.refusals.onSentUnconfirmed(now: effects.now)
@@ -178,6 +230,7 @@ struct RemoteRequests {
         let start: Int64 = effects.remote.end
         Self.send(.publish(publish), &effects)
         flow.pacer.onSent(size: Int(effects.remote.end - start), now: effects.now)
+        return publish.qos == .atMostOnce ? nil : publish.packetID
     }
 
     /// Handles a SUBACK, UNSUBACK or PUBACK, and ignores one that answers no request.
@@ -197,10 +250,14 @@ struct RemoteRequests {
             let removed: [String] = reasons.isEmpty ? filters : zip(filters, reasons).filter { !$1.isError }.map(\.0)
             if !removed.isEmpty { effects.notices.append(.unsubscribed(removed)) }
         case (.state, .pubAck):
-            if let reason = reasons.first, reason.isError, let state = self.state, !effects.memory.hasReportedState {
-                effects.memory.hasReportedState = true
-                let problem: String = "the remote broker refused the state-topic: \(reason.spliceDescription)"
-                effects.notices.append(.rejected(topic: state.topic.logged, size: 1, reason: problem))
+            if let reason = reasons.first, reason.isError {
+                Self.report(self.state, "state-topic", reason.spliceDescription, &effects)
+            }
+        case (.health, .pubAck):
+            if let reason = reasons.first, reason.isError {
+                Self.report(self.health, "health-topic", reason.spliceDescription, &effects)
+            } else if packetID == self.lastHealthPacketID {
+                effects.memory.confirmedHealth = self.health?.payload
             }
         default:
             return
@@ -218,7 +275,7 @@ struct RemoteRequests {
                 effects.notices.append(.subscriptionFailed(problem))
             case .unsubscribe(let filters):
                 self.unsentRemovals += filters
-            case .state:
+            case .state, .health:
                 continue
             }
             self.nextRetry = min(self.nextRetry, effects.now + self.retryPause)
@@ -297,7 +354,10 @@ struct RemoteRequests {
 
     private mutating func remove(_ index: Int, _ flow: inout OutgoingFlow) {
         flow.reservedIDs.remove(at: index)
-        if case .state = self.pending.remove(at: index).request { flow.reservedSlots -= 1 }
+        switch self.pending.remove(at: index).request {
+        case .state, .health: flow.reservedSlots -= 1
+        case .subscribe, .unsubscribe: break
+        }
     }
 
     private static func send(_ packet: Packet, _ effects: inout SpliceEffects) {

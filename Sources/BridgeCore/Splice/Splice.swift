@@ -49,6 +49,7 @@ package struct Splice {
     package init(plan: BridgePlan, setup: SpliceSetup, memory: SpliceMemory, now: NIODeadline) {
         var memory: SpliceMemory = memory
         memory.suspectsMessage = false
+        if !setup.remote.sessionPresent { memory.confirmedHealth = nil }
         memory.poison.onConnected()
         memory.refusals.onConnected(now: now)
         memory.throttle.recover(now: now)
@@ -242,6 +243,15 @@ package struct Splice {
         self.finishEvent()
     }
 
+    /// Sends the health message ahead of the queue.
+    ///
+    /// - Parameter payloads: versions of the message, in decreasing size.
+    package mutating func setHealth(_ payloads: [[UInt8]], now: NIODeadline) {
+        guard self.beginEvent(at: now) else { return }
+        self.requests.setHealth(payloads, limits: self.outgoing.limits, &self.effects)
+        self.finishEvent()
+    }
+
     /// Begins a graceful disconnection, which ends the splice within a second.
     package mutating func stop(now: NIODeadline) {
         guard !self.isStopping, self.beginEvent(at: now) else { return }
@@ -410,6 +420,7 @@ package struct Splice {
         // Subscribing first ensures that a command sent in response to the state is received.
         self.requests.subscribeOnce(&self.outgoing, &self.incoming.refresh, &self.effects)
         self.requests.publishState("1", &self.outgoing, &self.effects)
+        self.requests.publishHealthIfDue(&self.outgoing, &self.effects)
         self.requests.continueTrials(isRunning: true, &self.outgoing, &self.effects)
     }
 
@@ -421,7 +432,10 @@ package struct Splice {
     private mutating func finishEvent() {
         guard self.effects.ending == nil else { return }
         if self.phase == .sweeping { self.continueSweeping() }
-        if self.phase == .running { self.effects.memory.refusals.expire(now: self.effects.now) }
+        if self.phase == .running {
+            self.effects.memory.refusals.expire(now: self.effects.now)
+            self.requests.publishHealthIfDue(&self.outgoing, &self.effects)
+        }
         self.requests.continueTrials(isRunning: self.phase == .running, &self.outgoing, &self.effects)
         do throws(ProtocolError) {
             try self.outgoing.sendHeld(isPaused: self.isPaused, &self.effects)

@@ -13,8 +13,10 @@ package struct SpliceMemory: Sendable {
     var stall: String?
     /// Multiplies the timeouts after one has expired with much data in flight. A proxy can hide the progress of a slow link.
     var patience: Int = 1
-    /// Whether a refusal of the state topic has been reported.
-    var hasReportedState: Bool = false
+    /// The settings, such as `state-topic`, whose refusal has been reported.
+    var reportedRefusals: Set<String> = []
+    /// The health message that the remote broker has acknowledged, which a resumed session does not need again.
+    var confirmedHealth: ByteBuffer?
     /// Whether a message may have ended the last connection. Identifying it takes several more connections, so the
     /// shell reconnects soon.
     package internal(set) var suspectsMessage: Bool = false

@@ -1,5 +1,6 @@
 // The alerts that the nodes report. The page does not assess the cluster's health itself.
 
+import { act, ask } from "./api.js";
 import { fill, h, link } from "./dom.js";
 import { badge, card, emptyState, missingNotes, pageHeader } from "./ui.js";
 import { words } from "./words.js";
@@ -11,6 +12,9 @@ export const texts = {
   warning: "warning",
   none: "No alerts",
   monitored: "The nodes monitor members, links, replicas, dropped messages, disks, memory, bridges, certificates, clocks and differences between nodes.",
+  dismiss: "Dismiss alerts about lost data",
+  sure: "Dismiss all alerts about lost or corrupt data? They remain in the log.",
+  dismissed: "The alerts were dismissed.",
   unknown: "Status unknown",
   unknownText: "Current alerts are not available from every node.",
 };
@@ -60,9 +64,25 @@ export function alertList(alerts) {
 
 export const alertCard = (alerts) => alerts.length > 0 && card(null, { flush: true }, alertList(alerts));
 
+const isLoss = ({ kind }) => kind.endsWith("_dropped") || kind === "storage_damaged";
+
+/** A button that is shown while there is an alert that this visitor may dismiss. */
+function dismissButton(view) {
+  const place = h("span");
+  const dismiss = async () => {
+    if (!confirm(texts.sure)) return;
+    const { problems } = await act("DELETE", "alerts").catch((error) => ({ problems: [error.message] }));
+    view.say(problems.join("; ") || texts.dismissed);
+  };
+  const button = h("button", { onclick: dismiss, "data-key": "dismiss" }, texts.dismiss);
+  const session = ask("session", {}, view.signal).catch(() => ({}));
+  watchAlerts(view, async ({ items }) => fill(place, (await session).right === "operate" && items.some(isLoss) && button));
+  return place;
+}
+
 export function show(main, parameters, view) {
   const content = h("div");
-  fill(main, pageHeader(texts.title, { description: texts.description }), content);
+  fill(main, pageHeader(texts.title, { description: texts.description, actions: dismissButton(view) }), content);
   watchAlerts(view, ({ items, nodes, isCurrent, isLoading }) => {
     if (isLoading) return fill(content, h("p", { class: "weak" }, words.loading));
     const empty =

@@ -36,6 +36,11 @@ struct PagingLog {
 
     var isEmpty: Bool { self.entries.isEmpty }
 
+    /// The bytes of the unfinished transfers to this node.
+    var receivedBytes: Int {
+        self.entries.reduce(0) { if case .incoming = $1.key { $0 + $1.value.bytes } else { $0 } }
+    }
+
     mutating func onStart(_ transfer: Transfer, clientID: String, peer: String, now: NIODeadline) {
         var metadata: Logger.Metadata = ["client": "\(clientID.logged)", "peer": "\(peer.nodeDisplayName)"]
         switch transfer {

@@ -30,6 +30,14 @@ extension ConsoleAPI {
         case .queue: return try await self.queue(parameters, purges: true)
         case .message: return ConsoleResponse(json: try await self.deleteMessage(parameters))
         case .deadLetters: return try await self.deadLetters(request.method == .DELETE ? .purge : .retry, parameters)
+        case .alerts:
+            let question = DismissQuestion(
+                kind: parameters["kind"],
+                node: parameters["node"],
+                subject: parameters.exactly("subject")
+            )
+            if let problem: String = question.problem { throw ConsoleProblem(.badParameter, "\(problem).") }
+            return ConsoleResponse(json: try await self.questions.ask(question))
         case .user, .role, .ban:
             let change: DirectoryRequest = DirectoryRequest(
                 parameters: parameters,

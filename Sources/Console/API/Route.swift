@@ -41,7 +41,7 @@ enum Route: String, CaseIterable, Sendable {
         case (.retained, .get), (.message, .get), (.trace, .get): .operate
         case (.client, .delete), (.message, .delete), (.members, .delete), (.drain, .post): .operate
         case (.message, .post), (.deadLetters, .post), (.deadLetters, .delete): .operate
-        case (.queue, .get), (.queue, .delete): .operate
+        case (.queue, .get), (.queue, .delete), (.alerts, .delete): .operate
         case (.user, _), (.role, _), (.ban, _): method == .get ? nil : .operate
         // Anybody may log in, and out.
         case (.session, _): .metrics
@@ -65,8 +65,9 @@ enum Route: String, CaseIterable, Sendable {
 
     func parameters(_ method: Method) -> Set<String> {
         switch self {
-        case .nodes, .check, .bridges, .alerts, .groups, .session, .openAPI: []
+        case .nodes, .check, .bridges, .groups, .session, .openAPI: []
         case .deadLetters: method == .get ? ["bridge", "limit"] : ["bridge"]
+        case .alerts: method == .get ? [] : ["kind", "node", "subject"]
         case .members: method == .get ? [] : ["name"]
         case .status, .settings, .drain: ["node"]
         case .clients: ["search", "user", "address", "any", "state", "sort", "node", "limit", "after"]
@@ -116,6 +117,9 @@ struct RouteParameters: Sendable {
 
     /// Nil if it is missing or empty.
     subscript(_ name: String) -> String? { self.values[name].flatMap { $0.isEmpty ? nil : $0 } }
+
+    /// Unlike the subscript, it distinguishes an empty value from a missing one.
+    func exactly(_ name: String) -> String? { self.values[name] }
 
     /// - Parameter what: what it is, for who has left it out.
     func required(_ name: String, _ what: String) throws(ConsoleProblem) -> String {

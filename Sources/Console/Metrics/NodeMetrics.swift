@@ -139,6 +139,12 @@ struct NodeMetrics: Sendable {
                 broker.dropped
             ),
             Self.counter(
+                "publishes_discarded",
+                "QoS 1 and 2 messages that a session did not get, by reason.",
+                by: "reason",
+                broker.discarded ?? [:]
+            ),
+            Self.counter(
                 "client_errors",
                 "Connections closed because of a client error.",
                 by: "protocol",

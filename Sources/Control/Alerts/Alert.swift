@@ -23,6 +23,7 @@ package struct Alert: Codable, Equatable, Sendable {
         case linkDropped = "link_dropped"
         case outboxWaiting = "outbox_waiting"
         case absenceLimit = "absence_limit"
+        case adoptionStalled = "adoption_stalled"
         case noReplica = "no_replica"
         case bridgeDown = "bridge_down"
         case bridgeFailing = "bridge_failing"
@@ -35,6 +36,19 @@ package struct Alert: Codable, Equatable, Sendable {
         case certificateExpiring = "certificate_expiring"
         case clockSkew = "clock_skew"
         case checkFailed = "check_failed"
+
+        /// It reports lost or corrupt data, and lasts until an operator dismisses it.
+        var isLoss: Bool { [.storageDamaged, .linkDropped, .bridgeDropped, .messagesDropped].contains(self) }
+
+        /// It occurs briefly during ordinary starts and reconnections.
+        var isOftenBrief: Bool {
+            switch self {
+            case .memberUnresponsive, .memberStopped, .notAccepting, .linkDown, .linkCongested, .linkBehind,
+                .outboxWaiting, .noReplica, .bridgeDown, .bridgeFailing, .checkFailed:
+                true
+            default: false
+            }
+        }
     }
 
     package enum Severity: String, CaseIterable, Sendable {
@@ -49,6 +63,8 @@ package struct Alert: Codable, Equatable, Sendable {
     package var subject: String
     package var message: String
     package var advice: String
+    /// When it began, in ISO 8601; nil if that is not known yet.
+    package var since: String?
 
     package init(
         _ kind: Kind,
@@ -61,13 +77,20 @@ package struct Alert: Codable, Equatable, Sendable {
         self.kind = kind.rawValue
         self.severity = severity.rawValue
         self.node = node
-        // Client identifiers can have 64 KiB, and a response to a peer is limited.
-        self.subject = String(subject.unicodeScalars.prefix(1024))
+        self.subject = Self.shortened(subject)
         self.message = message
         self.advice = advice
     }
 
-    var knownKind: Kind? { Kind(rawValue: self.kind) }
+    package var knownKind: Kind? { Kind(rawValue: self.kind) }
+
+    /// Stays the same while the alert lasts.
+    package var identity: String { "\(self.kind) \(self.node) \(self.subject)" }
+
+    /// Client identifiers can have 64 KiB, and a response to a peer is limited.
+    static func shortened(_ subject: String) -> String { String(subject.unicodeScalars.prefix(1024)) }
+
+    static func messages(_ count: some BinaryInteger) -> String { count == 1 ? "1 message" : "\(count) messages" }
 
     var text: String { "\(self.severity.escaped): \(self.message.escaped)\n  \(self.advice.escaped)\n" }
 

@@ -1,6 +1,7 @@
 import Cluster
 import Gossip
-import LocalBroker
+package import LocalBroker
+package import Logging
 import NIOCore
 import Synchronization
 
@@ -10,19 +11,25 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// Collects the facts from which alerts are computed. It works only on demand, and has no timer.
+/// Collects the facts from which alerts are computed. `HealthService` calls it regularly.
 package final class AlertMonitor: Sendable {
     private static let peerTimeout: TimeAmount = .seconds(2)
     /// Every open console polls the alerts, and a check involves all nodes.
     private static let checkInterval: TimeAmount = .seconds(3)
 
     private let lastCheck: Mutex<(start: NIODeadline, task: Task<CheckQuestion.Answer, any Error>)?> = Mutex(nil)
-    private let startedAt: NIODeadline = .now()
-    private let linkLosses: Mutex<CounterIncrease> = Mutex(CounterIncrease(start: .now()))
-    private let bridgeRejections: Mutex<[String: CounterIncrease]> = Mutex([:])
+    package let losses: LossMonitor
+    package let certificates = CertificateFiles()
+    private let adoptions = Mutex(AdoptionWatch())
     private let replacements: @Sendable () -> MemberReplacements
 
-    package init(replacements: @escaping @Sendable () -> MemberReplacements) {
+    package init(
+        losses: LossRecords,
+        broker: Broker,
+        logger: Logger,
+        replacements: @escaping @Sendable () -> MemberReplacements
+    ) {
+        self.losses = LossMonitor(losses, broker: broker, logger: logger)
         self.replacements = replacements
     }
 
@@ -35,7 +42,6 @@ package final class AlertMonitor: Sendable {
         condition.dead = await DeadMembers.Answer(ring: node.ring, cluster: node.cluster, self.replacements()).dead
         condition.suspect = members.filter { $0.state == .suspect && $0.tags["role"] == "dunlin" }.map { $0.name }
         condition.stopped = await node.ring?.stoppedMembers() ?? []
-        condition.losses = node.broker.recentLosses
         condition.isMemoryShort = node.broker.isMemoryShort
         condition.ignoresUsers = node.broker.ignoresUsers
         condition.serviceOutages = node.broker.authenticationOutages
@@ -44,22 +50,13 @@ package final class AlertMonitor: Sendable {
         condition.fillingQueues = await node.broker.fillingQueues()
         condition.shortage = node.broker.shortage
         condition.lowDiskBytes = node.broker.lowDiskBytes
-        if let links: ClusterStatus = await node.cluster?.status() {
-            condition.linkCertificateExpiry = links.certificateExpirySeconds
-            condition.linkLosses = self.linkLosses.withLock { increase in
-                increase.onRead(links.totals.undeliverable, now: .now())
-                return increase
-            }
-        }
-        condition.bridgeRejections = self.bridgeRejections.withLock { known in
-            var current: [String: CounterIncrease] = [:]
-            for bridge in status.bridges ?? [] {
-                current[bridge.name] = known[bridge.name] ?? CounterIncrease(start: self.startedAt)
-                current[bridge.name]?.onRead(bridge.rejected, now: .now())
-            }
-            known = current
-            return current
-        }
+        let links: ClusterStatus = await node.cluster?.status() ?? ClusterStatus()
+        condition.linkCertificateExpiry = links.certificateExpirySeconds
+        condition.stalledAdoptions = self.adoptions.withLock { $0.stalled(among: links.adoptions, now: .now()) }
+        self.losses.onCounters(links: links.totals.undeliverable, bridges: status.bridges ?? [])
+        condition.losses = self.losses.records()
+        await self.certificates.refresh()
+        condition.certificates = self.certificates.uses
         return condition.alerts
     }
 
@@ -71,6 +68,15 @@ package final class AlertMonitor: Sendable {
     ) async throws -> AlertsQuestion.Answer {
         let own: [Alert] = await self.localAlerts(try await node.answer(), of: node)
         if question.local == true { return AlertsQuestion.Answer(items: own, nodes: []) }
+        return try await self.survey(from: node, own: own, check: check)
+    }
+
+    /// The alerts of the whole cluster.
+    package func survey(
+        from node: StatusCollector,
+        own: [Alert],
+        check: (@Sendable () async throws -> CheckQuestion.Answer)?
+    ) async throws -> AlertsQuestion.Answer {
         async let survey: BridgeSurvey = BridgeSurvey.take(from: node)
         async let others: AlertsQuestion.Answer = Self.askPeers(of: node)
         let comparison: Task<CheckQuestion.Answer, any Error>? = check.map(self.recentCheck)
@@ -115,7 +121,9 @@ package final class AlertMonitor: Sendable {
         guard !old.isEmpty else { return result }
         // Most alerts of a release that does not compute them follow from its status.
         for (name, status) in try await node.askPeers(StatusQuestion()).answers where old.contains(name) {
-            result.items += NodeCondition(status: status, time: Self.time).alerts
+            var condition = NodeCondition(status: status, time: Self.time)
+            if let damage: StorageSection.Damage = status.storage?.damage { condition.losses.add(damage, at: nil) }
+            result.items += condition.alerts
         }
         return result
     }

@@ -5,7 +5,6 @@ import Support
 
 /// What one node knows without asking its peers, and the alerts that follow from it. A value without IO or clock.
 struct NodeCondition: Sendable {
-    private static let certificateNoticeSeconds: Int = 14 * 86_400
     /// The time that a link may take to connect, and then to synchronize.
     private static let linkGraceSeconds: Int = 5
 
@@ -15,10 +14,10 @@ struct NodeCondition: Sendable {
     var dead: [String] = []
     var suspect: [String] = []
     var stopped: [String] = []
-    var losses: [RecentLosses.Entry] = []
+    var losses = LossRecords()
     var fillingQueues: [FillingQueue] = []
-    var linkLosses: CounterIncrease?
-    var bridgeRejections: [String: CounterIncrease] = [:]
+    var stalledAdoptions: [AdoptionStatus] = []
+    var certificates: [CertificateUse] = []
     /// The free bytes of the data volume; nil unless they are low.
     var lowDiskBytes: Int?
     var isMemoryShort: Bool = false
@@ -35,7 +34,7 @@ struct NodeCondition: Sendable {
 
     var alerts: [Alert] {
         var alerts: [Alert] = self.dead.map(Alert.dead) + self.suspect.map(Alert.unresponsive)
-        alerts += self.stopped.map(Alert.stopped)
+        alerts += self.stopped.map(Alert.stopped) + self.losses.alerts(of: self.name) + self.certificateAlerts
         let report: Report = { kind, severity, subject, message, advice in
             alerts.append(Alert(kind, severity, node: self.name, subject: subject, message, advice: advice))
         }
@@ -44,9 +43,7 @@ struct NodeCondition: Sendable {
         self.checkStorage(report)
         self.checkReplicas(report)
         self.checkOutbox(report)
-        self.checkLosses(report)
         self.checkQueues(report)
-        self.checkCertificates(report)
         for peer in self.status.links?.peers ?? [] { self.check(peer, report) }
         for bridge in self.status.bridges ?? [] {
             let isStranded: Bool = bridge.state == .standby && bridge.queuedMessages > 0
@@ -141,17 +138,6 @@ struct NodeCondition: Sendable {
                 "Free space on its data volume, or see its log for the error."
             )
         }
-        if let damage: StorageSection.Damage = self.status.storage?.damage {
-            report(
-                .storageDamaged,
-                .warning,
-                "",
-                damage.kept == 0
-                    ? "Node \(self.name) found corrupt data in \(damage.file)."
-                    : "Node \(self.name) found a corrupt database, \(damage.file), and recovered \(damage.kept) records.",
-                "Replace its disk or memory card, and restore a backup if data is missing. A restart clears this alert."
-            )
-        }
         for folder in self.retiredFolders {
             report(
                 .dataRetired,
@@ -173,6 +159,15 @@ struct NodeCondition: Sendable {
     }
 
     private func checkReplicas(_ report: Report) {
+        for adoption in self.stalledAdoptions {
+            report(
+                .adoptionStalled,
+                .critical,
+                adoption.owner,
+                "Node \(self.name) makes no progress in taking over the sessions of \(adoption.owner).",
+                "Check its free disk space and its log. With --without-replica wait or reject, it needs a second node."
+            )
+        }
         guard let replicas: ReplicasSection = self.status.replicas else { return }
         let inSync: Int = replicas.backups.count(where: { $0.inStep })
         let advice: String = "Restart missing nodes or add one, and check that the other nodes have free disk space."
@@ -185,7 +180,7 @@ struct NodeCondition: Sendable {
                 .noReplica,
                 .warning,
                 "",
-                "Node \(self.name) holds \(Self.messages(backlog)) for unreachable nodes only in memory.",
+                "Node \(self.name) holds \(Alert.messages(backlog)) for unreachable nodes only in memory.",
                 "Bring the unreachable nodes back before you restart this one."
             )
         }
@@ -206,7 +201,7 @@ struct NodeCondition: Sendable {
                 .outboxWaiting,
                 .warning,
                 part.member,
-                "Node \(self.name) stores \(Self.messages(part.messages)) for the absent node \(part.member).",
+                "Node \(self.name) stores \(Alert.messages(part.messages)) for the absent node \(part.member).",
                 """
                 Bring that node back before the disk fills, or give up its sessions with '\(ProgramName.current) \
                 forget \(part.member)'.
@@ -215,56 +210,8 @@ struct NodeCondition: Sendable {
         }
     }
 
-    private func checkLosses(_ report: Report) {
-        for loss in self.losses {
-            let dropped: String = "Node \(self.name) dropped \(Self.messages(loss.queueFull + loss.tooLarge))"
-            if let bridge = self.status.bridges?.first(where: { "\(loss.clientID)/".hasPrefix("$bridge/\($0.name)/") })
-            {
-                report(
-                    .bridgeDropped,
-                    .critical,
-                    bridge.name,
-                    "\(dropped) queued for bridge \(bridge.name).",
-                    "Restore the connection or enlarge the bridge's queue. The node's log has the reason."
-                )
-                continue
-            }
-            var reasons: [String] = []
-            var advice: [String] = []
-            if loss.queueFull > 0 {
-                reasons.append("the queue was full")
-                advice.append("Reconnect or speed up the client, or end its session if it is no longer used.")
-                advice.append(
-                    "For longer queues, add disk space, or raise --max-queued-messages and --max-queued-bytes."
-                )
-            }
-            if loss.tooLarge > 0 {
-                reasons.append("the client's maximum packet size was exceeded")
-                advice.append("Raise the client's Maximum Packet Size, or publish smaller messages.")
-            }
-            let client: String = loss.clientID.isEmpty ? "other clients" : "client \(loss.clientID.logged)"
-            report(
-                .messagesDropped,
-                .critical,
-                loss.clientID,
-                "\(dropped) with QoS 1 or 2 for \(client): \(reasons.joined(separator: ", and ")).",
-                advice.joined(separator: " ")
-            )
-        }
-        if let lost: CounterIncrease = self.linkLosses, lost.amount > 0 {
-            report(
-                .linkDropped,
-                .critical,
-                "",
-                "Node \(self.name) dropped \(Self.messages(lost)) on links to other nodes.",
-                "Look for unreachable or overloaded nodes, and give all nodes the same --max-packet-size."
-            )
-        }
-    }
-
     private func checkQueues(_ report: Report) {
-        for queue in self.fillingQueues
-        where queue.isRejecting || !self.losses.contains(where: { $0.clientID == queue.clientID }) {
+        for queue in self.fillingQueues {
             let state: String =
                 queue.isRejecting
                 ? "full, so publishers to its topics are refused" : queue.isFull ? "full" : "more than half full"
@@ -272,27 +219,20 @@ struct NodeCondition: Sendable {
                 queue.isRejecting ? .queueRejecting : .queueFilling,
                 queue.isRejecting ? .critical : .warning,
                 queue.clientID,
-                "The queue of client \(queue.clientID.logged) on \(self.name) has \(Self.messages(queue.messages)) and is \(state).",
+                "The queue of client \(queue.clientID.logged) on \(self.name) has \(Alert.messages(queue.messages)) and is \(state).",
                 "Reconnect or speed up the client, or end its session if it is no longer used."
             )
         }
     }
 
-    private func checkCertificates(_ report: Report) {
+    /// Includes the certificates in use, because a node keeps them if their files have become invalid.
+    private var certificateAlerts: [Alert] {
         var expiries: [String: Int] = self.status.node.certificateExpiry ?? [:]
         expiries["link"] = self.linkCertificateExpiry
-        for (listener, expiry) in expiries where expiry < self.time + Self.certificateNoticeSeconds {
-            let isExpired: Bool = expiry <= self.time
-            let state: String =
-                isExpired ? "has expired" : "expires in \(StatusText.duration(seconds: expiry - self.time))"
-            report(
-                .certificateExpiring,
-                isExpired ? .critical : .warning,
-                listener,
-                "The certificate of the \(listener) listener on \(self.name) \(state).",
-                "Replace the certificate and key files. The node reloads them automatically."
-            )
-        }
+        let loaded: [CertificateUse] = expiries.map { CertificateUse(.listener($0), .own, validity: $1...$1) }
+        var seen: Set<String> = []
+        return (loaded + self.certificates).sorted { $0.validity.upperBound < $1.validity.upperBound }
+            .compactMap { $0.alert(on: self.name, at: self.time) }.filter { seen.insert($0.identity).inserted }
     }
 
     private func check(_ peer: LinksSection.Peer, _ report: Report) {
@@ -367,20 +307,5 @@ struct NodeCondition: Sendable {
                 "Check the bridge's topics and its permissions on the remote broker."
             )
         }
-        if let rejected: CounterIncrease = self.bridgeRejections[bridge.name], rejected.amount > 0 {
-            report(
-                .bridgeDropped,
-                .critical,
-                bridge.name,
-                "\(title) did not forward \(Self.messages(rejected)) that a broker rejected.",
-                "Check the permissions and size limits of both brokers. The node's log has the reason."
-            )
-        }
-    }
-
-    private static func messages(_ count: Int) -> String { count == 1 ? "1 message" : "\(count) messages" }
-
-    private static func messages(_ increase: CounterIncrease) -> String {
-        "\(Self.messages(Int(clamping: increase.amount))) in the last \(StatusText.duration(seconds: increase.seconds))"
     }
 }

@@ -29,6 +29,8 @@ package struct BrokerSection: StatusSection {
     package var payloadBytesSent: UInt64
     /// By reason.
     package var dropped: [String: UInt64]
+    /// Nil from nodes of older releases.
+    package var discarded: [String: UInt64]?
     package var errors: [String: UInt64]
     package var refused: [String: UInt64]
     package var limits: [String: UInt64]
@@ -57,7 +59,7 @@ package struct BrokerSection: StatusSection {
         case willsSuperseded = "wills_superseded"
         case payloadBytesReceived = "payload_bytes_received"
         case payloadBytesSent = "payload_bytes_sent"
-        case dropped, errors, refused, limits
+        case dropped, discarded, errors, refused, limits
     }
 
     package var text: String {
@@ -79,6 +81,7 @@ package struct BrokerSection: StatusSection {
                 ("packets", "\(self.packetsReceived) in, \(self.packetsSent) out"),
                 ("bytes", "\(StatusText.bytes(self.bytesReceived)) in, \(StatusText.bytes(self.bytesSent)) out"),
                 ("dropped", StatusText.counters(self.dropped)),
+                ("discarded", StatusText.counters(self.discarded ?? [:])),
                 ("expired", "\(self.publishesExpired)"),
                 ("unconfirmed", "\(self.publishesUnconfirmed)"),
                 ("errors", StatusText.counters(self.errors)),
@@ -116,6 +119,7 @@ extension BrokerSection {
             payloadBytesReceived: status.payloadBytesReceived,
             payloadBytesSent: status.payloadBytesSent,
             dropped: Counters.json(status.dropped),
+            discarded: Counters.json(DiscardReason.allCases.map { ($0.rawValue, status.discarded[$0] ?? 0) }),
             errors: Counters.json(status.errors),
             refused: Counters.json(status.refused),
             limits: Counters.json(status.limits)

@@ -210,6 +210,7 @@ struct BridgeQueue {
             self.drop(entry)
             self.shard.statistics.droppedExpired += 1
             self.shard.noteDropped(of: self.session, .expired)
+            self.shard.noteDiscarded(of: self.session, .messageExpired)
         }
     }
 

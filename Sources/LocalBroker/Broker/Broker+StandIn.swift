@@ -43,7 +43,7 @@ extension Broker {
                 lastContact: lastContact
             )
         )
-        promoted.reportLosses(to: self)
+        promoted.reportDiscards(to: self)
         return promoted
     }
 

@@ -80,6 +80,7 @@ extension Broker {
             var status = BrokerStatus()
             for part in parts { status += part }
             status.statistics.memoryAlarms = shared.memoryAlarms.load(ordering: .relaxed)
+            status.discarded = shared.discards.withLock { $0 }.totals
             status.hookFailures = shared.access.questions.hooks.failureCount
             status.uptimeSeconds = Int((NIODeadline.now() - shared.startedAt).nanoseconds / 1_000_000_000)
             status.retainedMessages = shared.retained.count

@@ -82,7 +82,7 @@ final class BrokerShared: Sendable {
     let flapping: Mutex<FlapDetector?>
     let keptOut = Mutex(KeptOutClients())
     let traces = ClientTraces()
-    let losses: Mutex<LossLog> = Mutex(LossLog())
+    let discards = Mutex(DiscardLog())
     /// The memory limit in bytes, 0 for none; and how often it was exceeded.
     let memoryMarkBytes = Atomic<Int>(0)
     let memoryAlarms = Atomic<UInt64>(0)

@@ -50,7 +50,8 @@ public struct BrokerStatus: Sendable, Equatable {
     public var publishesDropped: UInt64 { self.statistics.publishesDropped }
     /// Messages that expired before they could be sent.
     public var publishesExpired: UInt64 { self.statistics.droppedExpired }
-    /// How often messages were acknowledged although a peer that must have them had not confirmed them in time.
+    package var discarded: [DiscardReason: UInt64] = [:]
+    /// Messages that were acknowledged although a peer that must have them had not confirmed them in time.
     public var publishesUnconfirmed: UInt64 { self.statistics.unconfirmedByPeers }
     /// Payload bytes of PUBLISH packets.
     public var payloadBytesReceived: UInt64 { self.statistics.payloadBytesReceived }

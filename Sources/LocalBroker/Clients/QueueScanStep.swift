@@ -52,6 +52,11 @@ final class QueueScanStep {
 
     private func finish(hasMore: Bool) {
         self.part.next = hasMore ? self.position : nil
+        self.shard.noteDiscarded(
+            self.part.deleted,
+            of: self.session,
+            self.scan.expiredBy == nil ? .deleted : .messageExpired
+        )
         if self.part.deleted > 0 { self.shard.storeChanges(of: self.session) }
         self.session.connection?.pump()
         self.shard.afterStorage(ifNeeded: self.part.deleted > 0 && self.isStored) { self.done(.part(self.part)) }

@@ -211,6 +211,7 @@ extension Connection {
         if self.authorization.queueFilter?.allows(message.topic) == false
             || self.topics.changesOutgoing && self.topics.unmounted(message) == nil
         {
+            self.noteDiscarded(entry, .notAuthorized)
             // The client may have got it before, and would take the next message with its identifier for the same.
             if isDuplicate, entry.qos == .exactlyOnce {
                 _ = self.releasedUnknown.insert(entry.packetID)
@@ -231,6 +232,7 @@ extension Connection {
             }
             self.shard.statistics.droppedExpired += 1
             self.noteDropped(.expired)
+            self.noteDiscarded(entry, .messageExpired)
             return false
         }
         if message.id.isWill, let session, self.shard.wills.drops(message.id, mergedAt: session.state.mergeEpoch) {
@@ -262,7 +264,7 @@ extension Connection {
             }
             self.shard.statistics.droppedTooLarge += 1
             self.noteDropped(.tooLarge)
-            self.session?.drops?.acknowledgedTooLarge += 1
+            self.noteDiscarded(entry, .tooLarge)
             return false
         }
         if message.id.isPresumed { self.shard.wills.onDelivered(presumed: message.id) }
@@ -272,6 +274,10 @@ extension Connection {
         }
         self.progress.onMessageSent()
         return true
+    }
+
+    private func noteDiscarded(_ entry: OutboundLog.Entry, _ reason: DiscardReason) {
+        if entry.qos != .atMostOnce, let session { self.shard.noteDiscarded(of: session, reason) }
     }
 
     private func sendIfTaken(_ message: MessageView, _ header: PublishHeader) -> Bool {

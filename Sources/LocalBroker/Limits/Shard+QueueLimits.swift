@@ -124,7 +124,6 @@ extension Shard {
     private func noteDroppedFromQueue(of session: Session) {
         self.noteDropped(of: session, .queueFull)
         session.connection?.traffic.droppedMessages += 1
-        session.connection?.logDrop("its queue is full")
     }
 
     fileprivate func fillingQueue(of session: Session) -> FillingQueue? {

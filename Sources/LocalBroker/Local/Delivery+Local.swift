@@ -176,6 +176,7 @@ extension Delivery {
         let last = self.local.held.last
         let storage = awaits.storage ? self.shard.awaitStorage() : nil
         let peers = awaits.peers ? self.shard.awaitPeers() : nil
+        peers?.messages += 1
         if let storage, storage !== last?.storage { storage.afterwards.append { self.releaseReceipts() } }
         if let peers, peers !== last?.peers { peers.afterwards.append { _ in self.releaseReceipts() } }
         self.local.held.append(LocalPublishing.Held(receipt: receipt, storage: storage, peers: peers))

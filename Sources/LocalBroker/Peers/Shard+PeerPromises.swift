@@ -20,6 +20,8 @@ final class PeerPromise {
     var isOpen: Bool { self.outcome == nil }
     var hasFailed: Bool { self.outcome == .failed }
     fileprivate var connections: [Connection] = []
+    /// The publications that wait for it.
+    var messages: Int = 0
     /// Called with whether the peers have the messages; false if they were given up.
     var afterwards: [(_ isConfirmed: Bool) -> Void] = []
 }
@@ -63,6 +65,7 @@ extension Shard {
     /// The promise that the connection's next answer waits for.
     func awaitPeers(for connection: Connection) -> PeerPromise {
         let promise: PeerPromise = self.awaitPeers()
+        promise.messages += 1
         if promise.connections.last !== connection { promise.connections.append(connection) }
         return promise
     }
@@ -87,8 +90,9 @@ extension Shard {
         self.peerPromises.open[number] = promise
         let peers = self.peerPromises.areAllMeant ? nil : self.peerPromises.peers
         let hasRetained: Bool = self.peerPromises.hasRetained
+        let messages: Int = promise.messages
         guard self.index != Self.linkShard else {
-            self.whenPeersHave(peers, hasRetained: hasRetained) { self.onPeersHave(number, $0) }
+            self.whenPeersHave(peers, messages: messages, hasRetained: hasRetained) { self.onPeersHave(number, $0) }
             return
         }
         self.delivery.postOutboxes()
@@ -96,7 +100,7 @@ extension Shard {
         let index = self.index
         mailboxes[Self.linkShard].post(
             .command {
-                $0.whenPeersHave(peers, hasRetained: hasRetained) { outcome in
+                $0.whenPeersHave(peers, messages: messages, hasRetained: hasRetained) { outcome in
                     mailboxes[index].post(.command { $0.onPeersHave(number, outcome) })
                 }
             }
@@ -133,6 +137,7 @@ extension Shard {
     ///   - hasRetained: the other peers are awaited too, as `PeerQuorum` decides.
     private func whenPeersHave(
         _ peers: Set<PeerSlot>?,
+        messages: Int,
         hasRetained: Bool,
         _ done: @escaping (PeerPromise.Outcome) -> Void
     ) {
@@ -140,13 +145,13 @@ extension Shard {
         let outlets =
             receivers.map { $0.compactMap { self.delivery.outlets[Int($0)] } }
             ?? self.delivery.outlets.compactMap { $0 }
-        let wait = PeerWait(shard: self, since: self.eventLoop.now, done)
+        let wait = PeerWait(shard: self, since: self.eventLoop.now, messages: messages, done)
         for outlet in outlets {
             let isOptional: Bool = hasRetained && peers?.contains(outlet.slot) == false
             if outlet.isOverdue {
                 if !isOptional { _ = wait.store(for: outlet) }
                 let hasOtherCopy: Bool = isOptional && outlets.contains { !$0.isOverdue && self.storesRetained($0) }
-                if !hasOtherCopy { self.statistics.unconfirmedByPeers += 1 }
+                if !hasOtherCopy { wait.countUnconfirmed() }
                 if !hasOtherCopy, isOptional { wait.quorum.isConfirmed = false }
             } else if outlet.isBehind {
                 outlet.add(wait, isOptional: isOptional, isCopy: hasRetained && self.storesRetained(outlet))
@@ -227,7 +232,6 @@ extension Shard {
         self.shared.stalledPeers.set(outlet.slot, outlet.isBypassed && standstill >= Self.bypassGrace)
         let count: Int = outlet.releaseWaits(begunBy: outlet.isOverdue ? now : now - timeout)
         guard count > 0 else { return }
-        self.statistics.unconfirmedByPeers += UInt64(count)
         self.logger.log(
             level: wasOnProbation ? .debug : .warning,
             outlet.backing != nil
@@ -254,10 +258,17 @@ final class PeerWait {
     /// Both are released when the quorum is reached.
     private var pending: (shard: Shard, done: (PeerPromise.Outcome) -> Void)?
     private var awaitsOutbox: Bool = false
+    private var uncountedMessages: Int
 
-    fileprivate init(shard: Shard, since: NIODeadline, _ done: @escaping (PeerPromise.Outcome) -> Void) {
+    fileprivate init(shard: Shard, since: NIODeadline, messages: Int, _ done: @escaping (PeerPromise.Outcome) -> Void) {
         self.since = since
+        self.uncountedMessages = messages
         self.pending = (shard, done)
+    }
+
+    /// Counts the messages once, however many peers time out.
+    fileprivate func countUnconfirmed() {
+        self.pending?.shard.statistics.unconfirmedByPeers += UInt64(exchange(&self.uncountedMessages, with: 0))
     }
 
     /// Waits for the outbox instead of the peer. Returns false if there is none.
@@ -369,6 +380,7 @@ extension PeerOutlet {
         while let entry = self.waits.first, entry.wait.since <= time {
             if entry.wait.quorum.dependsOn(entry.role) {
                 self.timedOutThrough = entry.position
+                entry.wait.countUnconfirmed()
                 count += 1
             }
             self.releaseFirst(isConfirmed: false)

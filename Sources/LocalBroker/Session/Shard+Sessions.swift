@@ -258,12 +258,8 @@ extension Shard {
             }
             return awaitRead(request, delay: .milliseconds(1))
         }
-        // An anonymous client's session is not for a user with the same client identifier.
-        if session.state.userName != request.userName { request.discards = true }
-        if self.shared.configuration.standsIn?.access?.isDeleted(session.state.userName) == true {
-            request.discards = true
-        }
-        if !request.isTransfer, session.hasExpired(at: self.now) { request.discards = true }
+        let discardReason: DiscardReason? = self.reasonToDiscard(session, for: request)
+        request.discards = request.discards || discardReason != nil
         // The client of a provisional session may still be connected to its own node.
         let staysPostponed: Bool = request.isTransfer && (session.state.provisional?.willPostponedSeconds ?? 0) > 0
         let ends = request.discards || session.state.expirySeconds == 0 && !staysPostponed
@@ -284,7 +280,21 @@ extension Shard {
         session.delayedWill = nil
         self.forgetWill(of: session)
         if !ends { self.retainedCatchUp.onDeparting(session) }
+        if ends, let reason: DiscardReason = request.discards ? discardReason : .sessionExpired {
+            self.noteDiscardedQueue(of: session, reason)
+        }
         self.giveUp(session, request, ends: ends)
+    }
+
+    /// Nil if the session continues, here or in a newer copy.
+    private func reasonToDiscard(_ session: Session, for request: HandOver) -> DiscardReason? {
+        if case .earlier = request.newcomer { return nil }
+        if request.discards { return .cleanStart }
+        if self.shared.configuration.standsIn?.access?.isDeleted(session.state.userName) == true { return .deleted }
+        if !request.isTransfer, session.hasExpired(at: self.now) { return .sessionExpired }
+        // An anonymous client's session is not for a user with the same client identifier.
+        guard session.state.userName != request.userName else { return nil }
+        return session.state.expirySeconds == 0 ? .sessionExpired : .userChanged
     }
 
     /// Redirects or removes the session's routes, and replies when no message can come by the old ones any more.
@@ -339,7 +349,10 @@ extension Shard {
     ///   - ending: why, for those who read events; nil if they are not told.
     ///   - done: called when nothing is left of it.
     func end(_ session: Session, _ ending: SessionEnding?, then done: @escaping () -> Void = {}) {
-        if let ending { self.noteEnded(session, ending) }
+        if let ending {
+            self.noteEnded(session, ending)
+            self.noteDiscardedQueue(of: session, DiscardReason(ending))
+        }
         // Before the client can connect to another shard, which does not ask here any more.
         self.handOverEvents()
         self.publishWill(ofEnding: session)

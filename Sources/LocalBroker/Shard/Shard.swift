@@ -136,6 +136,7 @@ final class Shard {
         self.delivery.deliverFanOuts(until: .distantFuture)
         for connection in Array(self.connections.values) { connection.disconnect(.serverShuttingDown) }
         if self.shared.storage == nil { self.publishDelayedWills() }
+        self.flushDiscards()
         self.handInJournal()
     }
 

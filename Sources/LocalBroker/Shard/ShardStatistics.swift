@@ -23,7 +23,7 @@ package struct ShardStatistics: Sendable, Equatable {
     package var droppedTooLarge: UInt64 = 0
     /// Messages that expired before they could be sent.
     package var droppedExpired: UInt64 = 0
-    /// Ticks whose messages were acknowledged although a peer had not confirmed them in time.
+    /// Messages that were acknowledged although a peer had not confirmed them in time.
     package var unconfirmedByPeers: UInt64 = 0
     /// Wills dropped because their client had connected again.
     package var willsSuperseded: UInt64 = 0

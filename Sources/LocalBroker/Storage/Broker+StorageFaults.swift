@@ -68,4 +68,9 @@ extension Broker {
         )
         self.storage?.host.damage.withLockedValue { $0 = damage }
     }
+
+    /// An operator has dismissed the alert about corrupt data.
+    package func forgetDamage() {
+        self.storage?.host.damage.withLockedValue { $0 = nil }
+    }
 }

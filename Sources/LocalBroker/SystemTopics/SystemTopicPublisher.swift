@@ -43,6 +43,20 @@ extension Shard {
     }
 }
 
+extension Broker {
+    /// Retains the cluster's health for this node's clients, unless `$SYS` is turned off.
+    package func publishHealth(_ payload: [UInt8]) async {
+        guard self.shared.configuration.systemIntervalSeconds > 0 else { return }
+        let _: Void? = await self.ask(0) { shard in
+            shard.beginTick()
+            // Every receiver copies the message before these closures return.
+            Array("$SYS/cluster/health".utf8).withUnsafeBytes { topic in
+                payload.withUnsafeBytes { shard.publishStatus(topic: topic, payload: $0) }
+            }
+        }
+    }
+}
+
 extension BrokerShared {
     /// The retained messages that match a filter, a bounded number at a time. This node's own figures are in a separate
     /// store, which only filters that begin with `$SYS/` can match. [MQTT-4.7.2-1]

@@ -114,6 +114,7 @@ struct SystemTopics {
             ("bytes/received", status.bytesReceived),
             ("bytes/sent", status.bytesSent),
             ("publish/messages/expired", status.publishesExpired),
+            ("publish/messages/discarded", status.discarded.values.reduce(0, +)),
             ("publish/messages/unconfirmed", status.publishesUnconfirmed),
         ]
         let reasons =

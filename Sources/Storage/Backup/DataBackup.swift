@@ -20,6 +20,8 @@ package struct DataBackup: Sendable, Equatable {
 
     /// All names that belong to the database begin with this: the file, its log, and damaged files that were set aside.
     private static let database = SQLiteStorage.fileName
+    /// The stored alerts and their temporary files, which concern only the original host.
+    private static let alerts: String = "alerts.json"
     /// Files that are left out, as every node or file system makes its own. Copies of other nodes' sessions would be
     /// out of date. The change log is applied to the copy of the database. Old JWT keys may have been revoked.
     private static let left: Set<String> = ["copies", "jwks.cache", "lock", "lost+found", ChangeFile.name]
@@ -54,7 +56,7 @@ package struct DataBackup: Sendable, Equatable {
             try FileCopy.settle(copy)
             var bytes = FileCopy.size(of: copy)
             let others = try FileCopy.names(directory).filter {
-                !$0.hasPrefix(Self.database) && !Self.left.contains($0)
+                !$0.hasPrefix(Self.database) && !$0.hasPrefix(Self.alerts) && !Self.left.contains($0)
             }
             for name in others {
                 bytes += try FileCopy.copy("\(directory)/\(name)", to: "\(place.draft)/\(name)")

@@ -61,6 +61,7 @@ struct BridgeKey: Sendable {
         Self.seconds("ack-timeout", \.acknowledgementTimeoutSeconds),
         Self.text("state-topic", \.stateTopic),
         Self.text("local-state-topic", \.localStateTopic),
+        Self.text("health-topic", \.healthTopic),
         Self.optional(
             "service",
             \.service,

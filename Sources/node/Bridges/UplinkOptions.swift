@@ -37,6 +37,12 @@ struct UplinkOptions: ParsableArguments {
     )
     var uplinkPrefix: String?
 
+    @Option(help: ArgumentHelp("Remote topic for the cluster's health, such as site7/health.", valueName: "topic"))
+    var uplinkHealthTopic: String?
+
+    @Option(help: ArgumentHelp("Remote topic that shows whether the uplink is connected.", valueName: "topic"))
+    var uplinkStateTopic: String?
+
     @Option(help: ArgumentHelp("User name at the remote broker.", valueName: "name"))
     var uplinkUser: String?
 
@@ -70,6 +76,8 @@ struct UplinkOptions: ParsableArguments {
         for filter in self.uplinkIn {
             bridge.incoming.append(BridgeRule(prefix + filter, as: prefix.isEmpty ? nil : filter))
         }
+        bridge.healthTopic = self.uplinkHealthTopic
+        bridge.stateTopic = self.uplinkStateTopic
         bridge.userName = self.uplinkUser
         bridge.passwordFile = self.uplinkPasswordFile?.path
         bridge.authorityFile = self.uplinkTlsCa?.path
@@ -83,7 +91,7 @@ struct UplinkOptions: ParsableArguments {
         var missing: [String] = []
         if self.uplinkTo.isEmpty { missing.append("uplink-to, such as mqtts://hq.example.org") }
         if self.uplinkClientId == nil { missing.append("uplink-client-id, such as gateway-7") }
-        if self.uplinkOut.isEmpty, self.uplinkIn.isEmpty {
+        if self.uplinkOut.isEmpty, self.uplinkIn.isEmpty, self.uplinkHealthTopic == nil {
             missing.append("uplink-out or uplink-in, such as 'plant/#'")
         }
         return missing

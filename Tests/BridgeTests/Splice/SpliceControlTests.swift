@@ -141,6 +141,24 @@ import Testing
         #expect(rig.rejected == 0)
     }
 
+    @Test func theHealthMessageBypassesAFullWindowAndIsRepeatedUntilAcknowledged() throws {
+        let rig = try SpliceRig {
+            $0.healthTopic = "state"
+            $1.remote.properties.receiveMaximum = 1
+            $1.remote.properties.maximumPacketSize = 100
+        }
+        rig.fromLocal(self.message("out/a", 1))
+        rig.setHealth(String(repeating: "x", count: 100), "short")
+        #expect(rig.toRemote() == [self.message("site/a", 1), self.state("short", 0)])
+        rig.reconnect()
+        rig.setHealth("short")
+        #expect(rig.toRemote() == [self.state("short", 32_768)])
+        rig.fromRemote(self.ack(.pubAck, 32_768))
+        rig.reconnect()
+        rig.setHealth("short")
+        #expect(rig.toRemote() == [])
+    }
+
     @Test func stoppingFinishesHandshakesAndStartsNoOthers() throws {
         let rig = try SpliceRig { settings, _ in settings.stateTopic = "state" }
         rig.fromRemote(self.ack(.pubAck, 32_768), self.message("commands/a", 8))

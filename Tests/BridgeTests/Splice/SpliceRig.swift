@@ -62,6 +62,11 @@ final class SpliceRig {
         self.start()
     }
 
+    func setHealth(_ payloads: String...) {
+        self.splice.setHealth(payloads.map { Array($0.utf8) }, now: self.now)
+        self.collect()
+    }
+
     func fromLocal(_ packets: Packet...) {
         for case .publish(let publish) in packets { self.inFlight[publish.packetID] = publish }
         self.splice.onLocalBytes(ByteBuffer(bytes: Self.encode(packets, .v5)), now: self.now)

@@ -1,9 +1,9 @@
 import Cluster
-import LocalBroker
 import NIOCore
 import Testing
 
 @testable import DunlinControl
+@testable import LocalBroker
 
 struct AlertTests {
     private static func condition(_ name: String = "n1", change: (inout NodeCondition) -> Void) -> NodeCondition {
@@ -91,32 +91,40 @@ struct AlertTests {
         #expect(answer.items.map(\.node) == ["n3", "n4", "n2", "n1"])
     }
 
-    @Test func lossesAreBoundedAndExpire() {
-        var losses = RecentLosses()
-        for client in 0..<100 { losses.add(queueFull: 1, tooLarge: 0, of: "c\(client)", now: Self.at(0)) }
-        losses.add(queueFull: 0, tooLarge: 2, of: "c3", now: Self.at(10))
-        let entries = losses.entries(now: Self.at(299))
-        #expect(entries.count == 21)
-        #expect(entries.last?.clientID == "")
-        #expect(entries.last?.queueFull == 80)
-        let alerts = Self.condition { $0.losses = losses.entries(now: Self.at(300)) }.alerts
-        #expect(alerts.map(\.subject) == ["c3"])
-        #expect(alerts.first?.message.contains("3 messages") == true)
-        #expect(losses.entries(now: Self.at(310)).isEmpty)
+    @Test func longLivedCertificatesGetMoreNotice() {
+        let day = 86_400
+        for (lifetime, notice) in [(30, 14), (90, 15), (360, 60), (3_650, 90)] {
+            let use = CertificateUse(.bridge("hq"), .authority, validity: 0...lifetime * day)
+            #expect(use.alert(on: "n1", at: (lifetime - notice) * day) == nil)
+            #expect(use.alert(on: "n1", at: (lifetime - notice) * day + 1)?.subject == "bridge hq CA")
+        }
     }
 
-    @Test func anIncreaseExpires() {
-        var increase = CounterIncrease(start: Self.at(0))
-        increase.onRead(0, now: Self.at(100))
-        increase.onRead(5, now: Self.at(110))
-        increase.onRead(4, now: Self.at(110))
-        increase.onRead(5, now: Self.at(409))
-        #expect(increase.amount == 5)
-        #expect(increase.seconds == 310)
-        #expect(Self.kinds { $0.linkLosses = increase } == ["link_dropped critical"])
-        increase.onRead(5, now: Self.at(410))
-        #expect(Self.kinds { $0.linkLosses = increase } == [])
-        increase.onRead(7, now: Self.at(420))
-        #expect(increase.amount == 2)
+    @Test func lossesAreBoundedAndLastUntilDismissed() {
+        var losses = LossRecords()
+        for client in 0..<100 { losses.add(.init(clientID: "c\(client)", reason: .queueFull, count: 1), at: "first") }
+        losses.add(.init(clientID: "c3", reason: .tooLarge, count: 2), at: "later")
+        losses.add(.init(clientID: "$bridge/hq/dead-letters", reason: .queueFull, count: 1), at: "later")
+        let alerts = losses.alerts(of: "n1")
+        #expect(alerts.count == 22)
+        #expect(alerts[3].message.contains("3 messages") && alerts[3].since == "first")
+        #expect(alerts[20].subject == "" && alerts[20].message.contains("80 messages"))
+        losses.remove(alerts.filter(DismissQuestion(kind: "messages_dropped", subject: nil).matches))
+        #expect(losses.alerts(of: "n1").map(\.identity) == ["bridge_dropped n1 hq"])
+    }
+
+    @Test func anAdoptionThatKeepsRestartingIsStalled() {
+        var watch = AdoptionWatch()
+        let steps: [(seconds: Int64, sessions: Int, bytes: Int)] = [
+            (0, 5, 0), (70, 5, 900), (129, 5, 100), (130, 5, 900), (140, 4, 0),
+        ]
+        let stalled = steps.map {
+            watch.stalled(
+                among: [AdoptionStatus(owner: "n2", sessionsLeft: $0.sessions, receivedBytes: $0.bytes)],
+                now: Self.at($0.seconds)
+            )
+        }
+        #expect(stalled.map(\.count) == [0, 0, 0, 1, 0])
+        #expect(Self.kinds { $0.stalledAdoptions = stalled[3] } == ["adoption_stalled critical"])
     }
 }

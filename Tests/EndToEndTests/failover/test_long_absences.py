@@ -22,6 +22,7 @@ from support.aging import (
     retained,
     wait_for_adoption,
 )
+from support.control_socket import query
 from support.directory_support import admin
 from support.dunlin import require, until
 from support.durable import Flow
@@ -284,3 +285,30 @@ def test_an_outage_counts_once_the_date_is_known(site, box, error):
     assert box.terminate() == 0
     expect_numbers(box.start(), "valve", [2, 3])
     assert retained(box) == {"plant/2": "2", "plant/3": "3"}
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("has_data", [True, False])
+def test_a_dead_member_is_reported_until_it_is_forgotten(site, has_data):
+    for box in site.boxes if not has_data else []:
+        box.flags = ["--replicas", "1"]
+    survivor, dead = site.start()
+    site.power_off(dead)
+    survivor.wait_for_log(f"alert began: Node {dead.name} is dead")
+    site.skip(90 * DAY, steps=10)
+    assert "member_dead" in [alert["kind"] for alert in query(survivor, "alerts")["items"]]
+    assert command("forget", dead.name, "--node", survivor.name, folder=survivor.control).returncode == 0
+    survivor.wait_for_log(f"alert ended: Node {dead.name} is dead")
+
+
+@pytest.mark.full
+def test_an_adoption_without_progress_raises_an_alert(site):
+    for box in site.boxes:
+        box.flags += ["--without-replica", "wait"]
+    survivor, dead = site.start()
+    queue_numbers(dead)
+    site.power_off(dead)
+    survivor.wait_for_log("alert began: Node n")
+    until(lambda: "kind=adoption_stalled" in survivor.log(), "the adoption is reported", seconds=180)
+    site.boot(dead)
+    survivor.wait_for_log(f"alert ended: Node {survivor.name} makes no progress")

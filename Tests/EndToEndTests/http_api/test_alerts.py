@@ -96,3 +96,13 @@ def test_dropped_qos_0_messages_raise_no_alert(cluster):
             stack.enter_context(Peer(Endpoint(node), f"qos{qos}", MaximumPacketSize=200)).subscribe("plant/a", qos)
             send_numbers(node, "plant/a", range(1), 1, 500)
         assert [item["subject"] for item in until(lambda: alerts(node), "there is an alert")] == ["qos1"]
+
+
+@support.page.WIDE
+def test_the_console_dismisses_an_alert(cluster, tmp_path, page):
+    node = next(full_queue(cluster, tmp_path)).node
+    page.on("dialog", lambda dialog: dialog.accept())
+    page.goto(support.page.address(node) + "#/alerts")
+    page.get_by_role("button", name="Dismiss").click()
+    expect(page.locator("[data-alert=messages_dropped]")).to_have_count(0)
+    assert [item["kind"] for item in alerts(node)] == ["queue_filling"]

@@ -141,6 +141,9 @@ static void mark(struct file *file, off_t from, off_t to) {
     memset(file->dirty + first, 1, end - first);
 }
 
+// Calls that may have created a file that is not tracked yet.
+static _Atomic int opening;
+
 static int track(int descriptor, const char *path) {
     struct stat status;
     if (descriptor < 0 || !within(path)) return descriptor;
@@ -171,6 +174,12 @@ static int track(int descriptor, const char *path) {
     }
     by_descriptor[descriptor] = file;
     pthread_mutex_unlock(&lock);
+    return descriptor;
+}
+
+static int opened(int descriptor, const char *path) {
+    descriptor = track(descriptor, path);
+    opening--;
     return descriptor;
 }
 
@@ -207,7 +216,10 @@ static void sync_names(const char *path) {
             continue;
         }
         object_path(object, status.st_ino);
-        if (stat(object, &status) != 0) fail("a file came to be unseen");
+        if (stat(object, &status) != 0) {
+            if (opening > 0 || lstat(live, &status) != 0) continue;
+            fail("a file came to be unseen");
+        }
         if (lstat(name, &known) == 0 && known.st_ino == status.st_ino) continue;
         NEXT(unlink)(name);
         if (link(object, name) != 0) fail("cannot link");
@@ -309,13 +321,19 @@ static int forget(ino_t inode, int result) {
                 fail("nothing here knows O_TRUNC");                             \
             }                                                                   \
         }                                                                       \
-        return track(NEXT(name) arguments, path);                               \
+        opening++;                                                              \
+        return opened(NEXT(name) arguments, path);                              \
     }
 
 OPEN(open, (const char *path, int flags, ...), path, (path, flags, mode))
 OPEN(open64, (const char *path, int flags, ...), path, (path, flags, mode))
 OPEN(openat, (int at, const char *path, int flags, ...), path, (at, path, flags, mode))
 OPEN(openat64, (int at, const char *path, int flags, ...), path, (at, path, flags, mode))
+
+int mkstemp(char *template) {
+    opening++;
+    return opened(NEXT(mkstemp)(template), template);
+}
 
 int close(int descriptor) {
     if (tracked(descriptor)) by_descriptor[descriptor] = NULL;

@@ -104,6 +104,9 @@ struct PeerPromiseTests {
             try await self.send(client, "t", id: 1)
             try await client.expect(.ack(Ack(.pubAck, packetID: 1)))
             #expect(await broker.broker.statistics().unconfirmedByPeers == 1)
+            for id in UInt16(2)...200 { try await self.send(client, "t", id: id) }
+            for id in UInt16(2)...200 { try await client.expect(.ack(Ack(.pubAck, packetID: id))) }
+            #expect(await broker.broker.statistics().unconfirmedByPeers == 200)
         }
     }
 

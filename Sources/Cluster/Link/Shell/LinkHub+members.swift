@@ -209,6 +209,8 @@ extension LinkHub {
     /// Adds messages that were queued for a gone member's replacement to the member's own backlog, in case it returns.
     func keep(_ records: ByteBuffer, for owner: NodeID) {
         guard self.gone[owner.name]?.epoch == owner.epoch else { return }
+        // The replacement has these messages, so a full backlog must not count them as lost.
+        guard self.gone[owner.name]?.sender?.hasRoom(for: 1, bytes: records.readableBytes) == true else { return }
         do throws(LinkError) {
             try self.gone[owner.name]?.sender?.enqueue(records)
         } catch {
@@ -267,7 +269,7 @@ extension LinkHub {
         // While the member might have returned, no other group member could receive these.
         let shares = self.takeShares(of: &sender, all: true)
         if shares.readableBytes > 0, !self.isStopping { self.host.redispatch(shares) }
-        if disposal == .lost { OutgoingLink.report(lost: sender.onPeerGone(), for: name, self.logger) }
+        if disposal == .lost { OutgoingLink.report(lost: sender.onPeerGone(), for: name, self) }
     }
 
     /// The counters for members that are gone.

@@ -61,12 +61,13 @@ extension OutgoingLink {
     }
 
     func report(lost: Int) {
-        Self.report(lost: lost, for: self.name, self.hub.logger)
+        Self.report(lost: lost, for: self.name, self.hub)
     }
 
-    static func report(lost: Int, for name: String, _ logger: Logger) {
-        guard lost > 0 else { return }
-        logger.warning(
+    static func report(lost: Int, for name: String, _ hub: LinkHub) {
+        // A promoted replica has no publishers. Its wills and jobs remain with its primary or its host.
+        guard lost > 0, !hub.configuration.name.isPromotedReplicaName else { return }
+        hub.logger.warning(
             "dropped messages queued for a peer that has left or is unreachable",
             metadata: ["peer": "\(name.nodeDisplayName)", "messages": "\(lost)"]
         )

@@ -1,0 +1,31 @@
+import ArgumentParser
+import DunlinControl
+import NIOCore
+
+/// `node dismiss`: clears alerts about lost or corrupt data.
+struct DismissCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "dismiss",
+        abstract: "Dismiss alerts about lost or corrupt data.",
+        discussion: """
+            These alerts last until they are dismissed. The command applies to all reachable nodes.
+
+            Exit status: 0 on success, 1 if a node refused the request or did not confirm it.
+            """
+    )
+
+    @Argument(help: "Dismiss only alerts of this kind, such as messages_dropped.")
+    var kind: String?
+
+    @Option(help: ArgumentHelp("Dismiss only alerts about this client or bridge.", valueName: "name"))
+    var subject: String?
+
+    @OptionGroup var options: NodeCommandOptions
+
+    func run() throws {
+        let question = DismissQuestion(kind: self.kind, subject: self.subject)
+        let answer: DismissQuestion.Answer = try self.options.ask(question, within: .seconds(20))
+        try self.options.show(answer, text: answer.text)
+        if !answer.problems.isEmpty { try NodeCommandOptions.fail(answer.problems.joined(separator: "; ")) }
+    }
+}

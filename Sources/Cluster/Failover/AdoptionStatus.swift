@@ -1,0 +1,25 @@
+import DunlinClusterCore
+
+/// How far this node has come with adopting a failed member's sessions.
+package struct AdoptionStatus: Sendable, Equatable {
+    package var owner: String
+    /// Nil until the replica has been promoted.
+    package var sessionsLeft: Int?
+    /// The pages of the queues that are still arriving.
+    package var receivedBytes: Int
+
+    package init(owner: String, sessionsLeft: Int?, receivedBytes: Int) {
+        self.owner = owner
+        self.sessionsLeft = sessionsLeft
+        self.receivedBytes = receivedBytes
+    }
+}
+
+extension Succession {
+    func adoptions(receivedBytes: Int) -> [AdoptionStatus] {
+        self.opened.filter { !$1.isClosing && ($1.isAdopting || $1.standIn == nil) && $1.standIn?.sessionCount != 0 }
+            .map {
+                AdoptionStatus(owner: $0.name, sessionsLeft: $1.standIn?.sessionCount, receivedBytes: receivedBytes)
+            }
+    }
+}

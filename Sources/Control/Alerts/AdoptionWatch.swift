@@ -1,0 +1,23 @@
+import Cluster
+import NIOCore
+
+/// Finds adoptions that make no progress. A transfer that starts again and again makes none.
+struct AdoptionWatch: Sendable {
+    private static let patience: TimeAmount = .minutes(1)
+
+    private var best: [String: (status: AdoptionStatus, time: NIODeadline)] = [:]
+
+    mutating func stalled(among adoptions: [AdoptionStatus], now: NIODeadline) -> [AdoptionStatus] {
+        self.best = self.best.filter { known in adoptions.contains { $0.owner == known.key } }
+        return adoptions.filter { adoption in
+            guard let best = self.best[adoption.owner],
+                adoption.sessionsLeft ?? .max >= best.status.sessionsLeft ?? .max,
+                adoption.receivedBytes <= best.status.receivedBytes
+            else {
+                self.best[adoption.owner] = (adoption, now)
+                return false
+            }
+            return now - best.time >= Self.patience
+        }
+    }
+}

@@ -1,0 +1,86 @@
+import Dispatch
+import LocalBroker
+import NIOSSL
+import Synchronization
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// Follows the dates in the certificate and CA files that a node relies on.
+package final class CertificateFiles: Sendable {
+    private struct Source: Hashable {
+        var user: CertificateUse.User
+        var role: CertificateUse.Role
+        var path: String
+    }
+
+    private struct State {
+        var sources: [Source] = []
+        var contents: [Source: (modified: Date, uses: [CertificateUse])] = [:]
+        var isReading: Bool = false
+    }
+
+    /// A file with more CAs is a public bundle, in which some are always about to expire.
+    private static let privateAuthoritiesMax: Int = 10
+
+    private let state = Mutex(State())
+    private let queue = DispatchQueue(label: "certificates")
+
+    /// A file with several users is attributed to the first.
+    var uses: [CertificateUse] {
+        self.state.withLock { state in
+            var paths: Set<String> = []
+            return state.sources.filter { paths.insert($0.path).inserted }.flatMap { state.contents[$0]?.uses ?? [] }
+        }
+    }
+
+    /// Replaces the files of one user.
+    package func set(certificate: String?, authority: String?, of user: CertificateUse.User) {
+        self.state.withLock { state in
+            state.sources.removeAll { $0.user == user }
+            if let certificate { state.sources.append(Source(user: user, role: .own, path: certificate)) }
+            if let authority { state.sources.append(Source(user: user, role: .authority, path: authority)) }
+        }
+    }
+
+    package func removeBridges() {
+        self.state.withLock { $0.sources.removeAll { if case .bridge = $0.user { true } else { false } } }
+    }
+
+    /// Reads the files that have changed. It waits only briefly, because the disk may not respond.
+    func refresh() async {
+        let sources: [Source] = self.state.withLock {
+            $0.sources.isEmpty || exchange(&$0.isReading, with: true) ? [] : $0.sources
+        }
+        guard !sources.isEmpty else { return }
+        await BlockingWork.run(on: self.queue, waiting: .milliseconds(500)) {
+            for source in sources { self.refresh(source) }
+            self.state.withLock { $0.isReading = false }
+        }
+    }
+
+    /// A file that cannot be read keeps its last dates. Its user reports the error.
+    private func refresh(_ source: Source) {
+        let path: String = URL(filePath: source.path).resolvingSymlinksInPath().path
+        guard let facts: [FileAttributeKey: Any] = try? FileManager.default.attributesOfItem(atPath: path),
+            facts[.type] as? FileAttributeType == .typeRegular, let date = facts[.modificationDate] as? Date,
+            self.state.withLock({ $0.contents[source]?.modified }) != date,
+            let certificates: [NIOSSLCertificate] = try? TLSFiles.certificates(path, what: "certificate file")
+        else { return }
+        // A renewed certificate can be in the same file as its predecessor.
+        var subjects: Set<String?> = []
+        var uses: [CertificateUse] = []
+        for certificate in certificates.sorted(by: { $0.notValidAfter > $1.notValidAfter }) {
+            let names = PeerCertificate(certificate)
+            guard subjects.insert(names?.subject).inserted else { continue }
+            let end = Int(certificate.notValidAfter)
+            let validity: ClosedRange<Int> = min(Int(certificate.notValidBefore), end)...end
+            uses.append(CertificateUse(source.user, source.role, validity: validity, commonName: names?.commonName))
+        }
+        if uses.count > Self.privateAuthoritiesMax { uses = [uses[0]] }
+        self.state.withLock { [uses] in $0.contents[source] = (date, uses) }
+    }
+}

@@ -1,0 +1,100 @@
+import DunlinControl
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// The health of a cluster, as one node sees it.
+///
+/// Encoded as JSON, it is the message at `$SYS/cluster/health`. Times are in ISO 8601 and UTC.
+public struct ClusterHealth: Codable, Hashable, Sendable {
+    /// A node of the cluster.
+    public struct Member: Codable, Hashable, Sendable {
+        /// The node's name.
+        public var name: String
+        /// `alive`, `dead` or `left`.
+        public var state: String
+        /// Its release of Dunlin; nil if it has been absent for too long to tell.
+        public var version: String?
+    }
+
+    /// A condition that needs an operator's attention.
+    public struct Alert: Codable, Hashable, Sendable {
+        /// A name such as `member_dead`. Later releases may add kinds.
+        public var kind: String
+        /// `warning` or `critical`.
+        public var severity: String
+        /// The node concerned.
+        public var node: String
+        /// The client, bridge, listener or peer concerned; empty if there is none.
+        public var subject: String
+        /// When the alert began.
+        public var since: String
+        /// The problem, as a sentence.
+        public var message: String
+        /// What to do about it.
+        public var advice: String
+    }
+
+    private static let alertsMax: Int = 20
+
+    /// `ok`, or the highest severity of any alert.
+    public var status: String
+    /// When this report was made.
+    public var time: String
+    /// The node that made it.
+    public var node: String
+    /// The members, in the order of their names.
+    public var members: [Member]
+    /// Up to 20 alerts, the most severe first.
+    public var alerts: [Alert]
+    /// The number of further alerts.
+    public var omitted: Int
+
+    /// - Parameter alerts: the most severe first.
+    init(node: String, time: String, members: [Member], alerts: [DunlinControl.Alert]) {
+        // Many alerts of one kind must not displace the other kinds.
+        var counts: [String: Int] = [:]
+        let ranks: [Int] = alerts.map { alert in
+            counts[alert.kind, default: 0] += 1
+            return counts[alert.kind] ?? 0
+        }
+        let shown: [Int] = alerts.indices.sorted { (ranks[$0], $0) < (ranks[$1], $1) }.prefix(Self.alertsMax).sorted()
+        self.status = alerts.first?.severity ?? "ok"
+        self.time = time
+        self.node = node
+        self.members = members.sorted { $0.name < $1.name }
+        self.alerts = shown.map { alerts[$0] }.map {
+            Alert(
+                kind: $0.kind,
+                severity: $0.severity,
+                node: $0.node,
+                subject: $0.subject,
+                since: $0.since ?? time,
+                message: $0.message,
+                advice: $0.advice
+            )
+        }
+        self.omitted = alerts.count - shown.count
+    }
+
+    /// Everything whose change is worth a message.
+    var outline: [String] {
+        self.members.map { "\($0.name) \($0.state) \($0.version ?? "")" }
+            + self.alerts.map { "\($0.kind) \($0.severity) \($0.node) \($0.subject)" }
+    }
+
+    /// The JSON text, followed by versions with fewer and fewer alerts for brokers that limit the size of a message.
+    func payloads() throws -> [[UInt8]] {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+        let whole = [UInt8](try encoder.encode(self))
+        guard !self.alerts.isEmpty else { return [whole] }
+        var shorter: ClusterHealth = self
+        shorter.alerts = Array(self.alerts.prefix(self.alerts.count / 2))
+        shorter.omitted += self.alerts.count - shorter.alerts.count
+        return try [whole] + shorter.payloads()
+    }
+}

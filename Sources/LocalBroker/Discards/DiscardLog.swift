@@ -1,0 +1,71 @@
+import Logging
+import NIOCore
+import Support
+import Synchronization
+
+/// Counts and logs discarded messages. A node's broker shares it with the brokers of its promoted replicas.
+///
+/// A client's first discard is logged at once, and further ones as a sum when the minute is over.
+package final class DiscardLog: Sendable {
+    private struct State {
+        var totals: [DiscardReason: UInt64] = [:]
+        var unlogged = DiscardTally()
+        var losses = DiscardTally()
+        var summaryAt: NIODeadline = .distantPast
+        var onLoss: (@Sendable () -> Void)?
+    }
+
+    private static let summaryInterval: TimeAmount = .minutes(1)
+
+    private let state = Mutex(State())
+
+    var totals: [DiscardReason: UInt64] { self.state.withLock { $0.totals } }
+
+    /// The losses since the last call.
+    package func takeLosses() -> [DiscardTally.Entry] { self.state.withLock { $0.losses.takeAll() } }
+
+    /// Calls `body` when a client begins to lose messages.
+    package func onLoss(_ body: @escaping @Sendable () -> Void) {
+        self.state.withLock { $0.onLoss = body }
+    }
+
+    func add(_ count: Int, for clientID: String, _ reason: DiscardReason, on loop: any EventLoop, _ logger: Logger) {
+        let now: NIODeadline = loop.now
+        let (first, needsSummary): (DiscardTally.Entry?, Bool) = self.state.withLock { state in
+            state.totals[reason, default: 0] += UInt64(count)
+            if reason.isLoss { state.losses.add(count, for: clientID, reason) }
+            let needsSummary: Bool = state.summaryAt <= now
+            if needsSummary { state.summaryAt = now + Self.summaryInterval }
+            return (state.unlogged.add(count, for: clientID, reason) ? state.unlogged.takeLast() : nil, needsSummary)
+        }
+        if needsSummary { loop.scheduleTask(in: Self.summaryInterval) { self.logSummary(logger) } }
+        guard let first else { return }
+        Self.log(first, logger)
+        if reason.isLoss { self.state.withLock { $0.onLoss }?() }
+    }
+
+    func logSummary(_ logger: Logger) {
+        for entry in self.state.withLock({ $0.unlogged.takeAll() }) { Self.log(entry, logger) }
+    }
+
+    private static func log(_ entry: DiscardTally.Entry, _ logger: Logger) {
+        logger.log(
+            level: entry.reason.isLoss ? .warning : .info,
+            "discarded QoS 1 or 2 messages: \(entry.reason.explanation)",
+            metadata: [
+                "client": "\(entry.clientID.isEmpty ? "(others)" : entry.clientID.logged)",
+                "messages": "\(entry.count)",
+            ]
+        )
+    }
+}
+
+extension Broker {
+    package var discards: DiscardLog { self.shared.discards.withLock { $0 } }
+
+    /// Adds this broker's future discards to those of another.
+    func reportDiscards(to other: Broker) {
+        let log: DiscardLog = other.discards
+        self.shared.discards.withLock { $0 = log }
+    }
+}

@@ -1,0 +1,37 @@
+/// Why a session did not get a QoS 1 or 2 message that its publisher regards as accepted.
+///
+/// The raw values appear in statistics and in stored alerts.
+package enum DiscardReason: String, CaseIterable, Sendable {
+    case queueFull = "queue_full"
+    case tooLarge = "too_large"
+    case userChanged = "user_changed"
+    case notAuthorized = "not_authorized"
+    case messageExpired = "message_expired"
+    case sessionExpired = "session_expired"
+    case cleanStart = "clean_start"
+    case deleted
+
+    /// Whether nobody has asked for the discard, so that it raises an alert.
+    package var isLoss: Bool { self == .queueFull || self == .tooLarge || self == .userChanged }
+
+    package var explanation: String {
+        switch self {
+        case .queueFull: "the queue was full"
+        case .tooLarge: "the client's maximum packet size was exceeded"
+        case .userChanged: "the client logged in as a different user"
+        case .notAuthorized: "the client is no longer allowed to read them"
+        case .messageExpired: "they expired"
+        case .sessionExpired: "the session expired"
+        case .cleanStart: "the client started a new session"
+        case .deleted: "an operator or the application deleted them"
+        }
+    }
+
+    init(_ ending: SessionEnding) {
+        switch ending {
+        case .disconnected, .expired: self = .sessionExpired
+        case .cleanStart: self = .cleanStart
+        case .deleted: self = .deleted
+        }
+    }
+}
