@@ -13,15 +13,24 @@ struct RecentMoves: Sendable {
     private var older: [NodeID: [String: OfferedSession]] = [:]
     /// By source and client, the sessions for which the source's replica may still have an unreachable peer's backlog.
     private var postponed: [String: [String: (move: UInt64, session: OfferedSession)]] = [:]
+    /// The same sessions, including those that are forgotten or postponed.
+    private var arrived: (recent: Set<String>, older: Set<String>) = ([], [])
     private var since = NIODeadline.uptimeNanoseconds(0)
 
     mutating func note(_ session: OfferedSession, from owner: NodeID, now: NIODeadline) {
         if now - self.since >= Self.time {
             self.older = now - self.since < Self.time * 2 ? self.recent : [:]
             self.recent = [:]
+            self.arrived = ([], self.arrived.recent)
             self.since = now
         }
         self.recent[owner, default: [:]][session.clientID] = session
+        self.arrived.recent.insert(session.clientID)
+    }
+
+    /// Whether another node's disk or replica may still have the session as it was before it came here.
+    func mayHaveStaleCopy(_ clientID: String) -> Bool {
+        self.arrived.recent.contains(clientID) || self.arrived.older.contains(clientID)
     }
 
     /// The client has connected to the node again, which has its session then.

@@ -223,6 +223,8 @@ extension TakeoverCore {
             guard let key: ClaimKey = leaving[session.clientID], let departure: Departure = self.departures[key],
                 primary != nil || session.epoch <= departure.claim.epoch
             else { return [] }
+            // A failing disk may have stored neither the session's departure nor its return, so the two are merged.
+            if self.moves.mayHaveStaleCopy(session.clientID) { return self.cancel(key, now: now) }
             RecoveryBranch.migrationSurvivesDestination.mark()
             return self.onTaken(key, departure.snapshot?.stragglers.sorted() ?? [], now: now)
         }

@@ -121,9 +121,11 @@ extension ClusterSimulation {
             let end = self.time.now + 3 * step + 6 * FaultHistory.second
             self.noteFault(.suspension, of: self.nodes) { [unowned self] in self.time.now >= end }
         }
-        for _ in 0..<3 {
+        // The first step is short, because a postponed will is published after minutes, not days.
+        let first = 900 * FaultHistory.second
+        for length in [first, step, 2 * step - first] {
             self.runFor(2_000...2_000)
-            self.time.skip(nanoseconds: step)
+            self.time.skip(nanoseconds: length)
         }
         self.runFor(2_000...2_000)
     }

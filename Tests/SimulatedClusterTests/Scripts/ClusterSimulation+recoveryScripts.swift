@@ -44,6 +44,23 @@ extension ClusterSimulation {
         roles.backup.drive.repair()
     }
 
+    func returnToFailingDisk(_ roles: Roles) {
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let publisher = self.join(roles.backup, isKept: false)
+        self.runWhileSound(milliseconds: 1_000)
+        roles.owner.drive.inject(.writeErrors)
+        self.move(subscriber, to: roles.backup)
+        subscriber.drop()
+        self.runWhileSound(milliseconds: 3_000)
+        self.send(3, by: publisher)
+        self.wait("the messages are acknowledged") { !publisher.hasUnacknowledged }
+        self.move(subscriber, to: roles.owner)
+        subscriber.drop()
+        self.end(roles.owner, isTold: true)
+        roles.owner.drive.repair()
+        self.runWhileSound(milliseconds: 5_000)
+    }
+
     func restartDuringPromotion(_ roles: Roles) {
         self.join(roles.owner, subscribing: ["t/0"]).drop()
         self.ledger.owedByAllNodes = [0]

@@ -179,6 +179,8 @@ extension ClusterSimulation {
         case restartDuringPromotion
         /// A publisher is busy when a partition heals that has outlasted the backlog for an adopted session.
         case healAfterExpiredBacklog
+        /// A session leaves a node whose disk is failing, and returns to it with new messages.
+        case returnToFailingDisk
 
         /// Whether it simulates minutes, which needs the optimized build.
         var isLong: Bool {
@@ -198,7 +200,7 @@ extension ClusterSimulation {
             case .restartAfterAdoption, .arrivingMember: true
             case .receiptOnFailingDisk, .willDuringStartup, .promotionOnFailingDisk, .jobsAfterMissedDeparture,
                 .jobsAfterMissedFailover, .jobsForUnreachableMember, .retainedValueOnlyInQueue, .rivalPromotions,
-                .restartDuringPromotion, .healAfterExpiredBacklog:
+                .restartDuringPromotion, .healAfterExpiredBacklog, .returnToFailingDisk:
                 true
             case .oldReplica, .abandonedReplica, .silentBystander, .acknowledgedAfterMigration, .unannouncedConnection:
                 true
@@ -241,7 +243,7 @@ extension ClusterSimulation {
             case .restartAfterAdoption, .arrivingMember: .all
             case .receiptOnFailingDisk, .willDuringStartup, .promotionOnFailingDisk, .jobsAfterMissedDeparture,
                 .jobsAfterMissedFailover, .jobsForUnreachableMember, .retainedValueOnlyInQueue, .rivalPromotions,
-                .restartDuringPromotion, .healAfterExpiredBacklog:
+                .restartDuringPromotion, .healAfterExpiredBacklog, .returnToFailingDisk:
                 .all
             case .replacedWorkers, .deathDuringJobTransfer: .crashes
             case .presumedWills, .retainedConflict: .partitions

@@ -55,6 +55,7 @@ extension ClusterSimulation {
         case .willBehindReplay: self.replayAheadOfWill(roles)
         case .restartDuringPromotion: self.restartDuringPromotion(roles)
         case .healAfterExpiredBacklog: self.healAfterExpiredBacklog(roles)
+        case .returnToFailingDisk: self.returnToFailingDisk(roles)
         case .lostBatch: self.loseBatch(roles)
         case .deathBeforeCopy: self.dieWhilePublishing(roles, cutFrom: backup)
         case .deathBeforeAnswer: self.dieWhilePublishing(roles, cutFrom: third)
