@@ -23,10 +23,11 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from cluster import Client
 from compare import make_mqload
 from storm import Storm
 
@@ -49,6 +50,8 @@ class Scenario:
     flags: tuple[str, ...] = ()
     # Whether `messages` is a number of clients that connect and disconnect instead.
     is_connect: bool = False
+    # Whether the messages are retained beforehand, and sent to one new subscription.
+    is_replay: bool = False
 
 
 SCENARIOS: list[Scenario] = [
@@ -59,6 +62,7 @@ SCENARIOS: list[Scenario] = [
     # At QoS 1 a local subscriber may acknowledge before the message is stored, so that the count depends on timing.
     Scenario("persistent-q2", qos=2, messages=4_000, is_persistent=True),
     Scenario("persistent-replicated-q1", qos=1, messages=4_000, nodes=2, is_persistent=True),
+    Scenario("retained-replay", qos=0, messages=20_000, is_replay=True),
     Scenario("connect-local", qos=0, messages=200, is_connect=True),
     Scenario("connect-cluster", qos=0, messages=200, nodes=2, is_connect=True),
 ]
@@ -84,6 +88,11 @@ class ProfiledNode:
     @property
     def profile(self) -> Path:
         return self.folder / f"callgrind.{self.dumps}"
+
+    @property
+    def address(self) -> tuple[str, int]:
+        host, port = self.addresses["mqtt"].rsplit(":", 1)
+        return host, int(port)
 
     def take_count(self) -> int:
         """The instructions executed since the previous call."""
@@ -130,11 +139,10 @@ def start_node(program: str, scenario: Scenario, peers: list[ProfiledNode]) -> I
 
 
 def connect_and_disconnect(node: ProfiledNode, clients: int) -> None:
-    host, port = node.addresses["mqtt"].rsplit(":", 1)
     storm = Storm()
     # One client at a time, so that the count does not depend on how the node batches them.
     for number in range(clients):
-        storm.connect([(host, int(port))], f"run{node.dumps}-{number}", count=1, window=1)
+        storm.connect([node.address], f"run{node.dumps}-{number}", count=1, window=1)
         storm.disconnect()
 
 
@@ -148,10 +156,23 @@ def send_messages(nodes: list[ProfiledNode], scenario: Scenario, messages: int) 
         sys.exit(f"{scenario.name}: {nodes[0].program} lost {lost} messages")
 
 
+def replay_retained(node: ProfiledNode, messages: int) -> None:
+    """Leaves only the replay for the next count."""
+    prefix = f"run{node.dumps}"
+    topics = [f"{prefix}/{number // 100:04}/{number % 100:02}" for number in range(messages)]
+    with closing(Client(node)) as client:
+        client.publish_all(topics, bytes(32), retain=True)
+        node.take_count()
+        client.subscribe(f"{prefix}/#")
+        client.take(messages * (4 + len(topics[0]) + 32))
+
+
 def count(nodes: list[ProfiledNode], scenario: Scenario, messages: int) -> int:
     """Runs the scenario, and returns the instructions that all nodes executed."""
     if scenario.is_connect:
         connect_and_disconnect(nodes[0], messages)
+    elif scenario.is_replay:
+        replay_retained(nodes[0], messages)
     else:
         send_messages(nodes, scenario, messages)
     return sum(node.take_count() for node in nodes)

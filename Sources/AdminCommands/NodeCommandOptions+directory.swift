@@ -31,13 +31,19 @@ extension NodeCommandOptions {
     static var author: String { "command line (\(Self.account))" }
     static var account: String { "uid \(getuid())" }
 
+    /// - Throws: the exit status 1 if the change is refused.
+    func apply(_ change: DirectoryChange, isDryRun: Bool = false) throws -> DirectoryChangeQuestion.Answer {
+        let question = DirectoryChangeQuestion(change: change, author: Self.author, isDryRun: isDryRun)
+        let answer: DirectoryChangeQuestion.Answer = try self.ask(question, within: DirectoryChangeQuestion.timeout)
+        if let refusal: DirectoryRefusal = answer.refusal { try Self.fail(refusal.message.escaped) }
+        return answer
+    }
+
     /// Makes a change and prints the result.
     ///
     /// - Throws: the exit status 1 if the change is refused, and 2 if it is pending.
     func submit(_ change: DirectoryChange, summary: String) throws {
-        let question: DirectoryChangeQuestion = DirectoryChangeQuestion(change: change, author: Self.author)
-        let answer: DirectoryChangeQuestion.Answer = try self.ask(question, within: DirectoryChangeQuestion.timeout)
-        if let refusal: DirectoryRefusal = answer.refusal { try Self.fail(refusal.message.escaped) }
+        let answer: DirectoryChangeQuestion.Answer = try self.apply(change)
         let node: String = answer.node
         try self.show(ChangeResult(node: node, pending: answer.pending), text: "\(summary.escaped)\n")
         if answer.pending.contains(node) {

@@ -21,7 +21,15 @@ struct UserCommand: ParsableCommand {
         )
 
         @Argument(help: "The user name.")
-        var name: String
+        var name: String?
+
+        @Option(
+            help: ArgumentHelp(
+                "With --generate, add the users in this file instead, one name per line.",
+                valueName: "file"
+            )
+        )
+        var names: String?
 
         @Option(help: "Role to grant. Repeatable.")
         var role: [String] = []
@@ -36,16 +44,29 @@ struct UserCommand: ParsableCommand {
         @OptionGroup var options: NodeCommandOptions
 
         func validate() throws {
+            guard (self.name == nil) != (self.names == nil) else {
+                throw ValidationError("give either a user name or '--names'")
+            }
+            guard self.names == nil || self.password.generate && self.clientId == nil else {
+                throw ValidationError("'--names' needs '--generate', and cannot be used with '--client-id'")
+            }
+            guard !self.noPassword || !self.password.generate else {
+                throw ValidationError("give either '--generate' or '--no-password'")
+            }
             guard !self.noPassword || self.password.iterations == nil else {
                 throw ValidationError("'--iterations' has no effect with '--no-password'")
             }
         }
 
         func run() throws {
-            let hash: String? = self.noPassword ? nil : try self.password.readHash(for: self.name, self.options)
+            guard let name else { return try self.options.addUsers(namedIn: self.names ?? "", roles: self.role) }
+            let login: GeneratedLogin? = self.password.generate ? GeneratedLogin(name: name) : nil
+            let hash: String? =
+                self.noPassword ? nil : try login?.hash ?? self.password.readHash(for: name, self.options)
             let user: DirectoryUser = DirectoryUser(passwordHash: hash, roles: self.role, clientID: self.clientId)
+            if let login { return try self.options.submit(.addUser(name: name, user: user), for: login) }
             let note: String = self.role.isEmpty ? " without a role; use 'user grant' to give it access to topics" : ""
-            try self.options.submit(.addUser(name: self.name, user: user), summary: "Added user \(self.name)\(note).")
+            try self.options.submit(.addUser(name: name, user: user), summary: "Added user \(name)\(note).")
         }
     }
 
@@ -63,6 +84,10 @@ struct UserCommand: ParsableCommand {
         @OptionGroup var options: NodeCommandOptions
 
         func run() throws {
+            guard !self.password.generate else {
+                let login = GeneratedLogin(name: self.name)
+                return try self.options.submit(.setPassword(name: self.name, hash: login.hash), for: login)
+            }
             let hash: String = try self.password.readHash(for: self.name, self.options)
             try self.options.submit(
                 .setPassword(name: self.name, hash: hash),

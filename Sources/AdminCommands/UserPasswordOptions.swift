@@ -17,6 +17,15 @@ struct UserPasswordOptions: ParsableArguments {
     )
     var iterations: Int?
 
+    @Flag(help: "Generate a random password and print it. Its logins need much less CPU time.")
+    var generate: Bool = false
+
+    func validate() throws {
+        guard !self.generate || self.iterations == nil else {
+            throw ValidationError("'--iterations' has no effect with '--generate'")
+        }
+    }
+
     /// - Throws: the exit status 1, after a message, if there is no node or no password.
     func readHash(for user: String, _ options: NodeCommandOptions) throws -> String {
         // Report a missing node before anybody types a password.

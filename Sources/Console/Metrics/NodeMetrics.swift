@@ -189,6 +189,21 @@ struct NodeMetrics: Sendable {
                 "Time spent writing to storage.",
                 seconds: storage.writeSeconds
             ),
+        ] + Self.ofWear(storage)
+    }
+
+    private static func ofWear(_ storage: StorageSection) -> [Metric] {
+        guard let total: UInt64 = storage.writtenBytes, let perDay: UInt64 = storage.writtenBytesPerDay else {
+            return []
+        }
+        return [
+            Self.counter("storage_written_bytes", "Bytes that the node has written to disks.", total),
+            Metric(
+                .gauge,
+                "dunlin_storage_daily_written_bytes",
+                "Bytes written per day, averaged over the last day.",
+                perDay
+            ),
         ]
     }
 

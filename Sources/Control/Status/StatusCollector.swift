@@ -52,6 +52,10 @@ package struct StatusCollector: Sendable {
         )
         answer.node.isRejected = await Self.isRejected(ring: self.ring, cluster: self.cluster)
         answer.storage = self.broker.storageStatus.map { StorageSection($0) }
+        if answer.storage != nil, let written = self.broker.writtenBytes {
+            answer.storage?.writtenBytes = written.total
+            answer.storage?.writtenBytesPerDay = written.perDay
+        }
         let bridges: [BridgesQuestion.Item] = await self.bridges()
         answer.bridges = bridges.isEmpty ? nil : bridges.map(\.published)
         guard let ring = self.ring else { return answer }

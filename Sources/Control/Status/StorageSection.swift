@@ -11,6 +11,9 @@ package struct StorageSection: StatusSection {
     package var damage: Damage?
     /// Why the disk is failing; nil if it works, even if it is full.
     package var error: String?
+    /// Nil if the system does not count them.
+    package var writtenBytes: UInt64?
+    package var writtenBytesPerDay: UInt64?
 
     /// A corrupt database: the node's own at startup, or a replica.
     package struct Damage: Codable, Equatable, Sendable {
@@ -22,6 +25,8 @@ package struct StorageSection: StatusSection {
     package enum CodingKeys: String, CodingKey {
         case failing, writes, changes, failures, damage, error
         case writeSeconds = "write_seconds"
+        case writtenBytes = "written_bytes"
+        case writtenBytesPerDay = "written_bytes_per_day"
     }
 
     package var text: String {
@@ -31,6 +36,9 @@ package struct StorageSection: StatusSection {
             ("writes", "\(self.writes) (\(self.changes) changes), \(microseconds) µs per write"),
             ("failures", "\(self.failures)"),
         ]
+        if let writtenBytesPerDay {
+            rows.append(("written", "\(StatusText.bytes(Int(clamping: writtenBytesPerDay))) per day"))
+        }
         if let damage {
             rows.append(("corruption", "\(damage.reason); \(damage.kept) records recovered from \(damage.file)"))
         }

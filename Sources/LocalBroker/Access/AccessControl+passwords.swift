@@ -31,7 +31,7 @@ extension AccessControl {
     ) async -> LoginVerdict {
         let user: String = request.userName ?? ""
         let hashes: [PasswordHash] = self.requiredHashes(of: user, in: passwords) ?? []
-        guard await self.verify(password, hashes, passwords, from: request.origin),
+        guard await self.verify(password, of: user, hashes, passwords, from: request.origin),
             // The password may have changed meanwhile.
             self.isInForce(.password(hashes), userName: user, passwords: passwords)
         else {
@@ -44,11 +44,22 @@ extension AccessControl {
 
     private func verify(
         _ password: [UInt8],
+        of user: String,
         _ hashes: [PasswordHash],
         _ passwords: AccessFile,
         from origin: AddressOrigin?
     ) async -> Bool {
         guard let effort: PasswordEffort = self.effort(passwords), let pool = self.pool else { return false }
+        let attempt: UInt128 = self.refusedPasswords.attempt(
+            user: user,
+            password: password,
+            source: self.passwordPath(passwords)
+        )
+        guard !self.refusedPasswords.contains(attempt, for: hashes) else {
+            // Without hashing, only a wait can hide the microseconds that looking up a user takes. It fails if the client is gone.
+            try? await Task.sleep(for: .microseconds(Int.random(in: 20_000...60_000)))
+            return false
+        }
         let isRight = await self.turns.run(for: origin) {
             // This throws if the client is gone or the broker stops. Then nobody needs the answer.
             try? await pool.runIfActive {
@@ -56,6 +67,7 @@ extension AccessControl {
                 // A wrong password takes the same time whether the user exists or not, and whatever the number of
                 // rounds.
                 effort.remaining(after: hashes.first?.effort).spend(on: password)
+                self.refusedPasswords.insert(attempt, for: hashes)
                 return false
             }
         }

@@ -22,6 +22,7 @@ final class AccessControl: Sendable {
     let allowsPublicAddresses: Bool
     let state: Mutex<State>
     let verifiedPasswords = VerifiedPasswords()
+    let refusedPasswords = RefusedPasswords()
     private let logger: Logger
     /// Whether any listener requires certificates or has a password file. Then the others are not open by default.
     let authenticatesSomeClients: Bool

@@ -27,9 +27,9 @@ final class VerifiedPasswords: Sendable {
     }
 
     func contains(_ password: [UInt8], for hashes: [PasswordHash]) -> Bool {
-        // Without hashes, anybody could compute the digest.
+        // It is computed for unknown users too, so that they take the same time.
+        let digest: UInt128 = Self.digest(password, hashes.isEmpty ? [.nobody] : hashes)
         guard !hashes.isEmpty else { return false }
-        let digest: UInt128 = Self.digest(password, hashes)
         return self.state.withLock { (state: inout State) -> Bool in
             // The peer loses its entry if it restarts, so this node announces it from now on.
             if state.fromPeers.remove(digest) != nil { self.insertLocal(digest, into: &state) }

@@ -109,7 +109,10 @@ struct BridgeQueue {
         // Other sessions must not share a modified record.
         let isModified: Bool = queued.qos != message.qos || queued.expiry != message.expiry
         if isModified { delivery.storedMessage = 0 }
+        self.bridge.isQueuingUnacknowledged = message.qos == .atMostOnce && qos == .atLeastOnce && !isReplayed
+        if !self.bridge.isQueuingUnacknowledged { self.bridge.firstUnacknowledged = .max }
         delivery.enqueue(queued, for: self.session, qos: qos, retain: retain, subscriptionIdentifier: 0, &context)
+        self.bridge.isQueuingUnacknowledged = false
         if isModified { delivery.storedMessage = 0 }
     }
 

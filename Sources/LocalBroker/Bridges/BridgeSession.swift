@@ -16,6 +16,10 @@ final class BridgeSession {
     var unconfirmed: CircularBuffer<MissedRetained.Change> = []
     var remoteRetained: RemoteRetained?
     var unstored: UnstoredBacklog = UnstoredBacklog()
+    /// The message being queued was published at QoS 0, so no publisher waits for its write.
+    var isQueuingUnacknowledged: Bool = false
+    /// The same holds for all stored messages from this number on.
+    var firstUnacknowledged: UInt64 = .max
     var dropLines: Allowance = Allowance(in: .seconds(60))
     /// Storage does not record what was sent, so the remote may hold the identifiers of this many waiting messages.
     private var possiblySent: Int = BridgeLink.windowMax
@@ -65,6 +69,9 @@ extension ClientID {
 }
 
 extension Session {
+    @inline(__always)
+    var isQueuingUnacknowledged: Bool { self.isBridge && self.bridge?.isQueuingUnacknowledged == true }
+
     /// Marks the routes of a bridge's session. Neither storage nor a `SessionImage` has that option.
     func marked(_ operations: [RouteOperation]) -> [RouteOperation] {
         guard self.isBridge else { return operations }

@@ -83,6 +83,7 @@ final class BrokerShared: Sendable {
     let keptOut = Mutex(KeptOutClients())
     let traces = ClientTraces()
     let discards = Mutex(DiscardLog())
+    let writeRate = Mutex(WriteRate())
     /// The memory limit in bytes, 0 for none; and how often it was exceeded.
     let memoryMarkBytes = Atomic<Int>(0)
     let memoryAlarms = Atomic<UInt64>(0)

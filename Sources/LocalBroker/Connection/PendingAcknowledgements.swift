@@ -26,7 +26,7 @@ struct PendingAcknowledgements {
             if self.unrouted != nil || self.peers?.isOpen == true { return .open }
             if self.peers?.hasFailed == true { return .failed }
             if self.awaitsEarlierMessages, self.storage?.isPartial == true { return .failed }
-            return self.storage?.outcome
+            return self.storage?.outcomeForClients
         }
     }
 

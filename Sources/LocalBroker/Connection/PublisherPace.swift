@@ -71,7 +71,9 @@ struct PublisherPace: Sendable {
         let sample: Int64 = min(now - self.cycleStart, .seconds(1)).nanoseconds / messages
         let average: Int64 = self.streak == 0 ? sample : self.timePerMessage.nanoseconds
         self.timePerMessage = .nanoseconds(average + (sample - average) / 4)
-        self.streak = min(self.streak + 1, Self.streakMin)
+        // An immediate message after a long wait is strong evidence, and eight such waits would take seconds.
+        let isClear: Bool = silence >= .milliseconds(50) && (now - self.lastRelease) * 20 < silence
+        self.streak = min(self.streak + (isClear ? Self.streakMin / 2 : 1), Self.streakMin)
     }
 
     private mutating func review(start: NIODeadline, renewed: NIODeadline, now: NIODeadline) -> Bool {

@@ -82,7 +82,7 @@ extension Delivery {
 
     @inline(__always)
     func describePublisher(_ source: Connection?, _ publisher: Session?, in context: inout PublishContext) {
-        if let source { context.connection = source.id }
+        if let source { (context.connection, context.isFromClient) = (source.id, true) }
         context.publisher = publisher.map { ObjectIdentifier($0) }
         if self.shareChooser.strategy == .hashClient { context.clientKey = Self.shareKey(of: publisher) }
     }
@@ -194,7 +194,12 @@ extension Delivery {
         let bit: UInt64 = 1 << UInt64(shard)
         if receiver.isAwaited, receiver.kind == .session {
             context.awaits.storage = true
-            self.shard.journal.awaitedShards |= bit
+            // Any other message must be stored in one step with a receipt, a link position or a deletion.
+            if message.qos == .atLeastOnce, context.isFromClient {
+                self.shard.journal.confirmingShards |= bit
+            } else {
+                self.shard.journal.awaitedShards |= bit
+            }
         }
         // The other shard's own request to stall would come after many more messages have been read.
         if context.touchedShards == 0, receiver.qos != .atMostOnce, self.pressure.has(.slow, for: message),

@@ -161,14 +161,14 @@ final class Delivery {
     }
 
     func postOutboxes() {
-        let tied = self.shard.takeGroup()
+        let tied = self.shard.takeTie()
         while self.outboxesTouched != 0 {
             let target = self.outboxesTouched.trailingZeroBitCount
             self.outboxesTouched &= self.outboxesTouched - 1
-            let group = tied.flatMap { $0.shards >> UInt64(target) & 1 == 1 ? $0.group : nil }
+            let tie: StorageTie? = tied.flatMap { $0.shards >> UInt64(target) & 1 == 1 ? $0.tie : nil }
             let forPeers: [PeerRecords] = target == Shard.linkShard ? self.peerEncoder.take() : []
             self.shared.mailboxes[target].post(
-                .deliveries(self.outboxes[target].take(), from: self.shard.index, group, forPeers: forPeers)
+                .deliveries(self.outboxes[target].take(), from: self.shard.index, tie, forPeers: forPeers)
             )
         }
     }

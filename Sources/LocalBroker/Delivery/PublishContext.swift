@@ -14,6 +14,8 @@ struct PublishContext {
     }
 
     var scope: Scope = .everyone
+    /// A connection of this shard has just read it.
+    var isFromClient: Bool = false
     /// The publisher's connection on this shard, as in `FanOut.Origin`.
     var connection: UInt64 = 0
     /// The node where the message was published.

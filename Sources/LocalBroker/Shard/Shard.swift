@@ -227,10 +227,10 @@ final class Shard {
         self.shared.mailboxes[self.index].takeAll(into: &self.inbox)
         for message in self.inbox {
             switch message {
-            case .deliveries(let buffer, let sender, let group, let forPeers):
+            case .deliveries(let buffer, let sender, let tie, let forPeers):
                 for records in forPeers { self.delivery.forward(records) }
                 self.delivery.deliverPosted(buffer, from: sender)
-                if let group { self.join(group) }
+                if let tie { self.honor(tie, of: sender) }
             case .command(let command): command(self)
             }
         }

@@ -3,9 +3,8 @@ import NIOCore
 
 /// What is posted to a shard.
 enum ShardMessage: Sendable {
-    /// Messages with their receivers, as shard `from` wrote them in its `Outbox`. The group, if any, must be stored
-    /// together with them.
-    case deliveries(ByteBuffer, from: Int, StorageGroup?, forPeers: [PeerRecords])
+    /// Messages with their receivers, as shard `from` wrote them in its `Outbox`.
+    case deliveries(ByteBuffer, from: Int, StorageTie?, forPeers: [PeerRecords])
     /// Work to carry out on the receiving shard's loop.
     case command(@Sendable (Shard) -> Void)
 }

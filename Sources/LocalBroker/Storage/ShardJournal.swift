@@ -1,36 +1,6 @@
 import NIOCore
 import Protocol
 
-/// The answers of one tick wait for this: that the storage has everything which the tick submits.
-///
-/// Owned by the shard's event loop.
-final class StoragePromise {
-    enum Outcome {
-        case open
-        case stored
-        case failed
-    }
-
-    fileprivate(set) var outcome = Outcome.open
-    /// Messages of this tick or an earlier one are waiting for disk space. The outcome covers this tick only.
-    fileprivate(set) var isPartial: Bool = false
-    /// Connections with answers that wait for it.
-    fileprivate var connections: [Connection] = []
-    /// Called after each attempt to store.
-    var afterwards: [() -> Void] = []
-    /// How many of `afterwards` only acknowledge messages to peers, and so allow deferral.
-    fileprivate var peerWaits: Int = 0
-    /// Link positions that must not be stored while this promise is deferred.
-    fileprivate var positions: [PeerPosition] = []
-    /// If it is deferred: the ticket that it needs besides `ShardJournal.barrier`, and the outcome for those of its
-    /// tick's deliveries that were submitted at once.
-    fileprivate var barrier: UInt64 = 0
-    fileprivate var submittedPart: StoragePromise?
-}
-
-@available(*, unavailable)
-extension StoragePromise: Sendable {}
-
 /// What a shard submits to the storage writer at the end of its tick, and who waits for it.
 struct ShardJournal {
     fileprivate var entries: [JournalEntry] = []
@@ -44,6 +14,8 @@ struct ShardJournal {
     fileprivate var urgency: WriteUrgency = .lazy
     /// How many of the entries allow the urgency `background`.
     fileprivate var backgroundCount: Int = 0
+    /// The same for `transient`.
+    fileprivate var transientCount: Int = 0
     /// This tick has deliveries that overtake the deferred ones.
     fileprivate var hasUndeferred: Bool = false
     /// The last ticket that every deferred promise must wait for.
@@ -71,6 +43,8 @@ struct ShardJournal {
     fileprivate(set) var messageCount: UInt64 = 0
     /// Shards that must store this tick's messages for their sessions; one bit for each.
     var awaitedShards: UInt64 = 0
+    /// The same for clients' QoS 1 messages, which need no storage if their subscribers acknowledge them first.
+    var confirmingShards: UInt64 = 0
     var skipsWriteDelay: Bool = false
     var writeObservers: [@Sendable () -> Void] = []
     /// Arriving sessions that have got messages.
@@ -151,12 +125,16 @@ struct ShardJournal {
         if !promises.isEmpty || !self.groups.isEmpty || self.isUrgent || self.hasUndeferred {
             urgency = max(urgency, self.policy.hasWaitingPublisher ? .immediate : .batched)
         }
-        if exchange(&self.backgroundCount, with: 0) == self.entries.count, urgency == .lazy { urgency = .background }
+        if self.backgroundCount + self.transientCount == self.entries.count, urgency == .lazy {
+            urgency = self.backgroundCount == 0 ? .transient : .background
+        }
+        (self.backgroundCount, self.transientCount) = (0, 0)
         var submission: StorageSubmission = StorageSubmission(entries: exchange(&self.entries, with: []))
         submission.reads = exchange(&self.reads, with: [])
         submission.groups = exchange(&self.groups, with: [])
         submission.urgency = urgency
-        submission.skipsWriteDelay = exchange(&self.skipsWriteDelay, with: false)
+        submission.skipsWriteDelay =
+            exchange(&self.skipsWriteDelay, with: false) || self.policy.hasWaitingPublisher && !promises.isEmpty
         self.entries.reserveCapacity(submission.entries.count)
         guard !promises.isEmpty else { return submission }
         self.isUnconfirmed = false
@@ -223,13 +201,15 @@ extension Shard {
     func handInJournal() {
         guard self.delivery.fanOuts.isEmpty, self.journal.arriving.isEmpty else { return }
         while let session = self.journal.dirtyHistories.popLast() { self.reconciler.histories.store(session) }
-        if self.journal.awaitedShards != 0 { self.delivery.postOutboxes() }
+        if self.journal.awaitedShards | self.journal.confirmingShards != 0 { self.delivery.postOutboxes() }
         if self.shared.storage != nil {
             let isWaiting: Bool = self.shared.waitingPublishers.isAny(now: self.now)
             let count: UInt64 = self.journal.messageCount
             self.journal.policy.update(hasWaitingPublisher: isWaiting, count: count, now: self.now)
         }
-        if !self.journal.deferred.isEmpty { self.endDeferringTick() }
+        if !self.journal.deferred.isEmpty || !self.journal.isUrgent && self.journal.promise?.openShards ?? 0 > 0 {
+            self.endDeferringTick()
+        }
         if self.isStopping { self.journal.appendPositions() }
         defer {
             self.journal.isUrgent = false
@@ -286,13 +266,17 @@ extension Shard {
         }
     }
 
-    /// A group for the current messages if answers wait for other shards to store them, with these shards: their part
-    /// is stored together with this shard's. Else nil.
-    func takeGroup() -> (group: StorageGroup, shards: UInt64)? {
-        let shards = self.journal.awaitedShards
-        self.journal.awaitedShards = 0
-        guard shards != 0, self.journal.promise != nil else { return nil }
-        return (self.addGroup(parts: shards.nonzeroBitCount + 1), shards)
+    /// How acknowledgements wait for the other shards that get the current messages, and which shards these are.
+    func takeTie() -> (tie: StorageTie, shards: UInt64)? {
+        let awaited: UInt64 = exchange(&self.journal.awaitedShards, with: 0)
+        let shards: UInt64 = awaited | exchange(&self.journal.confirmingShards, with: 0)
+        guard shards != 0, let promise: StoragePromise = self.journal.promise else { return nil }
+        // If this tick writes anyway, the other shards join that write instead of causing a second one.
+        guard awaited == 0, !self.journal.isUrgent, !self.journal.hasUndeferred, self.journal.mayDefer else {
+            return (.group(self.addGroup(parts: shards.nonzeroBitCount + 1)), shards)
+        }
+        promise.openShards += shards.nonzeroBitCount
+        return (.confirmation(NIOLoopBound(promise, eventLoop: self.eventLoop)), shards)
     }
 
     /// Makes this submission part of another shard's atomic write. So its changes to a session are also stored before
@@ -363,7 +347,7 @@ extension Shard {
         let hasFailedPart: Bool = promise.submittedPart.take()?.outcome == .failed
         promise.outcome = isStored && !hasFailedPart ? .stored : .failed
         let afterwards = exchange(&promise.afterwards, with: [])
-        for connection in exchange(&promise.connections, with: []) { connection.releaseAnswers() }
+        promise.releaseConnections()
         for body in afterwards { body() }
     }
 
@@ -385,7 +369,9 @@ extension Shard {
         guard let entry = session.state.log.last else { return }
         let delivery = Stored.Delivery(entry, session)
         // A share group's message may end here and begin at another member, which must be stored as one step.
-        if entry.qos == .atLeastOnce, entry.share == 0, session.connection?.isParked == false {
+        if entry.qos == .atLeastOnce, entry.share == 0, session.connection?.isParked == false,
+            !session.isQueuingUnacknowledged
+        {
             if self.now >= session.roundTrip.nextSample { self.beginSample(of: entry.message, session) }
             if session.roundTrip.value <= self.journal.policy.limit, !self.journal.isUrgent,
                 self.journal.deferred.add(
@@ -408,7 +394,12 @@ extension Shard {
         }
         // After a crash, a session must not have a message without those before it.
         if self.journal.deferred.mayHold(session.state.lastDeferred) { self.journal.stopDeferring() }
-        self.journal.hasUndeferred = true
+        if session.isQueuingUnacknowledged, let bridge: BridgeSession = session.bridge {
+            bridge.firstUnacknowledged = min(bridge.firstUnacknowledged, delivery.message)
+            self.journal.transientCount += 1
+        } else {
+            self.journal.hasUndeferred = true
+        }
         self.journal.entries.append(.enqueue(delivery, record: record))
         self.beginTick()
     }
@@ -489,6 +480,9 @@ extension Shard {
         // This may overtake deferred deliveries, as it is none of them.
         if !self.journal.deferred.finish(session: number, message: message) {
             self.journal.entries.append(.delete(.delivery(session: number, message: message)))
+            if session.isBridge, message >= session.bridge?.firstUnacknowledged ?? .max {
+                self.journal.transientCount += 1
+            }
         }
         self.beginTick()
         if message == session.roundTrip.sampledMessage { self.endSample(of: session) }

@@ -7,6 +7,8 @@ struct StorageGroup: Sendable, Hashable {
 
 /// How soon a submission must be written. A write always includes all earlier submissions.
 enum WriteUrgency: Sendable, Comparable {
+    /// A bridge's QoS 0 messages, most of which are forwarded and deleted again before they are written.
+    case transient
     /// The changes were never acknowledged. They join the next write.
     case background
     /// Nobody waits for the changes, and losing them only repeats a QoS 1 delivery. They join the next write.
@@ -25,7 +27,7 @@ struct StorageSubmission: Sendable {
     /// The groups that it belongs to.
     var groups: [StorageGroup] = []
     var urgency: WriteUrgency = .immediate
-    /// A bridge's QoS 2 exchange waits for it. The write delay would limit the bridge to one window per write.
+    /// A bridge's QoS 2 exchange or a waiting publisher needs it. The write delay would limit them to one window per write.
     var skipsWriteDelay: Bool = false
     /// The estimated disk space for its new messages. Set by the writer.
     var bytes: Int = 0

@@ -6,8 +6,10 @@ struct WriteSchedule: Sendable {
     static let lazyTime: TimeAmount = .milliseconds(200)
     /// The same for background changes. It leaves time to complete the write within a second.
     static let backgroundTime: TimeAmount = .milliseconds(900)
+    /// Likewise within two seconds.
+    static let transientTime: TimeAmount = .milliseconds(1_700)
 
-    private let minimumUrgency: WriteUrgency
+    private let postponesWrites: Bool
     private var window: CommitWindow?
     private var submissions: [StorageSubmission] = []
     private var changes: Int = 0
@@ -16,10 +18,10 @@ struct WriteSchedule: Sendable {
     private(set) var due: NIODeadline?
 
     /// - Parameters:
-    ///   - postponesWrites: if false, all submissions are due immediately.
+    ///   - postponesWrites: if false, all but transient submissions are due immediately.
     ///   - spacesCommits: whether batched submissions use a commit window.
     init(postponesWrites: Bool = true, spacesCommits: Bool = true) {
-        self.minimumUrgency = postponesWrites ? .background : .immediate
+        self.postponesWrites = postponesWrites
         self.window = spacesCommits ? CommitWindow() : nil
     }
 
@@ -37,7 +39,7 @@ struct WriteSchedule: Sendable {
     /// - Returns: the new value of `due` if it has become earlier, or if these submissions are due immediately.
     mutating func add(_ submissions: [StorageSubmission], now: NIODeadline) -> NIODeadline? {
         guard !submissions.isEmpty else { return nil }
-        var urgency: WriteUrgency = self.minimumUrgency
+        var urgency: WriteUrgency = .transient
         var changes: Int = 0
         for submission in submissions {
             urgency = max(urgency, submission.urgency)
@@ -46,6 +48,7 @@ struct WriteSchedule: Sendable {
             changes += max(1, submission.entries.count)
             self.bytes += submission.bytes
         }
+        if !self.postponesWrites, urgency != .transient { urgency = .immediate }
         self.submissions += submissions
         self.changes += changes
         if urgency == .batched { self.window?.onArrival() }
@@ -66,6 +69,7 @@ struct WriteSchedule: Sendable {
 
     private func deadline(for urgency: WriteUrgency, now: NIODeadline) -> NIODeadline {
         guard self.changes < WriteDelay.countMax, self.bytes < WriteDelay.bytesMax else { return .distantPast }
+        if urgency == .transient { return now + Self.transientTime }
         if urgency == .background { return now + Self.backgroundTime }
         if urgency == .lazy { return now + Self.lazyTime }
         if urgency == .batched, let end = self.window?.end, end > now { return end }

@@ -102,7 +102,7 @@ def test_dropped_qos_0_messages_raise_no_alert(cluster):
 def test_the_console_dismisses_an_alert(cluster, tmp_path, page):
     node = next(full_queue(cluster, tmp_path)).node
     page.on("dialog", lambda dialog: dialog.accept())
-    page.goto(support.page.address(node) + "#/alerts")
+    page.goto(support.page.address(node, "alerts"))
     page.get_by_role("button", name="Dismiss").click()
     expect(page.locator("[data-alert=messages_dropped]")).to_have_count(0)
     assert [item["kind"] for item in alerts(node)] == ["queue_filling"]

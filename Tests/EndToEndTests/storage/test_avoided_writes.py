@@ -1,16 +1,21 @@
 """A node avoids writes that no acknowledgement needs, and still stores everything."""
 
+import contextlib
+import os
 import random
+import subprocess
 import time
+from pathlib import Path
 
 import pytest
 
 from support import wire
-from support.dunlin import until
+from support.bridges import configure, remote_broker, wait_for_bridge
+from support.dunlin import require, until
 from support.durable import Flow
 from support.failover import wait_for_copies
 from support.node_status import status
-from support.power import CHANGE_LOG_SYNCS, Disk
+from support.power import CHANGE_LOG_SYNCS, STALLED, SYNC_DELAY, Disk
 
 
 @pytest.fixture
@@ -121,3 +126,68 @@ def test_adopted_sessions_share_a_stored_broadcast(cluster, tmp_path, seed, even
     assert (tmp_path / "second" / "dunlin.db").stat().st_size < len(image) * len(devices) / 3
     second.start()
     expect_broadcast(devices[30:])
+
+
+def test_a_prompt_subscriber_on_another_shard_needs_no_write(cluster, disk, seed):
+    node = cluster.node(flags=["--data", disk.data, "--shards", "2"], environment=disk.environment)
+    with Flow(node, "historian") as reader, contextlib.ExitStack() as stack:
+        reader.subscribe("data", 1)
+        sensors = [stack.enter_context(Flow(node, "", clean=True)) for _ in range(6)]
+
+        def is_delivered_without_a_write():
+            before = disk.control[CHANGE_LOG_SYNCS]
+            for sensor in sensors:
+                sensor.send(wire.publish("data", b"prompt", 1, version=4))
+                reader.acknowledge(reader.message(*reader.packet()))
+                sensor.answer(wire.PUBACK)
+            return disk.control[CHANGE_LOG_SYNCS] == before
+
+        until(is_delivered_without_a_write, "a round without a write")
+        disk.set(SYNC_DELAY, STALLED)
+        for sensor in sensors:
+            sensor.send(wire.publish("data", b"ignored", 1, version=4))
+            reader.packet()
+        for sensor in sensors:
+            sensor.send(wire.packet(wire.PINGREQ))
+            assert sensor.packet()[0] == wire.PINGRESP
+        disk.set(SYNC_DELAY, 0)
+        for sensor in sensors:
+            sensor.answer(wire.PUBACK)
+        node.kill()
+    disk.cut(seed, 0)
+    with Flow(node.start(), "historian") as reader:
+        assert [reader.message(*reader.packet()).payload for _ in sensors] == [b"ignored"] * len(sensors)
+
+
+def test_qos_0_messages_for_a_bridge_share_writes_and_are_stored(cluster, disk, tmp_path, seed):
+    with remote_broker("mosquitto", tmp_path) as remote:
+        address = f"mqtt://{remote.mqtt[0]}:{remote.mqtt[1]}"
+    flags = configure(tmp_path / "dunlin.yaml", hq={"to": address, "out": ["data"]})
+    node = cluster.node(flags=["--data", disk.data, "--shards", "1", *flags], environment=disk.environment)
+    with Flow(node, "sensor", clean=True) as sensor:
+        before, began = disk.control[CHANGE_LOG_SYNCS], time.monotonic()
+        for _ in range(200):
+            sensor.send(wire.publish("data", b"x", 0, version=4) + wire.packet(wire.PINGREQ))
+            sensor.answer(wire.PINGRESP)
+        assert disk.control[CHANGE_LOG_SYNCS] - before <= 3 + 2 * (time.monotonic() - began)
+        until(lambda: status(node)["storage"]["changes"] >= 400, "the messages are written without further traffic")
+        sensor.publish("data", b"last")
+        node.kill()
+    disk.cut(seed, 0)
+    wait_for_bridge(node.start(), queued_messages=201)
+
+
+@pytest.mark.full
+def test_files_on_btrfs_are_not_copied_on_write(cluster, tmp_path):
+    require(os.geteuid() == 0, "mounts need root")
+    if "btrfs" not in Path("/proc/filesystems").read_text():
+        pytest.skip("this kernel has no btrfs")
+    make = "truncate -s 256M image && mkfs.btrfs -q image && mkdir card && mount -o loop image card"
+    subprocess.run(make, shell=True, cwd=tmp_path, check=True)
+    try:
+        node = cluster.node(flags=["--data", str(tmp_path / "card/data")])
+        lines = subprocess.check_output(["lsattr", *tmp_path.glob("card/data/dunlin.*")], text=True).splitlines()
+        assert lines and all("C" in line.split()[0] for line in lines)
+        assert status(node)["storage"]["written_bytes"] > 0
+    finally:
+        subprocess.run(["umount", "--lazy", tmp_path / "card"], check=True)

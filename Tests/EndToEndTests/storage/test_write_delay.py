@@ -1,5 +1,6 @@
 """With `--write-delay` the disk is written to less often, and an acknowledgement means what it meant."""
 
+import itertools
 import time
 
 import pytest
@@ -77,3 +78,22 @@ def test_a_stop_writes_what_waits(node):
     node.terminate()
     node.start()
     expect_messages(node, 4)
+
+
+@pytest.mark.matrix(every=2)
+def test_a_publisher_that_waits_for_each_acknowledgement_is_not_held_to_the_delay(node):
+    keep_session(node)
+    numbers = itertools.count(1)
+    with RawSession(node, "publisher") as publisher:
+        # The first message may share the write of the disconnect.
+        publish(publisher, next(numbers))
+
+        def is_written_early():
+            began = time.monotonic()
+            publish(publisher, next(numbers))
+            return not may_have_written(began)
+
+        # Polling would pause between the messages, unlike a publisher that is limited by its acknowledgements.
+        until(lambda: any(is_written_early() for _ in range(10)), "an acknowledgement before the delay has elapsed")
+        node.kill()
+    expect_messages(node.start(), next(numbers) - 1)

@@ -1,0 +1,47 @@
+/// The answers of one tick wait for this: that the storage has everything which the tick submits.
+///
+/// Owned by the shard's event loop.
+final class StoragePromise {
+    enum Outcome {
+        case open
+        case stored
+        case failed
+    }
+
+    var outcome = Outcome.open
+    /// Messages of this tick or an earlier one are waiting for disk space. The outcome covers this tick only.
+    var isPartial: Bool = false
+    /// Connections with answers that wait for it.
+    var connections: [Connection] = []
+    /// Called after each attempt to store.
+    var afterwards: [() -> Void] = []
+    /// How many of `afterwards` only acknowledge messages to peers or other shards, and so allow deferral.
+    var peerWaits: Int = 0
+    /// Link positions that must not be stored while this promise is deferred.
+    var positions: [PeerPosition] = []
+    /// If it is deferred: the ticket that it needs besides `ShardJournal.barrier`, and the outcome for those of its
+    /// tick's deliveries that were submitted at once.
+    var barrier: UInt64 = 0
+    var submittedPart: StoragePromise?
+    /// The other shards that have yet to confirm this tick's QoS 1 messages. Only connections wait for them.
+    var openShards: Int = 0
+    private var hasFailedShard: Bool = false
+
+    var outcomeForClients: Outcome {
+        self.openShards > 0 || self.outcome == .open ? .open : self.hasFailedShard ? .failed : self.outcome
+    }
+
+    func onShardConfirmed(isStored: Bool) {
+        self.openShards -= 1
+        if !isStored { self.hasFailedShard = true }
+        self.releaseConnections()
+    }
+
+    func releaseConnections() {
+        guard self.outcomeForClients != .open else { return }
+        for connection in exchange(&self.connections, with: []) { connection.releaseAnswers() }
+    }
+}
+
+@available(*, unavailable)
+extension StoragePromise: Sendable {}

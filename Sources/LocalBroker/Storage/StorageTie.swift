@@ -1,0 +1,25 @@
+import NIOCore
+
+/// How a publisher's shard learns that its messages are safe for the sessions of another shard.
+enum StorageTie: Sendable {
+    /// Both shards' changes are written in one transaction.
+    case group(StorageGroup)
+    /// The receiving shard reports when each delivery is stored or acknowledged, and so may defer them.
+    case confirmation(NIOLoopBound<StoragePromise>)
+}
+
+extension Shard {
+    /// Call it in the tick that delivers the messages.
+    func honor(_ tie: StorageTie, of sender: Int) {
+        switch tie {
+        case .group(let group): self.join(group)
+        case .confirmation(let waiting):
+            let promise: StoragePromise = self.awaitStorage()
+            promise.peerWaits += 1
+            promise.afterwards.append {
+                let isStored: Bool = promise.outcome == .stored
+                self.shared.mailboxes[sender].post(.command { _ in waiting.value.onShardConfirmed(isStored: isStored) })
+            }
+        }
+    }
+}
