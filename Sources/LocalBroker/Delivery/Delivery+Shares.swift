@@ -123,8 +123,11 @@ extension Delivery {
             let question = self.shareQuestion(message)
             var context = PublishContext()
             self.beginMessage()
-            if !self.deliverToGroup(message, filter, question, &context), session.crossing != nil {
+            let hasMember: Bool = self.deliverToGroup(message, filter, question, &context)
+            if !hasMember, session.crossing != nil {
                 NamedGroups.append(message, forGroup: filter, key: question.key, to: &unassigned)
+            } else if !hasMember, message.qos != .atMostOnce {
+                self.shard.noteDiscarded(of: session, .groupEnded)
             }
             self.forwardShares(message, key: question.key, hops: 0, keepsStamp: true, &context)
         }

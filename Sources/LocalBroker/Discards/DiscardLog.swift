@@ -45,7 +45,12 @@ package final class DiscardLog: Sendable {
     }
 
     func logSummary(_ logger: Logger) {
-        for entry in self.state.withLock({ $0.unlogged.takeAll() }) { Self.log(entry, logger) }
+        let entries: [DiscardTally.Entry] = self.state.withLock { state in
+            // The timer may belong to a promoted replica that is stopping.
+            state.summaryAt = .distantPast
+            return state.unlogged.takeAll()
+        }
+        for entry in entries { Self.log(entry, logger) }
     }
 
     private static func log(_ entry: DiscardTally.Entry, _ logger: Logger) {

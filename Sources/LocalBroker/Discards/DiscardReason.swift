@@ -9,6 +9,7 @@ package enum DiscardReason: String, CaseIterable, Sendable {
     case messageExpired = "message_expired"
     case sessionExpired = "session_expired"
     case cleanStart = "clean_start"
+    case groupEnded = "group_ended"
     case deleted
 
     /// Whether nobody has asked for the discard, so that it raises an alert.
@@ -23,6 +24,7 @@ package enum DiscardReason: String, CaseIterable, Sendable {
         case .messageExpired: "they expired"
         case .sessionExpired: "the session expired"
         case .cleanStart: "the client started a new session"
+        case .groupEnded: "their share group has no members left"
         case .deleted: "an operator or the application deleted them"
         }
     }

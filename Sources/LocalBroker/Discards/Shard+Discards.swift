@@ -18,10 +18,25 @@ extension Shard {
         var count: Int = session.state.log.entries.count {
             $0.share == 0 && $0.qos != .atMostOnce && $0.state != .done && $0.state != .awaitingComplete
         }
-        if session.state.shares.isEmpty || session.state.subscriptions.keys.contains(where: { !$0.isShared }) {
+        if !Self.hasOnlyJobs(session) {
             count += session.state.log.tail.count
         }
         self.report(discarded: count, of: session, reason)
+    }
+
+    /// Records the jobs of a session that has ended, if no member is left to take them.
+    func noteDiscardedJobs(of session: Session) {
+        let tail: Int = Self.hasOnlyJobs(session) ? session.state.log.tail.count : 0
+        self.report(
+            discarded: session.state.log.entries.count(where: { $0.isMovableJob }) + tail,
+            of: session,
+            .groupEnded
+        )
+    }
+
+    /// A tail is not read just to count it, so it counts as jobs only if it can have nothing else.
+    private static func hasOnlyJobs(_ session: Session) -> Bool {
+        !session.state.shares.isEmpty && session.state.subscriptions.keys.allSatisfy { $0.isShared }
     }
 
     func report(discarded count: Int, of session: Session, _ reason: DiscardReason) {

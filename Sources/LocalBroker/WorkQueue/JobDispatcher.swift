@@ -159,6 +159,7 @@ final class JobDispatcher {
             if !isUrgent, session.connection == nil { demands[filter] = demand }
             if demand == .noMembers, isUrgent, self.hasGroupEnded(for: holder) {
                 holder.shares.removeAll { $0 == share }
+                if holder.shares.isEmpty, session.clientID.holdsJobs { self.shard.noteDiscardedJobs(of: session) }
             }
             guard demand == .ready || demand == .offline && isUrgent else { continue }
             holder.orphanedSince = nil

@@ -45,7 +45,10 @@ struct LeftoverJobs {
             mayHaveMembers || self.shard.delivery.demand(ofGroup: $0.filter, besides: ended.subscriberID) != .noMembers
         }
         // A group's messages end with its last member. (MQTT 5, section 4.8.2)
-        guard !groups.isEmpty else { return self.shard.forgetStored(ended) }
+        guard !groups.isEmpty else {
+            self.shard.noteDiscardedJobs(of: ended)
+            return self.shard.forgetStored(ended)
+        }
         self.shard.reconciler.onEnded(ended, storedAs: ended.state.storedNumber)
         self.shard.deleteExchanges(of: ended)
         for filter in ended.state.subscriptions.keys {

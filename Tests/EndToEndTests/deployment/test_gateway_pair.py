@@ -227,5 +227,7 @@ def test_one_slow_check_does_not_move_the_address(network, pair):
     with undisturbed_client(network.hosts[2], owner):
         start = len(owner.log())
         owner.hang_once("/usr/bin/test")
-        owner.hang_once("/bin/bash")
+        # A ready node passes the check without the expensive command.
+        with owner.failing("/usr/local/bin/node"):
+            owner.hang_once("/bin/bash")
         assert "VRRP_Script" not in owner.log()[start:]

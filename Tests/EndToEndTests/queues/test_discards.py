@@ -48,6 +48,17 @@ def test_a_requested_discard_raises_no_alert(cluster, tmp_path, reason, act):
     assert alerts(node) == []
 
 
+@pytest.mark.parametrize("has_data", [True, False])
+def test_jobs_end_with_their_last_member(cluster, tmp_path, has_data):
+    node = cluster.node(ports=FREE, flags=["--data", str(tmp_path / "data")] if has_data else [])
+    with Client(node, "historian", clean=False, expiry=3600, manual_ack=True) as client:
+        client.subscribe("$share/workers/plant/a", 1)
+    send_numbers(node, "plant/a", range(300), 1, 1000)
+    start_clean(node)
+    until(lambda: discarded(node, "group_ended") == 300, "the jobs are counted")
+    assert discarded(node, "clean_start") == 0
+
+
 def test_introducing_logins_reports_the_anonymous_queue(cluster, tmp_path):
     node = cluster.node(ports=FREE, flags=["--data", str(tmp_path / "data"), "--console-anonymous", "loopback"])
     leave_session(node, "historian")

@@ -139,6 +139,14 @@ class Gateway(Machine):
         until(lambda: subprocess.run([*enter, "[ -e /mnt/again ]"]).returncode == 0, f"{program} is run again")
         subprocess.run([*enter, f"umount --lazy {program} /mnt"], check=True)
 
+    @contextlib.contextmanager
+    def failing(self, program):
+        """Makes keepalived's runs of the program fail."""
+        enter = ["nsenter", f"--target={self._keepalived.pid}", "--mount"]
+        subprocess.run([*enter, "mount", "--bind", "/bin/false", program], check=True)
+        yield
+        subprocess.run([*enter, "umount", "--lazy", program], check=True)
+
     def log(self):
         return self._log_path.read_text()
 
