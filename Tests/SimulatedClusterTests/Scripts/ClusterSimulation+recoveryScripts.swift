@@ -54,7 +54,9 @@ extension ClusterSimulation {
         self.runWhileSound(milliseconds: 3_000)
         self.send(3, by: publisher)
         self.wait("the messages are acknowledged") { !publisher.hasUnacknowledged }
-        self.move(subscriber, to: roles.owner)
+        // A queue that is transferred in pages waits for the disk, so the client may not get CONNACK.
+        self.connect(subscriber, to: roles.owner, closingFirst: true)
+        self.runWhileSound(milliseconds: 2_000)
         subscriber.drop()
         self.end(roles.owner, isTold: true)
         roles.owner.drive.repair()
