@@ -14,8 +14,8 @@ from pathlib import Path
 from cluster import ROOT, Node, cluster
 
 TOPIC: str = "fleet/site7/health"
-# Until then, nodes are still syncing their first writes.
-SETTLING_SECONDS: int = 40
+# Until then, nodes are still making the first of their daily disk checks, which writes a checkpoint.
+SETTLING_SECONDS: int = 180
 
 
 def used(nodes: list[Node]) -> tuple[float, int]:

@@ -61,6 +61,7 @@ struct BridgeSettingsTests {
                 ack-timeout: 9
                 state-topic: remote
                 local-state-topic: local
+                health-topic: health
                 service: none
                 bind: "::1"
                 nodes: [n1, n2]
@@ -80,6 +81,7 @@ struct BridgeSettingsTests {
         (bridge.maximumInflight, bridge.maximumPacketSize, bridge.messageRate) = (5, 6, 7)
         (bridge.maximumRetrySeconds, bridge.acknowledgementTimeoutSeconds) = (8, 9)
         (bridge.stateTopic, bridge.localStateTopic) = ("remote", "local")
+        bridge.healthTopic = "health"
         (bridge.service, bridge.bindAddress, bridge.nodes) = (.generic, "::1", ["n1", "n2"])
         let layer = try Self.read(yaml)
         #expect(layer.problems == [])

@@ -37,7 +37,7 @@ struct RouteTests {
         let acting = Route.allCases.flatMap { route in
             route.methods.filter { $0 != .get && route != .session }.map { route.right($0) }
         }
-        #expect(acting.count == 14 && acting.allSatisfy { $0 == .operate })
+        #expect(acting.count == 15 && acting.allSatisfy { $0 == .operate })
         #expect([Route.retained, .message, .trace, .queue].allSatisfy { $0.right(.get) == .operate })
         #expect(Route.clients.right(.get) == .view && Route.clients.right(.delete) == nil)
     }
