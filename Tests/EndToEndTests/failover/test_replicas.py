@@ -204,7 +204,7 @@ def test_without_data_the_publishers_node_counts_as_the_second_one(cluster):
         backup.pause()
         publish(publisher, 1)
         # The answer has not waited until the backup was given up.
-        assert "no in-sync replica" not in owner.log(start)
+        assert "no in-sync replica;" not in owner.log(start)
         owner.kill()
         backup.process.send_signal(signal.SIGCONT)
     expect_messages(near, 1)

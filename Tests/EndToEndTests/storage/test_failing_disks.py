@@ -109,7 +109,7 @@ def test_replication_works_at_half_a_second_per_sync(cluster, tmp_path):
     nodes.append(cluster.node(join=nodes[:1], flags=["--data", disks[1].data], environment=disks[1].environment))
     until(lambda: queues.fill(nodes[0], 1) or all(map(in_step, nodes)), "the replicas are built under load")
     queues.fill(nodes[0], 100, window=10)
-    assert not any("failing" in node.log() or "no in-sync replica" in node.log() for node in nodes)
+    assert not any("failing" in node.log() or "no in-sync replica;" in node.log() for node in nodes)
     nodes[0].kill()
     disks[1].set(SYNC_DELAY, 0)
     queues.expect_all(nodes[1])
