@@ -325,7 +325,9 @@ def expiring_link_certificate(cluster: Any, directory: Path) -> Iterator[Expecte
     authority = make_authority(directory, ["127.0.0.1"])
     flags = [flag.replace("--tls", "--link-tls") for flag in authority.flags]
     node = cluster.node(ports=FREE, flags=[*flags, "--link-tls-ca", authority.certificate])
-    yield Expected(node, "certificate_expiring", "warning", "The certificate of the link listener on n1 expires in", "link")
+    yield Expected(
+        node, "certificate_expiring", "warning", "The certificate of the link listener on n1 expires in", "link"
+    )
 
 
 def clock_skew(cluster: Any, directory: Path) -> Iterator[Expected]:
