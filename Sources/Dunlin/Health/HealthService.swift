@@ -103,7 +103,7 @@ actor HealthService {
             timer = node.broker.linkLoop.scheduleTask(in: self.surveys.interval(now: .now())) {
                 self.requests.continuation.yield()
             }
-            // A cancellation also ends the stream.
+            // The pause turns a burst of events into one round. A cancellation also ends the stream.
             try? await Task.sleep(for: Self.roundSpacing)
         }
         timer?.cancel()
