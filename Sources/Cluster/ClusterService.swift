@@ -117,7 +117,7 @@ package final class ClusterService: Sendable {
         }
         // To its peers, a repaired database is like an empty one, so they promote their replicas of it.
         let lastBootEpoch: UInt64 = broker.isStorageIncomplete ? 0 : broker.lastBootEpoch
-        var adjusted: ClusterConfiguration = configuration.goingOn(after: lastBootEpoch, batch: broker.lastStoredBatch)
+        var adjusted: ClusterConfiguration = configuration.goingOn(after: lastBootEpoch, batch: broker.announcedBatch)
         if transport == nil, adjusted.links.localLinks == nil { adjusted.links.localLinks = LocalLinks() }
         let configuration: ClusterConfiguration = adjusted
         let loop = broker.linkLoop

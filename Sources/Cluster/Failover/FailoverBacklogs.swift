@@ -70,7 +70,7 @@ final class FailoverBacklogs {
             self.hub.detach(outlet)
             guard var sender = self.hub.gone[name]?.sender else { continue }
             self.redirect(sender, of: owner, isOrphaned: true)
-            let shares: ByteBuffer = self.hub.takeShares(of: &sender, all: false)
+            let shares: ByteBuffer = self.hub.takeShares(of: &sender, all: true)
             self.hub.gone[name]?.sender = sender
             if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
         }
@@ -94,12 +94,15 @@ final class FailoverBacklogs {
     @discardableResult
     func makeRedundant(_ name: String) -> ByteBuffer {
         guard var gone = self.hub.gone[name] else { return ByteBuffer() }
-        let groups: Set<[UInt8]> = Set(gone.routes.lazy.filter(\.isShared).map(\.filter))
+        let unreplicated: [TableChange] = gone.unreplicatedShares
+        let groups: Set<[UInt8]> = Set(gone.routes.lazy.filter(\.isShared).map(\.filter)).subtracting(
+            unreplicated.map(\.filter)
+        )
         // The sender validated these records when it queued them.
         let shares: ByteBuffer? = try? gone.sender?.takeShares(all: true) { MessageRecord.names(anyOf: groups, $0) }
         // An old replica may have lacked a group's only member, whose messages must then wait here or in the outbox.
         if self.failover.core.successors[name]?.isOld != true || self.failover.outbox?.isDurable == true {
-            gone.routes.removeAll(where: \.isShared)
+            gone.routes = gone.routes.filter { !$0.isShared } + unreplicated
         }
         gone.state.onAdopted()
         self.hub.gone[name] = gone
@@ -183,15 +186,18 @@ final class FailoverBacklogs {
         }
     }
 
-    /// No promoted replica will take the backlog of a restarted member whose failover this node has missed.
+    /// No promoted replica will take the backlog of a restarted member whose failover is over, or that no member has
+    /// a replica of.
     private func reassignSharesOfOrphans() {
         let core: FailoverCore = self.failover.core
         for (owner, var orphan) in self.failover.orphaned.sorted(by: { $0.key < $1.key }) {
-            guard core.isRecovered(owner), !core.expectsPromotion(of: owner), core.openCopies[owner] == nil,
+            let age: TimeAmount = FailoverCoordinator.orphanTime - (orphan.until - self.hub.loop.now)
+            guard core.isRecovered(owner) || age >= Self.returnPatience && self.failover.untoldMembers.isEmpty,
+                !core.expectsPromotion(of: owner), core.openCopies[owner] == nil,
                 let outlet: PeerOutlet = orphan.outlet, var sender: LinkSender = orphan.sender,
                 orphan.routes.contains(where: \.isShared)
             else { continue }
-            let shares: ByteBuffer = self.hub.takeShares(of: &sender, all: false)
+            let shares: ByteBuffer = self.hub.takeShares(of: &sender, all: true)
             outlet.backing?.exclude(shares: shares)
             RecoveryBranch.jobsOfRestartedMemberReassigned.mark()
             orphan.sender = sender
@@ -231,6 +237,14 @@ final class FailoverBacklogs {
 extension FailoverBacklogs: Sendable {}
 
 extension GonePeer {
+    /// Routes for the groups whose members arrived too late to be replicated. They name no members, so that those on any
+    /// other node are preferred.
+    var unreplicatedShares: [TableChange] {
+        self.routes.filter { $0.isShared && self.replicatedGroups?.contains($0.filter) == false }.map {
+            TableChange(filter: $0.filter, interest: $0.interest)
+        }
+    }
+
     fileprivate var unsafeMessages: UInt64 {
         guard !self.state.isHandedOver, let outlet, outlet.awaitedUntil == nil, let sender else { return 0 }
         return sender.taken - sender.finished

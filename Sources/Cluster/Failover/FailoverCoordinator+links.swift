@@ -27,9 +27,6 @@ extension FailoverCoordinator: LinkAdmission {
     func successor(of name: String, before epoch: UInt64) -> LinkHello.Successor? {
         self.core.successor(of: name, before: epoch)
     }
-
-    /// Every release that supports replication reads the field.
-    func readsLinkedCount(_ name: String) -> Bool { self.hasCopies(name) }
 }
 
 extension FailoverCoordinator: PeerLifecycle {

@@ -10,7 +10,7 @@ import NIOCore
 /// are peers at a time.
 extension FailoverCoordinator {
     /// How long something is kept for the stand-in of a process whose node has begun anew.
-    private static let orphanTime = TimeAmount.minutes(1)
+    static let orphanTime = TimeAmount.minutes(1)
 
     /// A member, or this node itself, has opened its copy of what a dead one had stored.
     func onStandIn(_ notice: StandInNotice, at host: String) {
@@ -107,7 +107,7 @@ extension FailoverCoordinator {
         self.hub.collect(forGone: name)
         guard var sender = self.hub.gone[name]?.sender else { return }
         if !wasLinked { self.backlogs.redirect(sender, of: owner) }
-        let shares: ByteBuffer = self.hub.takeShares(of: &sender, all: false)
+        let shares: ByteBuffer = self.hub.takeShares(of: &sender, all: true)
         self.hub.gone[name]?.sender = sender
         self.hub.gone[name]?.routes = []
         if self.hub.gone[name]?.owner == owner, self.hub.gone[owner.name]?.epoch == owner.epoch,
@@ -183,8 +183,20 @@ extension FailoverCoordinator {
             if let link = self.hub.peers[name]?.outgoing, link.connects == 0 {
                 self.backlogs.redirect(link.sender, of: owner)
             }
+            self.lend(self.orphaned[owner]?.routes ?? self.hub.peers[name]?.oldRoutes ?? [], of: name)
         }
         self.hub.peers[peer]?.hasAnnouncedState = true
+    }
+
+    /// Any peer may have adopted the member's sessions, so each gets their messages until its own table has arrived.
+    private func lend(_ routes: [TableChange], of member: String) {
+        for peer in self.hub.peers.values where peer.name != member && peer.incoming?.isTableCurrent != true {
+            let known = Set(peer.keptRoutes.map(\.filter))
+            let added: [TableChange] = routes.filter { !$0.isShared && !known.contains($0.filter) }
+            guard !added.isEmpty else { continue }
+            peer.oldRoutes += added
+            self.hub.host.applyRoutes(peer.oldRoutes(besides: peer.table.all), of: peer.outlet)
+        }
     }
 
     /// Whether another member has opened a copy of the owner that is not older than this node's.
@@ -338,8 +350,7 @@ extension FailoverCoordinator {
             !gone.state.isDead
         else { return [] }
         let filters = Set(known.map(\.filter))
-        // The stand-in would have no member of a share group for such a message.
-        return gone.routes.filter { !$0.isShared && !filters.contains($0.filter) }
+        return (gone.routes.filter { !$0.isShared } + gone.unreplicatedShares).filter { !filters.contains($0.filter) }
     }
 
     /// Keeps the routes of sessions that leave a promoted replica, so that its primary's backlog has no gaps.
@@ -348,6 +359,8 @@ extension FailoverCoordinator {
             self.hub.gone[owner.name]?.epoch == owner.epoch,
             self.hub.gone[owner.name]?.state.isDead == false
         else { return changes }
+        let groups: Set<[UInt8]> = self.hub.gone[owner.name]?.replicatedGroups ?? []
+        self.hub.gone[owner.name]?.replicatedGroups = groups.union(changes.lazy.filter(\.isShared).map(\.filter))
         return changes.filter { change in
             change.isShared || (change.interest ?? 0) >= (standIn.ownerInterests[change.filter] ?? 0)
         }

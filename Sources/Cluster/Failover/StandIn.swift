@@ -119,7 +119,11 @@ final class StandIn: Sendable {
     /// Publishes the wills that are due, and then gives sessions to the nodes that claim them.
     func serve() async {
         let hasWills = await self.cluster.run { [broker] in broker.hasWills } == true
-        if await !self.cluster.firstSync(within: hasWills ? Self.syncTimeMaxForWills : Self.syncTimeMax) {
+        let isInSync: Bool = await self.cluster.firstSync(
+            within: hasWills ? Self.syncTimeMaxForWills : Self.syncTimeMax
+        )
+        // An old replica may lack subscribers that are only on its primary's disk.
+        if !isInSync || self.notice.isOld {
             await self.cluster.run { [cluster] in cluster.state.value.failover.hasLackedRoutes = true }
         }
         // Without links the wills would reach nobody.

@@ -98,6 +98,8 @@ final class Succession {
 
     func onAlive(_ node: NodeID) {
         guard !self.failover.isStandIn(node.name) else { return }
+        // An adoption has used up that replica, and the member may fail again before it sends a new list.
+        if let adopter: String = self.failover.core.adopters[node.name] { self.order.onNoCopy(of: node, at: adopter) }
         var goesOn: Bool = self.goesOn(node.name)
         // The member is about to replace its replica, which may have data that the member lacks.
         if let owner = self.keeper.wholeOwners.first(where: { $0.name == node.name }) {

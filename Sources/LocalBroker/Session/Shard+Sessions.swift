@@ -4,7 +4,7 @@ import Synchronization
 
 /// Finding, moving and ending sessions.
 extension Shard {
-    private static let willPatience = TimeAmount.seconds(1)
+    private static let storagePatience = TimeAmount.seconds(1)
 
     /// What a client asks for in CONNECT.
     struct SessionRequest {
@@ -180,7 +180,7 @@ extension Shard {
                 connection.onSession(session, isPresent: isPresent)
             }
         }
-        self.whenWillIsCopied(of: connection) { self.wills.accept(connection, of: session, finish) }
+        self.whenConnectionIsStored(connection, of: session) { self.wills.accept(connection, of: session, finish) }
     }
 
     /// Keeps a session whose client has gone before it was told that it is connected.
@@ -200,10 +200,11 @@ extension Shard {
         self.goOn(withHeldHandOversOf: session)
     }
 
-    /// With copies at other nodes, a client that is told that it is connected has its will there too. If they take long,
-    /// it is connected all the same.
-    private func whenWillIsCopied(of connection: Connection, _ body: @escaping () -> Void) {
-        guard connection.will != nil, self.shared.storage?.hasCopies == true else { return body() }
+    /// CONNACK waits until the will is stored and replicated, and so is the fact that queued QoS 2 messages may now be
+    /// sent (`StoredIdentifiers`). The wait is limited, because a failing disk must not keep clients out.
+    private func whenConnectionIsStored(_ connection: Connection, of session: Session, _ body: @escaping () -> Void) {
+        let sendsExactlyOnce: Bool = session.state.log.staysInRange && session.state.log.waitingCount > 0
+        guard connection.will != nil || sendsExactlyOnce, self.shared.storage != nil else { return body() }
         var isDone = false
         let goOn = {
             guard !isDone else { return }
@@ -212,7 +213,7 @@ extension Shard {
             body()
         }
         self.whenStored(goOn)
-        self.eventLoop.assumeIsolated().scheduleTask(in: Self.willPatience, goOn)
+        self.eventLoop.assumeIsolated().scheduleTask(in: Self.storagePatience, goOn)
     }
 
     func goOn(withHeldHandOversOf session: Session) {

@@ -76,6 +76,12 @@ extension Broker {
         return storage.writer.lastBatch ?? storage.lastBatch
     }
 
+    /// The batch that replica nodes compare with theirs. A backup lacks wills and receipts, so it counts as older than a
+    /// replica of the same batch.
+    package var announcedBatch: UInt64 {
+        self.storage?.host.membership.isRestored == true ? max(1, self.lastStoredBatch) - 1 : self.lastStoredBatch
+    }
+
     /// Whether an earlier process has had copies, so that another node may have taken over the stored sessions.
     package var hasHadCopies: Bool { self.storage?.host.hasHadCopies ?? false }
 

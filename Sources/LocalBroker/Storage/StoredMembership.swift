@@ -13,6 +13,9 @@ struct StoredMembership: Sendable {
     /// Gossip has raised the boot epoch of an earlier process, whose date was behind.
     private(set) var renumbering: (stored: UInt64, announced: UInt64)?
 
+    /// The directory is a backup that no process has used yet.
+    var isRestored: Bool { self.id == nil && self.origin != nil }
+
     /// Ignores other settings.
     mutating func add(_ setting: Stored.Setting) {
         switch setting.name {

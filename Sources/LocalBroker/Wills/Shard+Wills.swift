@@ -39,6 +39,7 @@ extension Shard {
             return
         }
         let expiry = will.expirySeconds.map { self.nowMilliseconds + UInt64($0) * 1000 } ?? 0
+        var awaitsPeers: Bool = false
         will.withMessage(expiry: expiry) { (message: MessageView) -> Void in
             guard let admitted = self.wills.admit(own: message) else { return }
             self.willStore.onPublished()
@@ -48,8 +49,12 @@ extension Shard {
                 self.shared.wills.publishedRecords.withLock { [record] in _ = $0.writeImmutableBuffer(record) }
             }
             PublicationTime.with(self.shared.wallClock(), addedTo: admitted) { dated in
-                _ = self.delivery.publish(dated, publisher: session)
+                awaitsPeers = self.delivery.publish(dated, publisher: session).awaits.peers
             }
+        }
+        // No publisher would send the will again. A stopping node stores all unconfirmed messages in its outbox.
+        if awaitsPeers, !self.isStopping, let number: UInt64 = self.storeWithoutSession(will) {
+            OutboxRouter(on: self).whenHandedOver { self.store(.delete(.will(session: number))) }
         }
         // A promise ties the deliveries on other shards to this submission. Otherwise the will's deletion could be stored
         // before them, and a crash would lose it.
@@ -61,6 +66,16 @@ extension Shard {
         guard self.shared.storage != nil else { return }
         self.store(self.willStore.put(will, of: session, dueAt: dueAt))
         if let client: JournalEntry = self.willStore.putClient(of: session) { self.store(client) }
+    }
+
+    /// Stores a will that a later process or a promoted replica publishes at once.
+    ///
+    /// - Returns: the number of its row; nil without a storage.
+    func storeWithoutSession(_ will: StoredWill) -> UInt64? {
+        guard self.shared.storage != nil else { return nil }
+        let number: UInt64 = self.shared.makeSessionNumber()
+        self.store(WillStore.put(will, as: number, dueAt: 0))
+        return number
     }
 
     /// Copies begin while clients are connected.

@@ -96,16 +96,15 @@ struct WillOrdering {
         guard let will: StoredWill = connection.will else { return }
         let closedAt: HybridTimestamp = self.shard.shared.makeStamp()
         let delay: TimeAmount = .seconds(Int64(max(will.delaySeconds, Self.reconnectSeconds)))
-        // The session may end, so the will is stored without one. A later process or a replica publishes it at once.
-        let holder = Session(clientID: session.clientID, slot: .max, owner: session.owner, phase: .departing)
-        if self.shard.shared.storage != nil { self.shard.store(self.shard.willStore.put(will, of: holder, dueAt: 0)) }
-        self.awaitReconnect(will, storedFor: holder, closedAt: closedAt, until: self.shard.now + delay)
+        // The session may end before the will is due.
+        let number: UInt64? = self.shard.storeWithoutSession(will)
+        self.awaitReconnect(will, storedAs: number, closedAt: closedAt, until: self.shard.now + delay)
     }
 
     /// Checks every second, so that a restart is unlikely to publish the will of a client that has returned.
     private func awaitReconnect(
         _ will: StoredWill,
-        storedFor holder: Session,
+        storedAs number: UInt64?,
         closedAt: HybridTimestamp,
         until deadline: NIODeadline
     ) {
@@ -116,11 +115,11 @@ struct WillOrdering {
             let last: HybridTimestamp? = will.topic.withUnsafeBytes { shard.shared.retained.stamp(topic: $0) }
             if last?.rawValue ?? 0 <= closedAt.rawValue, !shard.shared.wills.isSuperseded(will.id, asOf: .max) {
                 guard shard.now >= deadline else {
-                    return shard.wills.awaitReconnect(will, storedFor: holder, closedAt: closedAt, until: deadline)
+                    return shard.wills.awaitReconnect(will, storedAs: number, closedAt: closedAt, until: deadline)
                 }
                 shard.publish(will, of: nil)
             }
-            shard.forgetWill(of: holder)
+            if let number { shard.store(.delete(.will(session: number))) }
         }
     }
 

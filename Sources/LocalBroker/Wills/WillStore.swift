@@ -41,10 +41,14 @@ struct WillStore {
             let number: UInt64 = session.state.storedNumber
             session.storedWill.number = number == 0 ? self.shared.makeSessionNumber() : number
         }
+        return Self.put(will, as: session.storedWill.number, dueAt: dueAt)
+    }
+
+    static func put(_ will: StoredWill, as number: UInt64, dueAt: UInt64) -> JournalEntry {
         var record = ByteBuffer()
         will.withMessage(expiry: UInt64(will.keepAliveSeconds)) { MessageRecord.append($0, qos: will.qos, to: &record) }
         let stored = Stored.Will(
-            session: session.storedWill.number,
+            session: number,
             record: [UInt8](record.readableBytesView),
             expirySeconds: will.expirySeconds,
             delaySeconds: will.delaySeconds,

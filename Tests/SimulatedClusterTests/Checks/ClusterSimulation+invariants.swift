@@ -13,10 +13,12 @@ extension ClusterSimulation {
     /// Checks the cores of a node or promoted replica after every event on its link loop, which owns them.
     func checkInvariants(of links: ClusterService.Links, on loop: VirtualLoop) {
         let checker = InvariantChecker()
+        let tracker = MessageTracker()
         // The long runs of a pair are only sampled.
         let interval = self.pair == nil ? 1 : 16
         var events = 0
         loop.afterEvent = { [unowned self, weak links] in
+            if let links { tracker?.update(links, in: self) }
             events += 1
             guard events.isMultiple(of: interval) else { return }
             guard let links, let violation = checker.violation(in: links) else { return }

@@ -127,7 +127,7 @@ final class ClusterSimulation: @unchecked Sendable {
         let compressedShare: Int = self.shardLayout.stallNanosecondsMax > 0 ? 3 : 1
         self.isCompressed = Int.random(in: 0..<8, using: &self.generator) < compressedShare
         guard script == nil else {
-            self.replicas = script == .willsAfterUnreplicatedRestart ? 0 : script == .rivalPromotions ? 2 : 1
+            self.replicas = script?.replicas ?? 1
             self.ledger.isScripted = true
             self.ledger.areNodesSound = false
             let hasDisk = script?.needsDisks == true || seed % 2 == 0

@@ -43,6 +43,8 @@ extension VirtualNode {
                         key = page.last?.key
                     } while key != nil
                 }
+                let origin = Stored.Setting(name: Stored.Setting.directoryOriginName, value: self.name)
+                try await backup.write([.put(.setting(origin))], isDurable: true)
             } catch {
                 self.simulation.breaks("cannot back up \(self.name): \(error)")
             }

@@ -114,6 +114,10 @@ final class VirtualNode: @unchecked Sendable {
                 // The boot epoch comes from the wall clock. Adjusting that keeps it equal to the stored epoch.
                 while !self.claimEpoch(self.clock.milliseconds) { self.clock.skipMillisecond() }
                 let broker = try await self.makeBroker(loop, executor)
+                // A real data directory gets its ID now, which ends its state as an unused backup.
+                if broker.announcedBatch != broker.lastStoredBatch {
+                    try await self.disk?.write([.delete(.setting(Stored.Setting.directoryOriginName))], isDurable: true)
+                }
                 let found = try await self.findReplicas()
                 guard !loop.isDead else { return }
                 self.process = try self.join(broker, found: found, loop, executor)
@@ -283,7 +287,7 @@ final class VirtualNode: @unchecked Sendable {
         var replicas = ReplicaConfiguration(count: self.simulation.replicas, hasStorage: self.disk != nil)
         replicas.isAutomatic = self.simulation.script == .deathAfterJoin
         if self.disk != nil { replicas.lastBootEpoch = broker.lastBootEpoch }
-        replicas.lastBatch = broker.lastStoredBatch
+        replicas.lastBatch = broker.announcedBatch
         replicas.withoutReplica = self.simulation.pair?.withoutReplica ?? .degrade
         return replicas
     }

@@ -43,9 +43,25 @@ extension ClusterSimulation {
         self.move(restarted, to: self.pick(self.nodes))
         if self.seed % 2 == 0 {
             self.run(milliseconds: Double(self.random(0...60)) / 1e6)
+            // CONNACK does not promise that a session without subscriptions is replicated.
+            if restarted.node === roles.owner { (restarted.startsClean, restarted.expectsNewSession) = (true, true) }
             self.end(roles.owner, isTold: true)
         }
         self.waitForJobs(jobs, at: [roles.backup, roles.third].map { self.join($0, subscribing: [Self.jobs]) })
+    }
+
+    func dieAfterResumption(_ roles: Roles) {
+        let worker = self.join(roles.owner, subscribing: [Self.jobs])
+        self.leaveForGood([worker])
+        let publisher = self.join(roles.third, isKept: false)
+        self.send(5, on: "s/0", by: publisher)
+        self.wait("the jobs are acknowledged") { !publisher.hasUnacknowledged }
+        self.connect(worker, to: roles.owner, closingFirst: true)
+        self.wait("the worker has a job", stepMilliseconds: 0.01) { !worker.unreleased.isEmpty }
+        self.end(roles.owner, isTold: true)
+        let other = self.join(roles.third, subscribing: [Self.jobs])
+        self.runWhileSound(milliseconds: 6_000)
+        if !self.ledger.received(by: other.index).isEmpty { self.breaks("a second worker receives a QoS 2 job") }
     }
 
     func dieDuringJobTransfer(_ roles: Roles) {

@@ -1,6 +1,7 @@
 import Protocol
 
 @testable import Cluster
+@testable import DunlinClusterCore
 @testable import LocalBroker
 
 /// Scripts in which an outbox or a promoted replica has the only copy of acknowledged messages.
@@ -92,6 +93,11 @@ extension ClusterSimulation {
         let publisher = self.join(roles.third, isKept: false)
         self.end(roles.owner, isTold: true)
         self.publish(publisher, topic: "t/0", qos: .atLeastOnce, retain: false)
+        self.wait("the promotion is known", stepMilliseconds: 0.02) {
+            roles.third.process?.failover.core.standIns.isEmpty == false
+        }
+        // The promoted replica has its own loop.
+        roles.backup.process?.loop.pausedUntil = self.time.now + FaultHistory.second
         self.wait("the message is acknowledged", stepMilliseconds: 0.05) { !publisher.hasUnacknowledged }
         if roles.backup.process?.session(of: subscriber.clientID)?.phase == .present {
             self.breaks("the session is adopted already")

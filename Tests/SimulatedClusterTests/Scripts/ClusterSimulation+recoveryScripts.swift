@@ -105,6 +105,24 @@ extension ClusterSimulation {
         self.waitForJobs()
     }
 
+    func sendJobsToUnreachablePromotion(_ roles: Roles) {
+        self.join(roles.owner, subscribing: ["$share/g/s/#"]).drop()
+        let publisher = self.join(roles.third, isKept: false)
+        self.runWhileSound(milliseconds: 1_000)
+        self.end(roles.owner, isTold: true)
+        self.wait("the session is adopted", stepMilliseconds: 0.02) {
+            roles.backup.process?.session(of: self.clients[0].clientID)?.phase == .present
+        }
+        self.isolate(roles.third)
+        self.send(8, on: "s/0", by: publisher)
+        for _ in 0..<40 {
+            self.send(1, on: "s/0", by: publisher)
+            self.runWhileSound(milliseconds: 200)
+        }
+        self.healPartition()
+        self.waitForJobs()
+    }
+
     func forwardJobsWithoutMember(_ roles: Roles) {
         let member = self.holdJobsInIsolation(roles)
         for node in [roles.owner, roles.third] { node.process?.failover.keeper?.room = ReplicaRoom(always: .diskShort) }
@@ -199,8 +217,7 @@ extension ClusterSimulation {
     private func waitForJobs() {
         self.runWhileSound(milliseconds: 5_000)
         self.move(self.clients[0], to: self.pick(self.living))
-        // QoS 2 jobs that may have reached the failed process wait until its backlog expires.
-        self.wait("the member has all jobs", milliseconds: 70_000, stepMilliseconds: 100) {
+        self.wait("the member has all jobs", milliseconds: 10_000, stepMilliseconds: 100) {
             self.ledger.received(by: 0).count == self.ledger.messages.count
         }
     }

@@ -181,12 +181,30 @@ extension ClusterSimulation {
         case healAfterExpiredBacklog
         /// A session leaves a node whose disk is failing, and returns to it with new messages.
         case returnToFailingDisk
+        /// A node without a replica loses power as soon as a client with a will is connected.
+        case powerLossAfterConnAck
+        /// An isolated node publishes a will, and loses power before it notices the partition.
+        case willOnUnconfirmedLink
+        /// An old replica publishes a will whose subscriber is only on the failed node's disk.
+        case willFromOldReplica
+        /// QoS 2 jobs are sent to a promoted replica that completes its failover behind a partition.
+        case jobsForFinishedPromotion
+        /// A node dies as soon as a returning worker has received its queued QoS 2 jobs.
+        case deathAfterResumption
 
         /// Whether it simulates minutes, which needs the optimized build.
         var isLong: Bool {
             switch self {
             case .groupsInLongSilence, .joinDuringLongOutage, .slowOrderlyRestarts, .longPartition: true
             default: false
+            }
+        }
+
+        var replicas: Int {
+            switch self {
+            case .willsAfterUnreplicatedRestart, .powerLossAfterConnAck: 0
+            case .rivalPromotions: 2
+            default: 1
             }
         }
 
@@ -197,7 +215,9 @@ extension ClusterSimulation {
                 .outboxFailover, .deathBeforeAdoption:
                 true
             case .healthyPair, .willsAfterRestart, .willsAfterUnreplicatedRestart: true
-            case .restartAfterAdoption, .arrivingMember: true
+            case .restartAfterAdoption, .arrivingMember, .deathAfterResumption: true
+            case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
+                true
             case .receiptOnFailingDisk, .willDuringStartup, .promotionOnFailingDisk, .jobsAfterMissedDeparture,
                 .jobsAfterMissedFailover, .jobsForUnreachableMember, .retainedValueOnlyInQueue, .rivalPromotions,
                 .restartDuringPromotion, .healAfterExpiredBacklog, .returnToFailingDisk:
@@ -240,7 +260,9 @@ extension ClusterSimulation {
                 .all
             case .oldReplica, .abandonedReplica, .silentBystander, .acknowledgedAfterMigration, .unannouncedConnection:
                 .all
-            case .restartAfterAdoption, .arrivingMember: .all
+            case .restartAfterAdoption, .arrivingMember, .deathAfterResumption: .all
+            case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
+                .all
             case .receiptOnFailingDisk, .willDuringStartup, .promotionOnFailingDisk, .jobsAfterMissedDeparture,
                 .jobsAfterMissedFailover, .jobsForUnreachableMember, .retainedValueOnlyInQueue, .rivalPromotions,
                 .restartDuringPromotion, .healAfterExpiredBacklog, .returnToFailingDisk:

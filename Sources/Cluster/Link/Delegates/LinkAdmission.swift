@@ -30,7 +30,4 @@ protocol LinkAdmission: AnyObject {
 
     /// The value of `LinkHello.successor` in a hello to this process.
     func successor(of name: String, before epoch: UInt64) -> LinkHello.Successor?
-
-    /// Whether a peer is known to understand `LinkHello.linkedCount`.
-    func readsLinkedCount(_ name: String) -> Bool
 }

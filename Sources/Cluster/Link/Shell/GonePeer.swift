@@ -11,6 +11,8 @@ struct GonePeer {
     /// last restart.
     var routes: [TableChange] = []
     var hasOldRoutes = false
+    /// The share groups that its promoted replica has announced; nil if this node has not seen that table.
+    var replicatedGroups: Set<[UInt8]>?
     /// What it has not acknowledged; nil if there was no link to it since this node started.
     var sender: LinkSender?
     /// Where the broker collects messages for the member, if it does; and how many the sender had taken over before

@@ -42,7 +42,7 @@ extension LinkHub {
             stream: stream,
             via: via,
             successor: self.admission?.successor(of: name, before: epoch),
-            linkedCount: self.admission?.readsLinkedCount(name) == true ? self.linkedCount(besides: name) : 0
+            linkedCount: self.linkedCount(besides: name)
         )
         var buffer = channel.allocator.buffer(capacity: 128)
         LinkFrame.hello(hello).encode(into: &buffer)
