@@ -177,6 +177,8 @@ let package = Package(
         ),
         // Embeds the web console's assets and the OpenAPI document.
         .target(name: "CDunlinPage", exclude: ["page", "openapi.json"]),
+        // Embeds the sample keepalived.conf.
+        .target(name: "CDunlinGateway"),
         // Answers by HTTP how a node is.
         .target(
             name: "DunlinConsole",
@@ -226,7 +228,8 @@ let package = Package(
             dependencies: [
                 "Dunlin", "DunlinClientCommands", "DunlinConsole", "DunlinControl", "Cluster", "Gossip", "Support",
                 nioCore, nioPosix, argumentParser, logging, serviceLifecycle, unixSignals, "CDunlinYAML",
-                "DunlinAdminCommands", "DunlinBridge", "DunlinHTTPAccess", "Protocol",
+                "DunlinAdminCommands", "DunlinBridge", "DunlinHTTPAccess", "Protocol", "CDunlinGateway", x509,
+                swiftASN1, crypto,
             ],
             // This module handles settings and no messages. It is compiled last and alone, and the optimizer would take
             // four times as long, much of it for copying the large option structures.

@@ -8,6 +8,7 @@ WORKDIR /src
 # Package.swift declares test targets and fails to load without their directories.
 COPY Package.swift ./
 COPY Sources Sources
+COPY deploy/gateway deploy/gateway
 COPY Tests Tests
 COPY scripts scripts
 COPY LICENSE /out/doc/copyright

@@ -1,4 +1,4 @@
-import DunlinControl
+package import DunlinControl
 import NIOCore
 import Support
 
@@ -15,7 +15,7 @@ import Darwin
 #endif
 
 /// Finds the node of this host that a command is meant for.
-struct NodeFinder {
+package struct NodeFinder {
     private static let socketVariable: String = "DUNLIN_CONTROL_SOCKET"
 
     /// The value of `--node`: a node's name, one of its addresses with or without a port, or its socket's path. nil for
@@ -24,9 +24,12 @@ struct NodeFinder {
     let environment: [String: String]
     let userID: UInt32
 
-    init(wanted: String?) {
+    /// - Parameter socket: the node's `control-socket` setting, if it is known.
+    package init(wanted: String?, socket: String? = nil) {
+        var environment: [String: String] = ProcessInfo.processInfo.environment
+        if let socket { environment[Self.socketVariable] = socket }
         self.wanted = wanted
-        self.environment = ProcessInfo.processInfo.environment
+        self.environment = environment
         self.userID = geteuid()
     }
 
@@ -35,7 +38,7 @@ struct NodeFinder {
         let identity: IdentityQuestion.Answer
     }
 
-    func find() throws(ControlFailure) -> ControlClient {
+    package func find() throws(ControlFailure) -> ControlClient {
         if let wanted, wanted.contains("/") { return ControlClient(path: wanted) }
         let paths = self.sockets
         if self.wanted == nil, paths.count == 1 { return ControlClient(path: paths[0]) }

@@ -2,12 +2,6 @@ package import Cluster
 package import LocalBroker
 import NIOCore
 
-#if canImport(FoundationEssentials)
-import FoundationEssentials
-#else
-import Foundation
-#endif
-
 /// Asks a peer for digests of its password and ACL files, which `node check` compares.
 package struct AccessFilesQuestion: ControlQuestion {
     package typealias Answer = AccessFileReport
@@ -24,17 +18,11 @@ package struct AccessFilesQuestion: ControlQuestion {
         async let peers: [PeerAnswer] = cluster.ask(ByteBuffer(bytes: request))
         let own: AccessFileReport = broker.accessFileReport()
         return await peers.sorted { $0.name < $1.name }.flatMap { (peer: PeerAnswer) -> [CheckQuestion.Difference] in
-            guard let report: AccessFileReport = Self.report(in: peer) else { return [] }
+            guard let report: AccessFileReport = peer.body(Answer.self) else { return [] }
             return Self.compare(report, of: peer.name, with: own, of: node).map {
                 CheckQuestion.Difference(kind: .files, node: peer.name, other: node, message: $0)
             }
         }
-    }
-
-    private static func report(in peer: PeerAnswer) -> AccessFileReport? {
-        guard case .answer(let line) = peer.outcome else { return nil }
-        // An unreadable response counts as no response.
-        return try? JSONDecoder().decode(ControlMessage.Answer<Answer>.self, from: Data(line.readableBytesView)).body
     }
 
     /// Describes the differences. A listener is compared if both nodes have it and either gives it its own file.

@@ -50,13 +50,15 @@ package struct CheckQuestion: ControlQuestion {
         package var differencesCount: Int
         /// Does not affect `isEqual`. Earlier releases omit it.
         package var alerts: [Alert]?
+        /// Does not affect `isEqual`, because a setting is changed on one node at a time.
+        package var settings: [String]?
 
         package enum CodingKeys: String, CodingKey {
             case node
             case isEqual = "equal"
             case members, links, tables, retained
             case retainedMessages = "retained_messages"
-            case differences, alerts
+            case differences, alerts, settings
             case differencesCount = "differences_count"
         }
     }
@@ -119,8 +121,13 @@ extension CheckQuestion.Answer {
 
     /// For people. Parts come from other nodes.
     package var text: String {
-        guard let alerts: [Alert] = self.alerts, !alerts.isEmpty else { return self.comparisonText }
-        return self.comparisonText + "\nAlerts:\n" + alerts.map { $0.text }.joined()
+        var text: String = self.comparisonText
+        if let settings: [String] = self.settings, !settings.isEmpty {
+            text += "\nThese settings should be equal:\n" + settings.map { "\($0.escaped)\n" }.joined()
+            text += "  Copy them with \"\(ProgramName.current) invite\" and \"\(ProgramName.current) join --force\".\n"
+        }
+        guard let alerts: [Alert] = self.alerts, !alerts.isEmpty else { return text }
+        return text + "\nAlerts:\n" + alerts.map { $0.text }.joined()
     }
 
     private var comparisonText: String {
@@ -130,7 +137,9 @@ extension CheckQuestion.Answer {
             ["tables", "\(self.tables.text) subscription table replicas match"],
             ["retained", "\(self.retained.text) nodes have the same \(self.retainedMessages) messages"],
         ])
-        guard !self.isEqual else { return counts + "\nNo differences found.\n" }
+        guard !self.isEqual else {
+            return counts + "\nNo differences found\(self.settings?.isEmpty == false ? " in the data" : "").\n"
+        }
         let parts = CheckQuestion.Difference.Kind.allCases.map { kind in
             let messages = self.differences.filter { $0.kind == kind }.map { "\n\($0.message.escaped)" }
             return messages.isEmpty ? "" : messages.joined() + "\n  \(kind.advice)\n"

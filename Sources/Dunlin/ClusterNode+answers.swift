@@ -77,14 +77,17 @@ extension ClusterNode {
         let monitor: AlertMonitor = self.alertMonitor
         let check: (@Sendable () async throws -> CheckQuestion.Answer)? = self.consistencyCheck
         answers.add(AlertsQuestion.self) { try await monitor.answer($0, on: status, check: check) }
-        answers.add(CheckQuestion.self) { question in
+        answers.add(CheckQuestion.self) { [weak self] question in
             if status.ring == nil, question.standalone == true {
                 let alerts: [Alert] = try await monitor.answer(AlertsQuestion(), on: status, check: nil).items
                 return CheckQuestion.Answer(standalone: try await status.answer(), alerts: alerts)
             }
             guard status.ring != nil else { throw ControlFailure.isAlone }
             guard let check else { throw ControlFailure("cluster links are disabled on this node (--link-port off)") }
+            let node: ClusterNode? = self
+            async let differences: [String]? = node?.differingSettings()
             var answer: CheckQuestion.Answer = try await check()
+            answer.settings = try await differences
             monitor.invalidateCheck()
             answer.alerts = try await monitor.answer(AlertsQuestion(), on: status) { [answer] in answer }.items
             return answer
@@ -128,6 +131,14 @@ extension ClusterNode {
             answer.add(try await files)
             return answer
         }
+    }
+
+    /// Nil if none differ.
+    private func differingSettings() async throws -> [String]? {
+        guard let cluster: ClusterService = self.cluster else { return nil }
+        let own = SettingsQuestion.Answer(node: self.name, settings: self.state.withLock(\.settings))
+        let differences: [String] = try await SettingsComparison.differences(from: own, in: cluster)
+        return differences.isEmpty ? nil : differences
     }
 
     private func addActions(to answers: inout ControlAnswers) {

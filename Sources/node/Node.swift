@@ -33,7 +33,9 @@ struct Node: AsyncParsableCommand {
     )
 
     private static var administrationCommands: [any ParsableCommand.Type] {
-        [ConfigCommand.self] + AdminCommands.operations + [BackupCommand.self] + AdminCommands.access
+        [InitCommand.self, InviteCommand.self, JoinCommand.self, ConfigCommand.self] + AdminCommands.operations + [
+            BackupCommand.self
+        ] + AdminCommands.access
     }
 
     /// Declared only so that they are checked. `run` combines them with the file and the environment.

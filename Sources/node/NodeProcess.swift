@@ -64,19 +64,13 @@ struct NodeProcess {
             of: .authenticationService
         )
         node.onStopRequest { [stopping = self.stopping] in stopping.requestStop() }
+        node.show(self.settings.items)
         if let console {
-            node.show(self.settings.items)
             node.keep(RecentHistory(lines: self.log.recent))
             console.attach(node)
         }
         self.stopping.onKnown()
-        let reloader = NodeReloader(
-            node,
-            self.settings,
-            log: self.log,
-            logger: self.logger,
-            showsSettings: console != nil
-        )
+        let reloader = NodeReloader(node, self.settings, log: self.log, logger: self.logger)
         let control: ControlServer?
         do {
             control = try await self.startControl(node, console, reloader)

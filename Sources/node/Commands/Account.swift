@@ -13,7 +13,7 @@ struct Account {
 
     let name: String
     let userID: uid_t
-    private let groupID: gid_t
+    let groupID: gid_t
 
     /// - Returns: nil if there is no such user.
     init?(named name: String) {

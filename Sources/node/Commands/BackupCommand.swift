@@ -36,6 +36,15 @@ struct BackupCommand: ParsableCommand {
     @Flag(help: "Omit retained messages; a restored node gets them from its cluster.")
     var withoutRetained = false
 
+    @Flag(help: "Include the host's settings, keys and certificates, as the file \"invitation\" for \"join\".")
+    var withSettings: Bool = false
+
+    @Option(
+        name: .customLong("directory"),
+        help: ArgumentHelp("With --with-settings: the --directory that this host was set up with.", valueName: "dir")
+    )
+    var settingsDirectory: FilePath?
+
     @OptionGroup var options: NodeCommandOptions
 
     /// Needed as the program also has the flag `--data`, and takes it wherever it stands.
@@ -54,17 +63,28 @@ struct BackupCommand: ParsableCommand {
         if self.source != nil, self.options.node != nil {
             throw ValidationError("'--data' and '--node' cannot be used together")
         }
+        if self.settingsDirectory != nil, !self.withSettings {
+            throw ValidationError("'--directory' needs '--with-settings'")
+        }
         if self.directory.isEmpty { throw ValidationError("specify a destination directory") }
     }
 
     func run() throws {
         let source = try self.source ?? self.ask()
+        let invitation: Invitation? =
+            self.withSettings ? try Invitation.collect(from: SiteLayout(directory: self.settingsDirectory?.path)) : nil
         do {
             let made = try DataBackup.make(
                 of: source,
                 at: self.directory,
                 keepsRetained: !self.withoutRetained
             )
+            if let text: String = try invitation?.encoded() {
+                // A restored data directory may contain the invitation of an earlier backup.
+                unlink("\(made.path)/invitation")
+                try InviteCommand.write(text, to: "\(made.path)/invitation")
+                DurableFile.syncDirectoryIfPossible(made.path)
+            }
             let report = Report(node: made.node, path: made.path, bytes: made.bytes)
             try self.options.show(report, text: Self.text(made))
         } catch let error as BackupError {

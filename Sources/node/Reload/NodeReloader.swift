@@ -20,19 +20,16 @@ actor NodeReloader {
     private let logger: Logger
     /// Nil without a settings file, as flags and variables cannot change.
     private let path: String?
-    /// Whether the node serves its settings through the API.
-    private let showsSettings: Bool
     private var items: [SettingsQuestion.Item]
     private var secrets: [String: String]
     private var logFile: LogFile?
     private var latest: Task<ReloadQuestion.Answer, Never>?
 
-    init(_ node: ClusterNode, _ settings: Settings, log: LogStream, logger: Logger, showsSettings: Bool) {
+    init(_ node: ClusterNode, _ settings: Settings, log: LogStream, logger: Logger) {
         self.node = node
         self.log = log
         self.logger = logger
         self.path = settings.options.config?.path
-        self.showsSettings = showsSettings
         self.items = settings.items
         self.secrets = SecretSettings.values(in: settings.options)
         self.logFile = settings.options.output.logFile.map { LogFile(path: $0.path) }
@@ -96,7 +93,7 @@ actor NodeReloader {
         let change = SettingsChange(settings, current: self.items, currentSecrets: self.secrets)
         (self.items, self.secrets) = (change.items, change.secrets)
         (answer.applied, answer.restart) = (change.appliedKeys, change.ignoredKeys)
-        if self.showsSettings { self.node.show(change.items) }
+        self.node.show(change.items)
         let output: OutputOptions = settings.options.output
         self.logFile = output.logFile.map { LogFile(path: $0.path) }
         do {

@@ -14,9 +14,11 @@ import Darwin
 
 /// The systemd service that runs this program on this host.
 struct InstalledService {
-    struct UnreadableFile: Error {
+    struct UnreadableFile: Error, CustomStringConvertible {
         let path: String
         let reason: String
+
+        var description: String { "cannot read \(self.path): \(self.reason)" }
     }
 
     static let name: String = "dunlin.service"
@@ -71,10 +73,7 @@ struct InstalledService {
 
     private static func isThisProgram(_ path: String) -> Bool {
         var (own, other): (stat, stat) = (stat(), stat())
-        guard let ownPath: String = try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe") else {
-            return false
-        }
-        return stat(ownPath, &own) == 0 && stat(path, &other) == 0 && own.st_dev == other.st_dev
+        return stat(ExternalCommand.ownPath, &own) == 0 && stat(path, &other) == 0 && own.st_dev == other.st_dev
             && own.st_ino == other.st_ino
     }
 }

@@ -59,7 +59,8 @@ def documented(pattern, *pages):
 
 
 def test_every_flag_is_documented_and_every_documented_flag_exists():
-    names = documented(r"`(--[a-z][a-z0-9-]+)", "configuration.md", "admin-commands.md", "client-commands.md")
+    pages = ["configuration.md", "setup.md", "admin-commands.md", "client-commands.md"]
+    names = documented(r"`(--[a-z][a-z0-9-]+)", *pages)
     # What takes back a yes is described once for all.
     assert all_flags() - {f"--no-{flag[2:]}" for flag in names if flag != "--password"} == names
 

@@ -1,4 +1,4 @@
-"""A pair of gateways with keepalived, set up word by word as docs/operations/gateway-pair.md has it. Whatever happens
+"""A pair of gateways with keepalived, set up word by word as docs/reference/manual-setup.md has it. Whatever happens
 to one of them, clients go on at the same address."""
 
 import concurrent.futures

@@ -1,6 +1,5 @@
 """Runs the manual's procedures for restoring a cluster, replacing a host and migrating from mosquitto as written."""
 
-import re
 import shutil
 import subprocess
 import sys
@@ -85,7 +84,7 @@ def test_a_replaced_host_serves_the_sessions_of_the_old_one(servers, nodes, clus
     failed.host.ip("link", "set", "eth0", "up")
     # Installing the service starts it with the default settings.
     fresh = start_service(failed, cluster, tmp_path)
-    failed.run(re.search(r"cp -a /var.*", MAINTENANCE)[0])
+    failed.run("node join -", servers[0].run("node invite"))
     assert fresh.terminate() == 0
     start_service(failed, cluster, tmp_path)
     wait_for_check(servers)

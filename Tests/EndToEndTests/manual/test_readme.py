@@ -24,7 +24,7 @@ from support.tiers import full_only
 
 servers = support.recipes.servers
 
-RECIPE = "guides/securing-a-cluster.md"
+RECIPE = "reference/manual-setup.md"
 
 # These blocks build the project and run this test suite, so the suite cannot run them.
 BUILD_BLOCKS = ["scripts/run\n", "scripts/test\n"]

@@ -82,7 +82,7 @@ class Gateway(Machine):
     def set_up(self, first, second):
         subprocess.run([*self.prefix, "sh", "-euc", OWN_RUN, "sh", self._folder / "upper"], check=True)
         self.run(documented_steps()[0])
-        steps = section("operations/gateway-pair.md", "Setup")
+        steps = section("reference/manual-setup.md", "Virtual address")
         install, restart = re.findall(r"^```sh\n(.*?)^```", steps, re.MULTILINE | re.DOTALL)
         # The package is there.
         self.run(install.replace("apt-get install", "true"))

@@ -31,6 +31,8 @@ class Machine:
     """This machine, of which a test may change what it likes. `network` is what its commands run in: by default
     each in one of its own."""
 
+    patience = PATIENCE
+
     def __init__(self, folder, network=("unshare", "--net")):
         self._network = network
         self._root = folder / "repository"
@@ -56,7 +58,9 @@ class Machine:
         path = f"{self._systemctl.parent}:/usr/local/bin:$PATH"
         # A check looks at the standard ports, which are all free in a network of its own.
         words = [*self.prefix, *self._network, "sh", "-eu", "-c", f'cd "{self._root}"\nPATH="{path}"\n{script}']
-        return subprocess.run(words, input=typed, capture_output=True, text=True, timeout=PATIENCE, env=ENVIRONMENT)
+        return subprocess.run(
+            words, input=typed, capture_output=True, text=True, timeout=self.patience, env=ENVIRONMENT
+        )
 
     def run(self, script, typed=""):
         done = self.attempt(script, typed)

@@ -1,0 +1,3 @@
+#pragma once
+
+const char *_Nonnull dunlin_keepalived_sample(void);

@@ -1,0 +1,58 @@
+package import Cluster
+import NIOCore
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// Finds the settings that should be equal on all nodes and are not, for `node check`.
+package enum SettingsComparison {
+    /// A client or its messages would be treated differently after a failover. Bridges, users and access files have
+    /// their own checks.
+    package static let keys: [String] = [
+        "anonymous", "mqtt-anonymous", "mqtts-anonymous", "ws-anonymous", "wss-anonymous", "allow-public", "scram",
+        "check-retain-source", "tls-client-certificates", "tls-user-name", "tls-whole-subject", "tls-min-version",
+        "jwt-user-claim", "jwt-audience", "jwt-issuer", "max-session-expiry", "max-keep-alive", "max-qos", "retain",
+        "protocol-version", "empty-client-id", "user-name-as-client-id", "share-strategy", "replicas",
+        "without-replica",
+        "failover-will-delay", "sync", "write-delay", "queue-full", "max-packet-size", "max-queued-messages",
+        "max-queued-bytes", "max-sessions", "max-subscriptions", "max-topic-levels", "max-topic-length",
+        "max-retained-messages", "max-retained-bytes", "gossip-profile",
+    ]
+    /// Nodes on one host need different ports, so only open and closed ones are told apart.
+    private static let ports: [String] = ["mqtt-port", "mqtts-port", "ws-port", "wss-port"]
+
+    package static func differences(
+        from own: SettingsQuestion.Answer,
+        in cluster: ClusterService
+    ) async throws -> [String] {
+        let question = ControlMessage.Question(command: SettingsQuestion.command, body: SettingsQuestion())
+        let peers: [PeerAnswer] = await cluster.ask(ByteBuffer(bytes: try ControlMessage.encode(question)))
+        return peers.sorted { $0.name < $1.name }.flatMap { (peer: PeerAnswer) -> [String] in
+            peer.body(SettingsQuestion.Answer.self).map { Self.compare(own, $0) } ?? []
+        }
+    }
+
+    static func compare(_ own: SettingsQuestion.Answer, _ other: SettingsQuestion.Answer) -> [String] {
+        (Self.ports + Self.keys).compactMap { (key: String) -> String? in
+            // Defaults can depend on the release and the hardware.
+            guard let first: SettingsQuestion.Item = own.settings.first(where: { $0.setting == key }),
+                let second: SettingsQuestion.Item = other.settings.first(where: { $0.setting == key }),
+                first.value != second.value, first.from != nil || second.from != nil,
+                !Self.ports.contains(key) || (first.value ?? "off" == "off") != (second.value ?? "off" == "off")
+            else { return nil }
+            return
+                "\(key) is \(first.value ?? "not set") on \(own.node) and \(second.value ?? "not set") on \(other.node)"
+        }
+    }
+}
+
+extension PeerAnswer {
+    /// Nil if the peer did not respond, or its response is unreadable.
+    func body<Body: Codable & Sendable>(_ type: Body.Type) -> Body? {
+        guard case .answer(let line) = self.outcome else { return nil }
+        return try? JSONDecoder().decode(ControlMessage.Answer<Body>.self, from: Data(line.readableBytesView)).body
+    }
+}

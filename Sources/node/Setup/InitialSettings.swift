@@ -1,0 +1,78 @@
+import Support
+
+/// The `dunlin.yaml` of a new site.
+struct InitialSettings {
+    private typealias Section = (comment: String, settings: [(key: String, values: [String])])
+
+    private var sections: [Section] = []
+
+    init(hosts: [String], _ layout: SiteLayout) {
+        if hosts.count > 1 {
+            let addresses: [String] = hosts.map { $0.contains(":") ? "[\($0)]" : $0 }
+            self.sections.append(
+                ("The hosts' own addresses. List a new host here before you invite it.", [("join", addresses)])
+            )
+            self.sections.append(("Keep every persistent session on a second host.", [("replicas", ["1"])]))
+        }
+        self.sections += [
+            (
+                "The secret that admits a node to the cluster and encrypts its traffic.",
+                [("cluster-key-file", [layout.clusterKeyFile])]
+            ),
+            (
+                "Clients must log in as a user that \"\(ProgramName.current) user add\" has created.",
+                [("users", ["true"])]
+            ),
+            (
+                "This host's certificate, for MQTT over TLS.",
+                [
+                    ("mqtts-port", ["8883"]), ("tls-cert", [layout.path("server.pem")]),
+                    ("tls-key", [layout.path("server.key")]),
+                ]
+            ),
+            ("MQTT without TLS, usually on port 1883. It sends passwords unencrypted.", [("mqtt-port", ["off"])]),
+            (
+                "MQTT over WebSocket, usually on port 8083, and with TLS on 8084.",
+                [("ws-port", ["off"]), ("wss-port", ["off"])]
+            ),
+            (
+                "Batch writes for up to this many milliseconds, to spare flash memory. Acknowledgements wait for them.",
+                [("write-delay", ["250"])]
+            ),
+        ]
+    }
+
+    mutating func set(_ key: String, to values: [String]) {
+        for section in self.sections.indices {
+            guard let index: Int = self.sections[section].settings.firstIndex(where: { $0.key == key }) else {
+                continue
+            }
+            self.sections[section].settings[index].values = values
+            return
+        }
+        let comment: String =
+            key.hasPrefix(UplinkOptions.keyPrefix) ? "The bridge to a remote broker." : "Other settings."
+        if let section: Int = self.sections.firstIndex(where: { $0.comment == comment }) {
+            self.sections[section].settings.append((key, values))
+        } else {
+            self.sections.append((comment, [(key, values)]))
+        }
+    }
+
+    var text: String {
+        let program: String = ProgramName.current
+        var text: String = """
+            # The settings of all hosts; "\(program) config" lists the available keys. After a change, restart the node, and copy
+            # the change to each other host by running this there: ssh THIS_HOST \(program) invite | \(program) join --force -
+
+            """
+        for (comment, settings) in self.sections {
+            text += "\n# \(comment)\n"
+            for (key, values) in settings {
+                let list: String = values.map(BridgeYAML.scalar).joined(separator: ", ")
+                text += "\(key): \(values.count == 1 ? list : "[\(list)]")\n"
+            }
+        }
+        return text
+    }
+}

@@ -1,0 +1,92 @@
+import Crypto
+import Support
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+/// A member's settings and the files that they name, as `invite` writes them and `join` reads them.
+struct Invitation: Codable, Equatable {
+    struct File: Codable, Equatable {
+        /// The path in the member's settings.
+        var source: String
+        /// The path below the settings directory.
+        var name: String
+        var content: Data
+    }
+
+    private static let formatPrefix: String = "dunlin-invitation "
+    private static let formatLine: String = Self.formatPrefix + "1"
+
+    /// The member's name, and its address unless it has no join list.
+    var node: String
+    var address: String?
+    /// The names of all known members, by address.
+    var members: [String: String] = [:]
+    var environment: String
+    var yaml: String?
+    var keepalived: String?
+    /// Present if the site's CA has issued the member's certificate, whose key is then omitted.
+    var authorityCertificate: String?
+    var authorityKey: String?
+    var files: [File] = []
+
+    func encoded() throws -> String {
+        let bytes = [UInt8](try JSONEncoder().encode(self))
+        let lines: [String] = stride(from: 0, to: bytes.count, by: 57).map {
+            Base64.encode(Array(bytes[$0...].prefix(57)))
+        }
+        return """
+            # SECRET: anybody who has this file controls the cluster. It is not encrypted.
+            # Install it with "\(ProgramName.current) join FILE".
+            \(Self.formatLine)
+            \(lines.joined(separator: "\n"))
+            \(Self.checksumLine(of: bytes))
+
+            """
+    }
+
+    /// Ignores text around the invitation, such as a login banner. Errors never quote the text.
+    static func decode(_ text: String) throws(SetupError) -> Invitation {
+        let advice: String = "run \"\(ProgramName.current) invite\" as root on a member, and pass its whole output"
+        var lines: ArraySlice<String> = text.split(whereSeparator: \.isNewline).map {
+            $0.split(whereSeparator: \.isWhitespace).joined(separator: " ")
+        }.drop { !$0.hasPrefix(Self.formatPrefix) }
+        guard let format: String = lines.popFirst() else {
+            throw SetupError("the input is not an invitation; \(advice)")
+        }
+        guard format == Self.formatLine else {
+            throw SetupError(
+                "the invitation has an unknown format; install the member's release of Dunlin on this host"
+            )
+        }
+        let body: ArraySlice<String> = lines.prefix { !$0.contains(" ") }
+        guard let bytes: [UInt8] = Base64.decode(body.joined()),
+            lines.dropFirst(body.count).first == Self.checksumLine(of: bytes),
+            let invitation: Invitation = try? JSONDecoder().decode(Invitation.self, from: Data(bytes))
+        else { throw SetupError("the invitation is truncated or corrupt; \(advice)") }
+        guard invitation.files.allSatisfy({ Self.isAllowed(name: $0.name) }) else {
+            throw SetupError("the invitation names a file outside the settings directory; do not trust its source")
+        }
+        return invitation
+    }
+
+    /// With `--directory`, the folder `data` is the data directory.
+    static func isAllowed(name: String) -> Bool {
+        let parts: [Substring] = name.split(separator: "/", omittingEmptySubsequences: false)
+        return name.allSatisfy(\.isASCII) && SiteLayout.isPlain(name) && parts.first != "data"
+            && !parts.contains { ["", ".", ".."].contains($0) }
+    }
+
+    /// The member's own settings.
+    func settings() throws -> Settings {
+        try Settings(arguments: [], environment: ServiceUnit.variables(inFile: self.environment)) { _ in self.yaml ?? ""
+        }
+    }
+
+    private static func checksumLine(of bytes: [UInt8]) -> String {
+        "sha256 " + Base64.encode(Array(SHA256.hash(data: bytes)))
+    }
+}

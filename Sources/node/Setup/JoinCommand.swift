@@ -1,0 +1,159 @@
+import ArgumentParser
+import Dunlin
+import DunlinAdminCommands
+import DunlinClientCommands
+import DunlinControl
+import NIOCore
+import Support
+
+#if canImport(Glibc)
+import Glibc
+#elseif canImport(Darwin)
+import Darwin
+#endif
+
+/// `node join`: installs an invitation, and waits until this host is a working member.
+struct JoinCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "join",
+        abstract: "Add or replace a host, using the output of \"invite\".",
+        discussion: """
+            Installs the member's settings and files, issues this host's certificate, starts the services, and waits \
+            until the replicas are in sync. With --force, it also updates a host that has already joined.
+
+            The settings --name, --zone, --advertise, --tls-cert and --tls-key can be given for this host.
+            """
+    )
+
+    private static let ownSettings: [String] = ["name", "zone", "advertise", "tls-cert", "tls-key"]
+    private static let contactTime: TimeAmount = .seconds(30)
+    private static let syncTime: TimeAmount = .minutes(30)
+    /// Longer than keepalived waits for an advertisement before it takes the address.
+    private static let electionTime: TimeAmount = .seconds(5)
+
+    @Argument(help: "The invitation, or - for standard input.")
+    var file: String
+
+    @OptionGroup var setup: SetupOptions
+
+    func run() throws {
+        var given: [String: String] = [:]
+        for entry in try SetupOptions.givenSettings() {
+            guard Self.ownSettings.contains(entry.key) else {
+                throw ValidationError("--\(entry.key) comes from the invitation; change it on the inviting member")
+            }
+            given[entry.key] = entry.values.first
+        }
+        let layout = try SiteLayout(directory: self.setup.directory?.path)
+        let text: String = FileText.decode(self.file == "-" ? Self.readInput() : try SiteLayout.read(self.file))
+        let host = try JoiningHost(Invitation.decode(text), layout, given: given)
+        guard !host.otherHosts.isEmpty || self.setup.noStart else {
+            throw SetupError("the invitation lists no other host; add --no-start to restore this one")
+        }
+        let plan: FilePlan = try host.plan()
+        let services = SiteServices(layout: layout, settings: try plan.settings())
+        let starts: Bool = layout.hasSystemd && !self.setup.noStart
+        if starts { try self.requireOpenPorts(of: host.otherHosts, services.settings) }
+        try plan.apply(force: self.setup.force, isDryRun: self.setup.dryRun)
+        guard !self.setup.dryRun else { return }
+        guard starts else { return services.printStartCommands(hasKeepalived: host.keepalived != nil) }
+        try services.startNode()
+        let check: CheckQuestion.Answer = try self.waitForReplicas(services)
+        // Last, so that clients never reach a node without their sessions.
+        if let address: String = host.keepalived?.virtualAddress { try self.startKeepalived(address, services) }
+        for message in check.differences.map(\.message) + (check.settings ?? []) {
+            report("Warning: \(message.escaped)")
+        }
+        let hasReplicas: Bool = services.ask(StatusQuestion())?.replicas?.backups.isEmpty == false
+        report(
+            "\(host.name) has joined the cluster. \(hasReplicas ? "The replicas are in sync." : "It has no replica.")"
+        )
+    }
+
+    /// Standard input can be a socket, which has no path to open. After an error, the invitation's checksum fails.
+    private static func readInput() -> [UInt8] {
+        var (bytes, chunk): ([UInt8], [UInt8]) = ([], [UInt8](repeating: 0, count: 1 << 16))
+        while bytes.count < FileContents.bytesMax, case let count = read(STDIN_FILENO, &chunk, 1 << 16), count > 0 {
+            bytes += chunk[..<count]
+        }
+        return bytes
+    }
+
+    private static func ports(_ settings: Settings) -> (gossip: Int, link: Int) {
+        (Int(settings.value(of: "gossip-port") ?? "") ?? 0, Int(settings.value(of: "link-port") ?? "") ?? 0)
+    }
+
+    private static func firewallAdvice(_ settings: Settings) -> String {
+        let (gossip, link): (Int, Int) = Self.ports(settings)
+        return "firewalls must allow port \(gossip) (TCP and UDP) and port \(link) (TCP) in both directions"
+    }
+
+    /// One reachable member is enough.
+    private func requireOpenPorts(of hosts: [HostPort], _ settings: Settings) throws(SetupError) {
+        let (gossip, link): (Int, Int) = Self.ports(settings)
+        var closed: [String] = []
+        for host in hosts {
+            let ports: [Int] = [host.port ?? gossip, link].filter { $0 != 0 }
+            guard let port: Int = ports.first(where: { HostNetwork.probe(host.host, port: $0) != .accepted }) else {
+                return
+            }
+            closed.append("port \(port) of \(host.host)")
+        }
+        throw SetupError(
+            "cannot connect to \(closed.joined(separator: " or ")); a member must be running, and \(Self.firewallAdvice(settings))"
+        )
+    }
+
+    private func waitForReplicas(_ services: SiteServices) throws(SetupError) -> CheckQuestion.Answer {
+        report("Waiting for the replicas.")
+        var check: CheckQuestion.Answer?
+        func obstacles(_ kinds: [CheckQuestion.Difference.Kind]) -> [String] {
+            check = services.ask(CheckQuestion())
+            guard let check else { return ["this node does not respond; see \"journalctl -u dunlin\""] }
+            let found: [String] = check.differences.filter { kinds.contains($0.kind) }.map(\.message.escaped)
+            return found.isEmpty && check.members.good < 2 ? ["no other member responds"] : found
+        }
+        var found: [String] = []
+        var contactUntil: NIODeadline = .now() + Self.contactTime
+        _ = SiteServices.wait(Self.syncTime) {
+            found = obstacles([.rejected, .unlinked, .link])
+            // Gossip also works over TCP alone, but then detects failures late.
+            if found.isEmpty,
+                services.ask(MembersQuestion())?.members.contains(where: { $0.roundTripMilliseconds != nil }) != true
+            {
+                found = ["no member responds over UDP"]
+            }
+            guard found.isEmpty else { return .now() > contactUntil }
+            contactUntil = .now() + Self.contactTime
+            found = obstacles([.backup, .directory])
+            return found.isEmpty
+        }
+        if let check, found.isEmpty { return check }
+        var advice: String = "Run \"\(ProgramName.current) check\" for advice"
+        if check?.differences.contains(where: { $0.kind == .rejected }) == true {
+            advice = "Create a new invitation, and add --force"
+        } else if .now() > contactUntil {
+            advice = "The " + Self.firewallAdvice(services.settings)
+        }
+        throw SetupError(
+            "this host has not joined: \(found.joined(separator: "; ")). \(advice). Then repeat this command."
+        )
+    }
+
+    /// Both hosts would take the address if they could not hear each other.
+    private func startKeepalived(_ address: String, _ services: SiteServices) throws {
+        let port: Int = Self.ports(services.settings).link
+        let isElsewhere: Bool = try !HostNetwork().has(address) && HostNetwork.probe(address, port: port) != .silent
+        try services.startKeepalived()
+        guard isElsewhere, try SiteServices.wait(Self.electionTime, until: { try HostNetwork().has(address) }) else {
+            return
+        }
+        _ = ExternalCommand.succeeds(["systemctl", "disable", "--quiet", "--now", "keepalived"])
+        throw SetupError(
+            """
+            this host took \(address) although the other one had it, so keepalived was stopped here; allow VRRP (IP \
+            protocol 112) between the hosts, check that the other node is ready, and repeat this command
+            """
+        )
+    }
+}

@@ -1,0 +1,89 @@
+import Dunlin
+import Support
+
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
+#if canImport(Glibc)
+import Glibc
+#elseif canImport(Darwin)
+import Darwin
+#endif
+
+/// Where this host keeps its settings and data, and how its node is started.
+struct SiteLayout {
+    static let clusterKeyName: String = "cluster.keys"
+
+    let directory: String
+    let keepalivedFile: String
+    private(set) var dataDirectory: String
+    /// Nil if the operator starts the node.
+    let service: InstalledService?
+
+    var settingsFile: String { self.path("dunlin.yaml") }
+    var environmentFile: String { self.path("dunlin.env") }
+    /// It is in the data directory because the node rewrites it during a key rotation.
+    var clusterKeyFile: String { "\(self.dataDirectory)/\(Self.clusterKeyName)" }
+    var hasSystemd: Bool { self.service != nil && access("/run/systemd/system", F_OK) == 0 }
+
+    /// - Parameter directory: nil for the system's directories.
+    init(directory: String?) throws {
+        if let directory {
+            self.directory = Self.absolute(directory)
+            guard Self.isPlain(self.directory) else {
+                throw SetupError("choose a --directory whose path has only letters, digits and the characters /._-+@")
+            }
+            self.keepalivedFile = self.directory + "/keepalived.conf"
+            self.dataDirectory = self.directory + "/data"
+            self.service = nil
+        } else {
+            guard geteuid() == 0 else { throw SetupError("run this command with sudo, or add --directory DIR") }
+            self.directory = "/etc/dunlin"
+            self.keepalivedFile = "/etc/keepalived/keepalived.conf"
+            self.dataDirectory = "/var/lib/dunlin"
+            self.service = try InstalledService.find()
+        }
+        if let data: String = try self.invocation().settings().value(of: "data") { self.dataDirectory = data }
+    }
+
+    func path(_ name: String) -> String { "\(self.directory)/\(name)" }
+
+    /// What the node would be started with now.
+    func invocation() throws -> Invocation {
+        if let service { return Invocation(arguments: service.arguments, environment: try service.environment()) }
+        return Invocation(
+            arguments: [],
+            environment: ServiceUnit.variables(inFile: try Self.text(self.environmentFile) ?? "")
+        )
+    }
+
+    /// Whether a path needs no quotes in YAML, a shell or an environment file.
+    static func isPlain(_ path: String) -> Bool { path.allSatisfy(Self.isPathCharacter) }
+
+    static func isPathCharacter(_ character: Character) -> Bool {
+        character.isLetter || character.isNumber || "/._-+@".contains(character)
+    }
+
+    static func absolute(_ path: String) -> String {
+        let whole: String = path.hasPrefix("/") ? path : "\(FileManager.default.currentDirectoryPath)/\(path)"
+        return "/" + whole.split(separator: "/").filter { $0 != "." }.joined(separator: "/")
+    }
+
+    static func read(_ path: String) throws(SetupError) -> [UInt8] {
+        do {
+            return try FileContents.read(path)
+        } catch {
+            throw SetupError("cannot read \(path.escaped): \(error)")
+        }
+    }
+
+    static func readIfPresent(_ path: String) throws(SetupError) -> [UInt8]? {
+        access(path, F_OK) != 0 && errno == ENOENT ? nil : try Self.read(path)
+    }
+
+    /// - Returns: nil if the file does not exist.
+    static func text(_ path: String) throws(SetupError) -> String? { try Self.readIfPresent(path).map(FileText.decode) }
+}

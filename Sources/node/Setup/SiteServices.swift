@@ -1,0 +1,68 @@
+import Dunlin
+import DunlinAdminCommands
+import DunlinControl
+import NIOCore
+import Support
+
+#if canImport(Glibc)
+import Glibc
+#elseif canImport(Darwin)
+import Darwin
+#endif
+
+/// Starts this host's node and keepalived, and sends requests to the node.
+struct SiteServices {
+    let layout: SiteLayout
+    let settings: Settings
+
+    /// Nil if the node is not running or does not respond.
+    func ask<Question: ControlQuestion>(_ question: Question) -> Question.Answer? {
+        signal(SIGPIPE, SIG_IGN)
+        let socket: String? = self.settings.sources["control-socket"].flatMap { _ in
+            self.settings.value(of: "control-socket")
+        }
+        let finder = NodeFinder(wanted: self.settings.options.cluster.name, socket: socket)
+        return try? finder.find().ask(question, within: .seconds(20))
+    }
+
+    func printStartCommands(hasKeepalived: Bool) {
+        guard !self.layout.hasSystemd else {
+            let units: String = hasKeepalived ? "dunlin keepalived" : "dunlin"
+            return report("\nTo start:\n  systemctl enable \(units) && systemctl restart \(units)")
+        }
+        let user: String = self.layout.service == nil ? "" : "runuser -u \(Account.serviceName) -- "
+        report(
+            "\nStart the node:\n  (set -a; . \(self.layout.environmentFile); exec \(user)\(ExternalCommand.ownPath))"
+        )
+        if hasKeepalived { report("Then start keepalived, as root:\n  keepalived -f \(self.layout.keepalivedFile)") }
+    }
+
+    /// A node that is running is left alone if it could not start again.
+    func startNode() throws(SetupError) {
+        guard
+            ExternalCommand.succeeds([ExternalCommand.ownPath, "config", "--check", "--service", "--log-level=error"])
+        else {
+            throw SetupError("the node cannot start; correct the problem above, and repeat this command")
+        }
+        try Self.restart("dunlin")
+    }
+
+    func startKeepalived() throws(SetupError) { try Self.restart("keepalived") }
+
+    private static func restart(_ unit: String) throws(SetupError) {
+        guard ExternalCommand.succeeds(["systemctl", "enable", "--quiet", unit]),
+            ExternalCommand.succeeds(["systemctl", "restart", unit])
+        else { throw SetupError("\(unit) did not start; see \"journalctl -u \(unit)\", and then repeat this command") }
+        report("Started \(unit).")
+    }
+
+    /// - Returns: false if the condition does not hold within the time.
+    static func wait(_ time: TimeAmount, until condition: () throws -> Bool) rethrows -> Bool {
+        let deadline: NIODeadline = .now() + time
+        while try !condition() {
+            guard .now() < deadline else { return false }
+            usleep(250_000)
+        }
+        return true
+    }
+}
