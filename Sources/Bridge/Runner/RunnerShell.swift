@@ -106,6 +106,11 @@ final class RunnerShell {
 
     func retryDeadLetters() {
         if case .ended = self.phase { return }
+        if case .spliced(let shell) = self.phase {
+            shell.retryRefusedTopics()
+        } else {
+            self.memory.retryRefusedTopics()
+        }
         self.deadLetters.retry()
     }
 

@@ -69,6 +69,8 @@ final class SpliceShell {
         return error.errnoCode == ECONNRESET || error.errnoCode == EPIPE
     }
 
+    func retryRefusedTopics() { self.splice.retryRefusedTopics() }
+
     func start(onEvent: @escaping (Event) -> Void) {
         self.onEvent = onEvent
         self.local.endpoint.onEvent = { self.onLocal($0) }

@@ -45,10 +45,21 @@ struct InflightQueue {
         if !self.isConsecutive { self.addPosition(of: index) }
     }
 
+    /// Longer topics are truncated.
+    static let topicBytesMax: Int = 256
+
+    func topic(of entry: Entry) -> [UInt8] {
+        Array(
+            self.topics.readableBytesView.dropFirst(Int(entry.topicPosition - self.removedTopicBytes)).prefix(
+                entry.topicBytes
+            )
+        )
+    }
+
     mutating func append(_ entry: Entry, topic: Range<Int>, in bytes: RawSpan) {
         var entry: Entry = entry
         entry.topicPosition = self.removedTopicBytes + Int64(self.topics.readableBytes)
-        entry.topicBytes = min(topic.count, 256)
+        entry.topicBytes = min(topic.count, Self.topicBytesMax)
         self.topics.writeRange(topic.lowerBound..<topic.lowerBound + entry.topicBytes, of: bytes)
         self.append(entry)
     }

@@ -187,7 +187,9 @@ struct OutgoingFlow {
         let trial: NIODeadline? =
             isRepeated ? effects.memory.refusals.trialTime(of: .retained(self.rewriter.topic)) : nil
         let isWithheld: Bool = trial.map { $0 > effects.now } ?? false
-        let verdict: String? = isWithheld ? PoisonSearch.closesConnection : effects.memory.poison.verdict(on: identity)
+        let verdict: String? =
+            isWithheld
+            ? PoisonSearch.closesConnection : Self.verdict(on: identity, topic: bytes.extracting(view.topic), &effects)
         if let reason: String = self.rejection(of: view, matches: matches, size: size) ?? verdict {
             self.reject(view, identity, in: bytes, size: size, reason: reason, &effects)
             return true
@@ -212,6 +214,31 @@ struct OutgoingFlow {
             self.handshakes.onSent(view, in: bytes, qos: qos, size: size, outputEnd: effects.remote.end)
         }
         return true
+    }
+
+    /// Why earlier connections speak against sending the message.
+    private static func verdict(
+        on message: PoisonSearch.Identity,
+        topic: RawSpan,
+        _ effects: inout SpliceEffects
+    ) -> String? {
+        let verdict: String? = effects.memory.poison.verdict(on: message)
+        guard verdict != nil || !effects.memory.refusedTopics.isEmpty, topic.byteCount < InflightQueue.topicBytesMax
+        else {
+            return verdict
+        }
+        // The bytes are copied inside the closure.
+        let name: [UInt8] = topic.withUnsafeBytes { [UInt8]($0) }
+        let now: NIODeadline = effects.now
+        if verdict == PoisonSearch.closesConnection {
+            effects.memory.refusedTopics.onIdentified(topic: name, payloadBytes: message.payloadBytes, now: now)
+        }
+        let isWithheld: Bool = effects.memory.refusedTopics.withholds(
+            topic: name,
+            payloadBytes: message.payloadBytes,
+            now: now
+        )
+        return verdict ?? (isWithheld ? RefusedTopics.reason : nil)
     }
 
     private func rejection(of view: PublishView, matches: Bool, size: Int) -> String? {

@@ -87,6 +87,14 @@ struct OutgoingHandshakes {
         } else {
             effects.counts.sent += 1
             effects.memory.poison.onAccepted(entry.identity)
+            let (isSearching, now): (Bool, NIODeadline) = (effects.memory.poison.sendsSingly, effects.now)
+            if isSearching || !effects.memory.refusedTopics.isEmpty {
+                effects.memory.refusedTopics.onAccepted(
+                    topic: self.queue.topic(of: entry),
+                    isSearching: isSearching,
+                    now: now
+                )
+            }
             if effects.memory.stall != nil { effects.setStall(nil) }
             effects.memory.patience = 1
             self.lastRefusal = nil

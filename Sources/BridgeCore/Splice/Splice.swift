@@ -79,6 +79,9 @@ package struct Splice {
 
     package var ending: SpliceEnding? { self.effects.ending }
     package var memory: SpliceMemory { self.effects.memory }
+
+    package mutating func retryRefusedTopics() { self.effects.memory.retryRefusedTopics() }
+
     /// When the remote broker last sent anything.
     package var lastHeard: NIODeadline { self.keepAlive.lastReceived }
 

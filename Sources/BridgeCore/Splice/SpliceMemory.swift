@@ -4,6 +4,7 @@ import NIOCore
 package struct SpliceMemory: Sendable {
     var throttle: SpliceThrottle = SpliceThrottle()
     var poison: PoisonSearch = PoisonSearch()
+    var refusedTopics = RefusedTopics()
     var refusals: RefusalSearch = RefusalSearch()
     var outgoingLoops: LoopDetector
     var incomingLoops: LoopDetector
@@ -30,4 +31,6 @@ package struct SpliceMemory: Sendable {
         self.outgoingLoops = LoopDetector(salt: salt)
         self.incomingLoops = LoopDetector(salt: ~salt)
     }
+
+    package mutating func retryRefusedTopics() { self.refusedTopics.endPauses() }
 }

@@ -330,7 +330,7 @@ def test_exceeded_limit_halves_the_window_and_keeps_the_message(gateway, remote,
         assert [int(message.payload) for message in window] == numbers
         connection.expect_idle()
         for message in window:
-            connection.acknowledge(message)
+            connection.reply(PUBACK, message.identifier, 0)
     wait_for_bridge(node, queued_messages=0, sent=12, rejected=0)
 
 
@@ -349,6 +349,24 @@ def test_other_errors_reject_a_message_the_third_time(gateway, remote, qos):
     connection = remote.accept()
     assert [connection.take(code).payload for code in [0x80, 0x80, 0, 0x80]] == [b"bad", b"bad", b"good", b"bad"]
     wait_for_bridge(node, sent=1, rejected=1)
+
+
+@pytest.mark.full
+def test_a_forbidden_topic_needs_few_connections_and_is_sent_once_permitted(gateway, remote):
+    node = gateway(remote.url, version="3.1.1")
+    for number in range(10, 40):
+        for topic in ("plant/forbidden", "plant/a"):
+            send(node, topic, f"{topic} {number}".encode())
+    for attempt in range(20):
+        with remote.accept(present=attempt > 0) as connection:
+            while not (message := connection.receive()).payload.startswith(b"plant/forbidden"):
+                connection.acknowledge(message)
+                if message.payload == b"plant/a 39":
+                    wait_for_bridge(node, queued_messages=0, rejected=30)
+                    assert command("dead-letters", "retry", "hq", folder=node.control).returncode == 0
+                    assert len({connection.take().payload for _ in range(30)}) == 30
+                    return
+    pytest.fail("each forbidden message closes further connections")
 
 
 @pytest.mark.full

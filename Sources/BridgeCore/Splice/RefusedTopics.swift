@@ -1,0 +1,55 @@
+import NIOCore
+
+/// The topics on which messages keep closing the connection, so that not every one of them needs a `PoisonSearch`.
+///
+/// A message may be at fault for its content, so a topic is withheld only after two, and not while others on it are
+/// accepted. They may also have been too large, so smaller ones are still sent.
+struct RefusedTopics: Sendable {
+    private struct Entry {
+        var payloadBytesMin: Int
+        var pause: TimeAmount = .zero
+        var until: NIODeadline
+    }
+
+    static let reason: String = "the remote broker closes the connection on this topic; check its ACL and size limit"
+
+    private static let pauses: ClosedRange<TimeAmount> = TimeAmount.minutes(1)...TimeAmount.minutes(16)
+    /// How long an accepted message shows that its topic is permitted.
+    private static let proofTime: TimeAmount = .minutes(10)
+    private static let countMax: Int = 256
+
+    private var entries: [[UInt8]: Entry] = [:]
+    private var permittedUntil: [[UInt8]: NIODeadline] = [:]
+
+    var isEmpty: Bool { self.entries.isEmpty }
+
+    /// A search has shown that a message closes the connection.
+    mutating func onIdentified(topic: [UInt8], payloadBytes: Int, now: NIODeadline) {
+        guard self.permittedUntil[topic] ?? .distantPast <= now else { return }
+        var entry = Entry(payloadBytesMin: payloadBytes, until: now)
+        if let earlier: Entry = self.entries[topic] {
+            entry.payloadBytesMin = min(earlier.payloadBytesMin, payloadBytes)
+            entry.pause = min(max(earlier.pause * 2, Self.pauses.lowerBound), Self.pauses.upperBound)
+            entry.until = now + entry.pause
+        }
+        if self.entries[topic] != nil || self.entries.count < Self.countMax { self.entries[topic] = entry }
+    }
+
+    /// Whether to reject a message without sending it.
+    func withholds(topic: [UInt8], payloadBytes: Int, now: NIODeadline) -> Bool {
+        self.entries[topic].map { payloadBytes >= $0.payloadBytesMin && now < $0.until } ?? false
+    }
+
+    /// - Parameter isSearching: other messages are under suspicion, which this one may clear of a forbidden topic.
+    mutating func onAccepted(topic: [UInt8], isSearching: Bool, now: NIODeadline) {
+        self.entries[topic] = nil
+        // Forgetting old entries takes the lookups off the path of other messages again.
+        if let (old, entry) = self.entries.first, entry.until + Self.pauses.upperBound < now { self.entries[old] = nil }
+        guard isSearching else { return }
+        if self.permittedUntil.count >= Self.countMax { self.permittedUntil = [:] }
+        self.permittedUntil[topic] = now + Self.proofTime
+    }
+
+    /// The operator may have corrected the remote broker.
+    mutating func endPauses() { self.entries = [:] }
+}
