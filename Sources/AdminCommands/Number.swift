@@ -1,19 +1,28 @@
 import Dunlin
+import DunlinClientCommands
 
 /// Parsers for numbers with a range, which their errors name.
 package enum Number {
     /// A whole number.
     package static func count(_ range: ClosedRange<Int>) -> @Sendable (String) throws -> Int {
-        Self.whole("a number", range)
+        Self.whole("a number", range) { Int($0) }
     }
 
     package static func seconds(_ range: ClosedRange<Int>) -> @Sendable (String) throws -> Int {
-        Self.whole("a number of seconds", range)
+        Self.whole("a number of seconds", range) { TimeValue.seconds($0) }
     }
 
-    private static func whole(_ what: String, _ range: ClosedRange<Int>) -> @Sendable (String) throws -> Int {
+    package static func milliseconds(_ range: ClosedRange<Int>) -> @Sendable (String) throws -> Int {
+        Self.whole("a number of milliseconds", range) { TimeValue.milliseconds($0) }
+    }
+
+    private static func whole(
+        _ what: String,
+        _ range: ClosedRange<Int>,
+        parse: @escaping @Sendable (String) -> Int?
+    ) -> @Sendable (String) throws -> Int {
         { text in
-            guard let number = Int(text), range.contains(number) else {
+            guard let number = parse(text), range.contains(number) else {
                 let upTo = range.upperBound == .max ? " upward" : " to \(range.upperBound)"
                 let example = min(max(10, range.lowerBound), range.upperBound)
                 throw WrongValue(valid: "\(what) from \(range.lowerBound)\(upTo), such as \(example)")
@@ -36,10 +45,14 @@ package enum Number {
 
     /// A number of bytes, perhaps with K, M or G; nil if it is invalid or larger than any setting allows.
     package static func size(_ text: String) -> Int? {
-        let shifts: [Character: Int] = ["k": 10, "m": 20, "g": 30]
-        let shift = text.last.flatMap { shifts[Character($0.lowercased())] }
-        guard let number = Int(shift == nil ? text : String(text.dropLast())) else { return nil }
-        let (product, isOver) = number.multipliedReportingOverflow(by: 1 << (shift ?? 0))
+        let shifts: [String: Int] = [
+            "": 0, "b": 0, "k": 10, "kb": 10, "kib": 10, "m": 20, "mb": 20, "mib": 20, "g": 30, "gb": 30, "gib": 30,
+        ]
+        let digits: Substring = text.prefix { !$0.isLetter && $0 != " " }
+        guard let number = Int(digits),
+            let shift: Int = shifts[text.dropFirst(digits.count).drop(while: { $0 == " " }).lowercased()]
+        else { return nil }
+        let (product, isOver) = number.multipliedReportingOverflow(by: 1 << shift)
         return isOver || product > BrokerConfiguration.bytesMax ? nil : product
     }
 }

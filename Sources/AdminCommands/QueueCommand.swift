@@ -1,4 +1,5 @@
 import ArgumentParser
+import DunlinClientCommands
 import DunlinControl
 import NIOCore
 import Support
@@ -53,11 +54,9 @@ struct QueueCommand: ParsableCommand {
         }
 
         @Sendable static func seconds(_ text: String) throws -> Int {
-            let unit: Int? = text.last.flatMap { ["s": 1, "m": 60, "h": 3_600, "d": 86_400][$0] }
-            guard let number = Int32(unit == nil ? text : String(text.dropLast())),
-                QueueQuestion.ages.contains(Int(number) * (unit ?? 1))
+            guard let seconds: Int = TimeValue.seconds(text), QueueQuestion.ages.contains(seconds)
             else { throw ValidationError("expected a time such as 90s, 15m, 12h or 7d") }
-            return Int(number) * (unit ?? 1)
+            return seconds
         }
     }
 

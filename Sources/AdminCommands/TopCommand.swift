@@ -1,4 +1,5 @@
 import ArgumentParser
+import DunlinClientCommands
 import DunlinControl
 import NIOCore
 import Support
@@ -29,7 +30,7 @@ struct TopCommand: ParsableCommand {
     @Option(help: ArgumentHelp("Maximum number of clients to show.", valueName: "count"))
     var limit = 20
 
-    @Option(help: ArgumentHelp("Refresh interval.", valueName: "seconds"))
+    @Option(help: ArgumentHelp("Refresh interval.", valueName: "seconds"), transform: TimeValue.parseSeconds)
     var every = 2
 
     @OptionGroup var options: NodeCommandOptions

@@ -103,7 +103,8 @@ struct ConnectionArguments: ParsableArguments {
     @Option(
         name: [.customShort("k"), .customLong("keepalive")],
         parsing: .unconditional,
-        help: ArgumentHelp("Keep-alive interval in seconds.", valueName: "seconds")
+        help: ArgumentHelp("Keep-alive interval in seconds.", valueName: "seconds"),
+        transform: TimeValue.parseSeconds
     )
     var keepAlive = 60
 

@@ -47,7 +47,8 @@ struct SessionExpiry: ExpressibleByArgument {
     var seconds: UInt32
 
     init?(argument: String) {
-        guard let seconds = argument == "-1" || argument == "∞" ? .max : UInt32(argument) else { return nil }
+        let number: UInt32? = TimeValue.seconds(argument).flatMap { UInt32(exactly: $0) }
+        guard let seconds = argument == "-1" || argument == "∞" ? .max : number else { return nil }
         self.seconds = seconds
     }
 }

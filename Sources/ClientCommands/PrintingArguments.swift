@@ -37,7 +37,8 @@ struct PrintingArguments: ParsableArguments {
     @Option(
         name: .customShort("W"),
         parsing: .unconditional,
-        help: ArgumentHelp("Exit with status 27 after this many seconds.", valueName: "seconds")
+        help: ArgumentHelp("Exit with status 27 after this many seconds.", valueName: "seconds"),
+        transform: TimeValue.parseSeconds
     )
     var timeout: Int?
 

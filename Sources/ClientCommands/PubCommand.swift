@@ -31,7 +31,8 @@ struct PubCommand: AsyncParsableCommand {
 
     @Option(
         parsing: .unconditional,
-        help: ArgumentHelp("Delay between repeated messages, in seconds.", valueName: "seconds")
+        help: ArgumentHelp("Delay between repeated messages, in seconds.", valueName: "seconds"),
+        transform: TimeValue.parseFractionalSeconds
     )
     var repeatDelay = 0.0
 

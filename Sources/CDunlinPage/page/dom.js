@@ -87,6 +87,17 @@ export function query(onentries, ...children) {
 /** What a form has, without what is empty. */
 export const entries = (form) => Object.fromEntries([...new FormData(form)].filter(([, value]) => value !== ""));
 
+const unitSeconds = { "": 1, s: 1, m: 60, min: 60, h: 3600, d: 86400 };
+
+/** Converts a duration such as `7d` to seconds. Any other value is returned unchanged. */
+export function inSeconds(text) {
+  const [, number, unit] = /^(\d+) *(|s|m|min|h|d)$/.exec(text ?? "") ?? [];
+  return number ? String(Math.min(number * unitSeconds[unit], 4294967295)) : text;
+}
+
+/** The attributes of an input for `inSeconds`. */
+export const durationAttributes = { pattern: "\\d+ *(s|m|min|h|d)?", placeholder: "90s, 15m, 12h, 7d" };
+
 export function save(name, content, type = "text/plain") {
   const address = URL.createObjectURL(content instanceof Blob ? content : new Blob([content], { type }));
   h("a", { href: address, download: name }).click();

@@ -1,6 +1,6 @@
 // What does my device send, and does it hear me? A client of MQTT in the page.
 
-import { check, choice, entries, field, fill, folded, h, query, table } from "./dom.js";
+import { check, choice, durationAttributes, entries, field, fill, folded, h, inSeconds, query, table } from "./dom.js";
 import { clock } from "./format.js";
 import { account, hex, MQTT, textOf } from "./mqtt.js";
 import { preview, printableText } from "./payload.js";
@@ -41,7 +41,7 @@ function messageOf(asked) {
     return [name, value.join("=")];
   });
   const correlation = asked.correlation?.startsWith("0x") ? bytesOf({ payload: asked.correlation, format: "hex" }) : asked.correlation;
-  const properties = { utf8, expiry, contentType, responseTopic, correlation, userProperties };
+  const properties = { utf8, expiry: inSeconds(expiry), contentType, responseTopic, correlation, userProperties };
   return { topic, payload: bytesOf(asked), qos: Number(qos), retain: Boolean(retain), properties };
 }
 
@@ -76,7 +76,7 @@ export function publishAgain(message, view) {
 }
 
 const input = (name, more) => field(texts[name], h("input", { name, ...more }));
-const seconds = (name) => input(name, { type: "number", min: 0, max: 4294967295 });
+const seconds = (name) => input(name, durationAttributes);
 const quality = (name, chosen) => field(texts[name], choice(name, [["0", "0"], ["1", "1"], ["2", "2"]], chosen));
 const wide = (content) => h("div", { class: "wide" }, content);
 
@@ -113,9 +113,9 @@ function connection(filters, onMessage, view) {
   }
   async function connect() {
     const { id = madeUp, user, password, clean, kept, willTopic, willPayload = "", willQoS, willRetain, willDelay } = entries(form);
-    const will = willTopic && { topic: willTopic, payload: willPayload, qos: Number(willQoS), retain: willRetain, delay: willDelay };
+    const will = willTopic && { topic: willTopic, payload: willPayload, qos: Number(willQoS), retain: willRetain, delay: inSeconds(willDelay) };
     client = new MQTT({ onMessage, onEnd: (error) => close(texts.ended(error.message)) });
-    const { isResumed } = await client.connect({ id, user, password, clean: Boolean(clean), expiry: kept, will });
+    const { isResumed } = await client.connect({ id, user, password, clean: Boolean(clean), expiry: inSeconds(kept), will });
     state.textContent = isResumed ? texts.resumed(id) : texts.connected(id);
     state.className = "good";
     const end = h("button", { "data-key": "connection", onclick: () => close(texts.offline) }, texts.disconnect);

@@ -1,7 +1,7 @@
 // Lists and purges the queued messages of a client, bridge or share group.
 
 import { act, ask } from "./api.js";
-import { field, fill, h, link, query } from "./dom.js";
+import { durationAttributes, field, fill, h, inSeconds, link, query } from "./dom.js";
 import { bytes, count, duration, plural } from "./format.js";
 import { clientLink, pager, pageSize } from "./listing.js";
 import { listedPreview } from "./payload.js";
@@ -16,7 +16,7 @@ const texts = {
   description: "Queued and in-flight messages. Purging deletes messages and keeps the subscriptions.",
   needsOperate: "Viewing a queue requires the operate permission.",
   filter: "Topic filter",
-  olderThan: "Older than (seconds)",
+  olderThan: "Older than",
   table: "Messages",
   states: { queued: "queued", in_flight: "in flight" },
   total: (number) => `${messages(number)} in the queue`,
@@ -49,11 +49,11 @@ export async function show(main, { id = "", topic, "older-than": olderThan, afte
   view.title(texts.title(id));
   const header = pageHeader(texts.title(id), { description: texts.description, back: parentOf(id) });
   if ((await ask("session", {}, view.signal)).right !== "operate") return fill(main, header, h("p", { class: "note" }, texts.needsOperate));
-  const selection = { id, topic, "older-than": olderThan };
+  const selection = { id, topic, "older-than": inSeconds(olderThan) };
   const form = query(
     (asked) => view.go("queue", { id, ...asked }),
     h("div", { class: "wide" }, field(texts.filter, h("input", { name: "topic", value: topic, placeholder: words.examples.filter }))),
-    field(texts.olderThan, h("input", { name: "older-than", type: "number", min: 1, value: olderThan })),
+    field(texts.olderThan, h("input", { name: "older-than", ...durationAttributes, value: olderThan })),
     h("button", { class: "main" }, words.search)
   );
   const [outcome, list] = [h("div", { role: "status" }), h("div", {}, h("p", { class: "weak" }, words.loading))];
@@ -74,7 +74,7 @@ export async function show(main, { id = "", topic, "older-than": olderThan, afte
     if (form.elements.topic.value !== (topic ?? "") || form.elements["older-than"].value !== (olderThan ?? "")) {
       return fill(outcome, h("p", { class: "note" }, texts.notApplied));
     }
-    if (!confirm(texts.confirm(id, topic, olderThan))) return;
+    if (!confirm(texts.confirm(id, topic, selection["older-than"]))) return;
     purgeButton.disabled = true;
     const { text, tone } = await purge(selection, (deleted) => fill(outcome, h("p", { class: "note info" }, texts.purging(deleted))));
     if (view.signal.aborted) return view.say(text);

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Dunlin
 import DunlinAdminCommands
+import DunlinClientCommands
 
 /// A key of a bridge in the settings file, with the conversions between its text and `BridgeConfiguration`.
 ///
@@ -53,10 +54,12 @@ struct BridgeKey: Sendable {
         Self.seconds("session-expiry", \.sessionExpirySeconds),
         Self.size("queue-size", \.queueBytes),
         Self.keyword("queue-full", \.queueFull),
-        Self.limit("queue-age", \.queueAgeSeconds, valid: "a number of seconds, or unlimited, such as 86400"),
+        Self.limit("queue-age", \.queueAgeSeconds, valid: "a number of seconds, or unlimited, such as 86400 or 7d") {
+            TimeValue.seconds($0)
+        },
         Self.optional("max-inflight", \.maximumInflight, valid: "a number, such as 100", parse: { Int($0) }),
         Self.size("max-packet-size", \.maximumPacketSize),
-        Self.limit("message-rate", \.messageRate, valid: "messages per second, or unlimited, such as 100"),
+        Self.limit("message-rate", \.messageRate, valid: "messages per second, or unlimited, such as 100") { Int($0) },
         Self.seconds("retry-max", \.maximumRetrySeconds),
         Self.seconds("ack-timeout", \.acknowledgementTimeoutSeconds),
         Self.text("state-topic", \.stateTopic),
@@ -120,7 +123,13 @@ struct BridgeKey: Sendable {
     }
 
     private static func seconds(_ name: String, _ path: Path<Int>) -> BridgeKey {
-        Self.scalar(name, path, valid: "a number of seconds, such as 60", parse: { Int($0) }, format: { "\($0)" })
+        Self.scalar(
+            name,
+            path,
+            valid: "a number of seconds, such as 60",
+            parse: { TimeValue.seconds($0) },
+            format: { "\($0)" }
+        )
     }
 
     private static func size(_ name: String, _ path: Path<Int?>) -> BridgeKey {
@@ -128,13 +137,18 @@ struct BridgeKey: Sendable {
         return Self.optional(name, path, valid: valid, parse: Number.size)
     }
 
-    private static func limit(_ name: String, _ path: Path<Int?>, valid: String) -> BridgeKey {
+    private static func limit(
+        _ name: String,
+        _ path: Path<Int?>,
+        valid: String,
+        parse: @escaping @Sendable (String) -> Int?
+    ) -> BridgeKey {
         Self.scalar(
             name,
             path,
             valid: valid,
             parse: { (text: String) -> Int?? in
-                if let number: Int = Int(text) { return .some(number) }
+                if let number: Int = parse(text) { return .some(number) }
                 guard text.lowercased() == "unlimited" else { return .none }
                 return .some(nil)
             },

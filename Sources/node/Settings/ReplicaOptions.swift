@@ -1,6 +1,7 @@
 import ArgumentParser
 import Dunlin
 import DunlinAdminCommands
+import DunlinClientCommands
 
 /// Copies of what a node stores for its clients, at other nodes.
 struct ReplicaOptions: ParsableArguments {
@@ -62,7 +63,7 @@ struct WillDelay: SettingValue, Equatable {
 
 extension WillDelay {
     init?(argument: String) {
-        let seconds: UInt32? = UInt32(argument).flatMap { (1...86_400).contains($0) ? $0 : nil }
+        let seconds: UInt32? = TimeValue.seconds(argument).flatMap { (1...86_400).contains($0) ? UInt32($0) : nil }
         guard seconds != nil || argument.lowercased() == "auto" else { return nil }
         self.init(seconds: seconds)
     }

@@ -160,12 +160,12 @@ enum Duration: SettingValue, Equatable {
     case seconds(UInt32)
     case unlimited
 
-    static let valid = "a number of seconds from 0 to 4294967294, or unlimited, such as 3600"
+    static let valid = "a number of seconds from 0 to 4294967294, or unlimited, such as 3600 or 7d"
 
     init?(argument: String) {
         if argument.lowercased() == "unlimited" {
             self = .unlimited
-        } else if let seconds = UInt32(argument), seconds < UInt32.max {
+        } else if let seconds = TimeValue.seconds(argument).flatMap({ UInt32(exactly: $0) }), seconds < UInt32.max {
             self = .seconds(seconds)
         } else {
             return nil

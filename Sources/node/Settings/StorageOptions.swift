@@ -27,7 +27,7 @@ struct StorageOptions: ParsableArguments {
             "ms",
             default: \.writeDelayMilliseconds
         ),
-        transform: Number.count(0...2000)
+        transform: Number.milliseconds(0...2000)
     )
     var writeDelay = BrokerConfiguration.standard.writeDelayMilliseconds
 
@@ -47,7 +47,7 @@ struct StorageOptions: ParsableArguments {
             "seconds",
             default: \.refusalDelaySeconds
         ),
-        transform: Number.count(0...3600)
+        transform: Number.seconds(0...3600)
     )
     var refusalDelay: Int = BrokerConfiguration.standard.refusalDelaySeconds
 

@@ -70,7 +70,7 @@ def test_the_examples_in_the_guide_are_valid(run):
         ("username: ann", "line 6: bridges.hq:", "did you mean user?"),
         ("client: {id: b}", "line 6: bridges.hq:", "already set on line 4"),
         ("version: 4", "line 6: bridges.hq.version:", "auto, 5, 3.1.1 or 3.1"),
-        ("queue-size: 1GB", "line 6: bridges.hq.queue-size:", "such as 64M"),
+        ("queue-size: 1GX", "line 6: bridges.hq.queue-size:", "such as 64M"),
         ("keep-alive: 70000", "line 6: bridges.hq.keep-alive:", "65535"),
         ("tls-cert: a.pem", "line 6: bridges.hq.tls-cert:", "set tls-key"),
         ("in:\n      - #", "line 7: bridges.hq.in:", "must be quoted"),

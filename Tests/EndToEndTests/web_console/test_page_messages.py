@@ -26,7 +26,7 @@ def test_a_message_is_sent_with_properties(pair, page):
         page.goto(address(pair[0], f"publish?topic={topic}"))
         page.get_by_text("Properties", exact=True).click()
         write(page, {"Content type": "text/plain", "Response topic": "answer", "Correlation data": "ä"})
-        write(page, {"Message expiry in seconds": "70000", "User properties": "a=1\na=b=c"})
+        write(page, {"Message expiry": "70000s", "User properties": "a=1\na=b=c"})
         page.get_by_label("UTF-8 indicator").check()
         press(page, "Send")
         came = peer.receive().properties
@@ -82,7 +82,7 @@ def test_a_will_is_published_only_if_asked_for(pair, page):
         page.get_by_label("Retain the will").check()
         for way in ["Disconnect", "Disconnect with will"]:
             write(page, {"Client identifier": unique("c"), "Will topic": topic, "Will message": way})
-            write(page, {"Will delay in seconds": "0"})
+            write(page, {"Will delay": "0"})
             press(page, "Connect")
             press(page, way)
         will = peer.receive()
@@ -95,7 +95,7 @@ def test_a_session_goes_on_without_clean_start(pair, page):
     topic = unique("kept")
     page.goto(address(pair[0], "publish"))
     page.get_by_text("Session and will").click()
-    write(page, {"Session expiry in seconds": "600"})
+    write(page, {"Session expiry": "10m"})
     subscribe(page, topic)
     press(page, "Disconnect")
     with Client(pair[0]) as client:

@@ -54,7 +54,7 @@ def test_a_queue_is_listed_filtered_and_purged_from_another_node(pair, page):
     expect(page.get_by_text("No matching messages.")).to_be_visible()
     visit(page, pair[0], "queue", id=name)
     expect(column(page, "Topic")).to_have_text(topics[:1])
-    page.get_by_label("Older than").fill("86400")
+    page.get_by_label("Older than").fill("1d")
     page.keyboard.press("Enter")
     expect(page.get_by_text("No matching messages.")).to_be_visible()
 

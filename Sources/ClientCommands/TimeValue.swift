@@ -1,0 +1,33 @@
+import ArgumentParser
+
+/// Reads durations such as `250ms`, `90s`, `15m`, `12h` and `7d`.
+package enum TimeValue {
+    private static let units: [String: Int] = [
+        "ms": 1, "s": 1_000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000,
+    ]
+
+    /// A plain number counts seconds. Returns nil unless the text is a whole number of them.
+    package static func seconds(_ text: String) -> Int? {
+        Int(text) ?? Self.milliseconds(text).flatMap { $0.isMultiple(of: 1_000) ? $0 / 1_000 : nil }
+    }
+
+    /// A plain number counts milliseconds. Units are lowercase, because `1M` could mean a month.
+    package static func milliseconds(_ text: String) -> Int? {
+        let digits: Substring = text.prefix(while: \.isNumber)
+        let suffix = String(text.dropFirst(digits.count).drop { $0 == " " })
+        guard let number = Int(digits), let unit: Int = Self.units[suffix] else { return Int(text) }
+        let (product, isOver): (Int, Bool) = number.multipliedReportingOverflow(by: unit)
+        return isOver ? nil : product
+    }
+
+    @Sendable package static func parseSeconds(_ text: String) throws -> Int {
+        guard let seconds: Int = Self.seconds(text) else {
+            throw ValidationError("expected a time such as 90s, 15m, 12h or 7d")
+        }
+        return seconds
+    }
+
+    @Sendable static func parseFractionalSeconds(_ text: String) throws -> Double {
+        try Double(text) ?? Self.milliseconds(text).map { Double($0) / 1_000 } ?? Double(Self.parseSeconds(text))
+    }
+}
