@@ -5,7 +5,8 @@ package enum AdminCommands {
     package static var operations: [any ParsableCommand.Type] {
         [
             MembersCommand.self, StatusCommand.self, ClientsCommand.self, TopCommand.self, TraceCommand.self,
-            QueueCommand.self, RetainedCommand.self, BridgesCommand.self, DeadLettersCommand.self, CheckCommand.self,
+            QueueCommand.self, SessionCommand.self, RetainedCommand.self, BridgesCommand.self, DeadLettersCommand.self,
+            CheckCommand.self,
             DismissCommand.self, ReloadCommand.self, DrainCommand.self, ForgetCommand.self, ImportCommand.self,
         ]
     }

@@ -1,5 +1,14 @@
 import ArgumentParser
 import Dunlin
+import DunlinControl
+import NIOCore
+import Support
+
+#if canImport(Glibc)
+import Glibc
+#elseif canImport(Darwin)
+import Darwin
+#endif
 
 /// `node user`: the users of the cluster's directory.
 struct UserCommand: ParsableCommand {
@@ -143,10 +152,21 @@ struct UserCommand: ParsableCommand {
         @Argument(help: "The user name.")
         var name: String
 
+        @OptionGroup var confirmation: Confirmation
         @OptionGroup var options: NodeCommandOptions
 
         func run() throws {
-            try self.options.submit(.deleteUser(name: self.name), summary: "Deleted user \(self.name).")
+            signal(SIGPIPE, SIG_IGN)
+            // A revocation must not depend on the count, which a node of an earlier release cannot give.
+            let found: UserSessionsQuestion.Answer? = try? NodeFinder(wanted: self.options.node).find().ask(
+                UserSessionsQuestion(user: self.name),
+                within: .seconds(10)
+            )
+            let loss: String = found.flatMap { $0.messages > 0 ? " and \($0.summary)" : nil } ?? ""
+            if !loss.isEmpty, isatty(STDIN_FILENO) == 1 {
+                try self.confirmation.require("Delete user \(self.name.escaped)\(loss)?")
+            }
+            try self.options.submit(.deleteUser(name: self.name), summary: "Deleted user \(self.name)\(loss).")
         }
     }
 

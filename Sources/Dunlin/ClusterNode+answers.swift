@@ -17,6 +17,8 @@ extension ClusterNode {
             try await $0.answer(on: status, answerLocally: handler)
         }
         answers.add(QueueQuestion.self) { [status = self.statusCollector] in try await $0.answer(on: status) }
+        answers.add(DeleteSessionQuestion.self) { [status = self.statusCollector] in try await $0.answer(on: status) }
+        answers.add(UserSessionsQuestion.self) { [status = self.statusCollector] in try await $0.answer(on: status) }
         answers.add(DismissQuestion.self, self.dismissHandler)
         let handler: ForgetQuestionHandler? = self.forgetHandler
         answers.add(ForgetQuestion.self) { question in

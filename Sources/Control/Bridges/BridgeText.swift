@@ -36,7 +36,7 @@ enum BridgeText {
             guard item.queuedMessages > 0 || item.deadLetters ?? 0 == 0 else { return nil }
             return """
                 \(name): not configured on \(item.node.escaped); configure it to send its queue, or discard the queue \
-                with DELETE /api/v1/client?id=$bridge/\(name)&session=end
+                with: \(ProgramName.current) session delete '$bridge/\(name)'
                 """
         }
     }

@@ -47,7 +47,7 @@ struct BridgeMonitoringTests {
     func orphan() throws {
         let survey = try self.survey(self.item("a", .orphaned), peers: [])
         #expect(survey.differences.isEmpty)
-        #expect(survey.list.text.contains("DELETE /api/v1/client?id=$bridge/hq&session=end"))
+        #expect(survey.list.text.contains("session delete '$bridge/hq'"))
     }
 
     @Test("the check reports different and missing settings, including on earlier releases")
