@@ -71,7 +71,8 @@ package struct NodeFinder {
         throw ControlFailure(
             """
             no running node found for this user; looked for a control socket in \
-            \(self.folders.map(\.path).joined(separator: " or ")); start a node, or pass its socket path with --node
+            \(self.folders.map(\.path).joined(separator: " or ")); \
+            \(self.userID == 0 ? "" : "use sudo if the node is a service, ")start a node, or pass its socket path with --node
             \(list)
             """
         )

@@ -18,14 +18,21 @@ struct ReloadCommand: ParsableCommand {
 
     func run() throws {
         let answer: ReloadQuestion.Answer = try self.options.ask(ReloadQuestion(), within: .seconds(60))
-        var text: String = answer.errors.isEmpty && answer.applied.isEmpty ? "Reloaded. No setting was applied.\n" : ""
+        var text: String = ""
         if !answer.applied.isEmpty { text += "Applied: \(answer.applied.joined(separator: ", ").escaped)\n" }
         if !answer.restart.isEmpty {
             text += "Restart required for: \(answer.restart.joined(separator: ", ").escaped)\n"
         }
+        if answer.errors.isEmpty { text += Self.verdict(answer) + "\n" }
         try self.options.show(answer, text: text)
         if !answer.errors.isEmpty {
             try NodeCommandOptions.fail(answer.errors.map(\.escaped).joined(separator: "\nError: "))
         }
+    }
+
+    private static func verdict(_ answer: ReloadQuestion.Answer) -> String {
+        if !answer.restart.isEmpty { return "Reloaded, but the node must be restarted to apply all changes." }
+        if !answer.applied.isEmpty { return "Reloaded. The changes are in effect." }
+        return "Reloaded. No setting has changed; changes to dunlin.env, variables and flags need a restart."
     }
 }

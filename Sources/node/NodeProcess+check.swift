@@ -42,7 +42,7 @@ extension NodeProcess {
             let ports = predecessor.addresses.values.compactMap { HostPort(argument: $0)?.port }
             try await self.checkListeners(skipping: Set(ports), sockets: Set(predecessor.addresses.values))
             self.logger.notice(
-                "node \(predecessor.name) is using these ports; stop it before starting a node with these settings"
+                "node \(predecessor.name) is using these ports; restart it to apply the settings"
             )
         }
     }

@@ -137,6 +137,8 @@ struct ImportUpload {
         guard counts.refused > 0 else { return }
         let more: Int = counts.refused - counts.reasons.count
         let reasons: [String] = counts.reasons.map { "  \($0.escaped)\n" } + (more > 0 ? ["  and \(more) more\n"] : [])
-        try NodeCommandOptions.fail("the node refused\n\(reasons.joined())Raise the limits and repeat the import.")
+        try NodeCommandOptions.fail(
+            "the node refused\n\(reasons.joined())Correct these entries, or raise any limit named here, and repeat the import."
+        )
     }
 }

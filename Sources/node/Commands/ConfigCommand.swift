@@ -93,6 +93,8 @@ struct ConfigCommand: AsyncParsableCommand {
             try account?.resign()
             try await process.checkListeners()
         }
+        log.finish()
+        Output.write("The settings are valid.\n", to: STDERR_FILENO)
     }
 
     /// Continues as the user that the node runs as.

@@ -79,6 +79,7 @@ def test_a_node_that_runs_with_the_settings_is_no_reason_against_them_and_anothe
     assert done.returncode == 0, done.stderr
     assert "the data directory is in use" in done.stderr
     assert f"node {node.name} is using these ports" in done.stderr
+    assert done.stderr.endswith("The settings are valid.\n")
     assert sorted(os.listdir(data)) == before
     other = check("--name", "other", "--bind", node.address, "--mqtt-port", node.ports["mqtt"], *control)
     assert (other.returncode, f"{node.host}: the address is in use" in other.stderr) == (1, True), other.stderr
