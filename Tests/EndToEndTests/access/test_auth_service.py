@@ -67,7 +67,7 @@ def test_local_rules_apply_to_grants_and_superusers(cluster, service, tmp_path):
         assert client.publish("bob/a") == NOT_AUTHORIZED
         assert client.publish("ann/locked") == NOT_AUTHORIZED
     assert service.fields("/acl") == []
-    for response in (allow(acl=[{}]), allow(expire_at=1)):
+    for response in (allow(acl=[{}]), allow(expire_at=1), allow(expire_at=1_700_000_000_000)):
         service.always(response)
         assert login_code(node, "ann") == BAD_CREDENTIALS
 
