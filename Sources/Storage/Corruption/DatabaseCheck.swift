@@ -8,6 +8,10 @@ enum DatabaseCheck {
     /// - Returns: whether all rows have been verified.
     /// - Throws: `DatabaseError`, of kind `damaged` if there is a finding.
     static func runAtStartup(on database: Database, within time: Duration) throws -> Bool {
+        // No row checksum covers these columns, so a corrupt name would otherwise show only when every write fails.
+        if try database.hasChecksums {
+            _ = try database.integer("SELECT generation, is_partly_applied, commits, lacks_checksums FROM change_log")
+        }
         guard try database.usedBytes <= Self.startupBytesMax else { return false }
         let deadline: ContinuousClock.Instant = .now + time
         return try Self.run(on: database) { .now >= deadline }

@@ -164,6 +164,20 @@ def test_a_copy_that_has_lost_its_sessions_does_not_replace_the_intact_one(crash
     assert status(first)["storage"]["damage"]["reason"] == "corrupt row in table session"
 
 
+@pytest.mark.full
+@pytest.mark.parametrize("column", ["generation", "is_partly_applied", "commits", "lacks_checksums"])
+def test_a_corrupt_column_name_is_repaired_at_the_start(cluster, tmp_path, column):
+    node = cluster.node(flags=["--data", str(tmp_path / "data")])
+    queues = Queues.create(node, 2)
+    queues.fill(node, 10, 100, window=5)
+    assert node.terminate() == 0
+    with closing(sqlite3.connect(tmp_path / "data/dunlin.db")) as database, database:
+        database.execute(f"ALTER TABLE change_log RENAME {column} TO x{column[1:]}")
+    node.start()
+    queues.expect_all(node)
+    assert column in status(node)["storage"]["damage"]["reason"]
+
+
 def test_a_large_replica_does_not_replace_its_primary_before_it_is_verified(cluster, tmp_path):
     primary = cluster.node("primary", flags=["--data", str(tmp_path / "primary")])
     partner = cluster.node("partner", [primary], ["--data", str(tmp_path / "partner")])
