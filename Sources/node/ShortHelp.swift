@@ -6,7 +6,7 @@ import Support
 /// The other options are not declared hidden, because the parser would omit them from shell completion too.
 enum ShortHelp {
     private static let commonOptions: [String] = [
-        "config", "bind", "mqtt-port", "mqtts-port", "ws-port", "console-port", "data", "join", "name",
+        "config", "bind", "mqtt-port", "mqtts-port", "console-port", "data", "join", "name",
         "replicas", "cluster-key-file", "cluster-secret", "users/--no-users", "password-file", "acl-file", "tls-cert",
         "tls-key", "uplink-to", "log-level", "log-format", "version",
     ]
