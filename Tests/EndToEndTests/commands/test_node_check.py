@@ -143,9 +143,11 @@ def test_without_a_node_there_is_an_error_and_no_answer(tmp_path):
 
 
 def test_every_field_and_kind_is_documented(cluster):
-    first, second = cluster.grow(2)
+    first = cluster.node("first")
+    second = cluster.node("second", [first], ["--queue-full", "reject"])
     wait_for_links(first, second)
     answer = check(first)
+    assert answer["settings"] == ["queue-full is drop-newest on first and reject on second"]
     page = section("reference/admin-commands.md", "Check")
     of_one = ["kind", "node", "other", "message", "table", "other_table"]
     assert names(page, "field") == fields(answer, "differences") | {f"differences[].{field}" for field in of_one}
