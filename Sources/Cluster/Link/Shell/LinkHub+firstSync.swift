@@ -1,5 +1,6 @@
 import DunlinClusterCore
 package import NIOCore
+import Support
 
 extension LinkHub {
     /// Waits until there are peers and this node has the subscriptions and retained messages of all of them. Call it
@@ -25,6 +26,8 @@ extension LinkHub {
     private func isMember(_ name: String) -> Bool { self.admission?.isMember(name) ?? true }
 
     func linkedCount(besides name: String) -> UInt16 {
+        // A promoted replica gets its members from its host.
+        guard !name.isPromotedReplicaName, !self.configuration.name.isPromotedReplicaName else { return 0 }
         let linked = self.peers.values.filter { $0.name != name && $0.outgoing.feed != nil }
         return UInt16(clamping: linked.count { self.isMember($0.name) })
     }
