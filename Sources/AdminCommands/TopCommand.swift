@@ -30,8 +30,8 @@ struct TopCommand: ParsableCommand {
     @Option(help: ArgumentHelp("Maximum number of clients to show.", valueName: "count"))
     var limit = 20
 
-    @Option(help: ArgumentHelp("Refresh interval.", valueName: "seconds"), transform: TimeValue.parseSeconds)
-    var every = 2
+    @Option(help: ArgumentHelp("Refresh interval.", valueName: "seconds"))
+    var every = Seconds(2)
 
     @OptionGroup var options: NodeCommandOptions
 
@@ -41,7 +41,9 @@ struct TopCommand: ParsableCommand {
                 "'--limit' must be from \(ClientsQuestion.limits.lowerBound) to \(ClientsQuestion.limits.upperBound)"
             )
         }
-        guard (1...3600).contains(self.every) else { throw ValidationError("'--every' must be from 1 to 3600 seconds") }
+        guard (1...3600).contains(self.every.value) else {
+            throw ValidationError("'--every' must be from 1 to 3600 seconds")
+        }
     }
 
     func run() throws {
@@ -53,7 +55,7 @@ struct TopCommand: ParsableCommand {
         while true {
             let answer = try self.options.ask(question, within: .seconds(60))
             Output.write(Self.clear + answer.trafficTable, to: STDOUT_FILENO)
-            sleep(UInt32(self.every))
+            sleep(UInt32(self.every.value))
         }
     }
 }

@@ -103,10 +103,9 @@ struct ConnectionArguments: ParsableArguments {
     @Option(
         name: [.customShort("k"), .customLong("keepalive")],
         parsing: .unconditional,
-        help: ArgumentHelp("Keep-alive interval in seconds.", valueName: "seconds"),
-        transform: TimeValue.parseSeconds
+        help: ArgumentHelp("Keep-alive interval in seconds.", valueName: "seconds")
     )
-    var keepAlive = 60
+    var keepAlive = Seconds(60)
 
     @Option(
         name: [.customShort("q"), .customLong("qos")],
@@ -151,7 +150,7 @@ struct ConnectionArguments: ParsableArguments {
 
     func validate() throws {
         if let port, !(0...65_535).contains(port) { throw ValidationError("-p must be a port number from 0 to 65535") }
-        guard (0...65_535).contains(self.keepAlive) else {
+        guard (0...65_535).contains(self.keepAlive.value) else {
             throw ValidationError("-k must be between 0 and 65535 seconds")
         }
         guard (1...65_535).contains(self.inflight) else { throw ValidationError("-M must be between 1 and 65535") }
@@ -194,7 +193,7 @@ struct ConnectionArguments: ParsableArguments {
         }
         configuration.tls = try self.tls.settings
         configuration.will = try self.will.will(properties.will)
-        configuration.keepAliveSeconds = UInt16(self.keepAlive)
+        configuration.keepAliveSeconds = UInt16(self.keepAlive.value)
         configuration.maximumInflight = self.inflight
         configuration.connectProperties = properties.connect
         if let maximum = properties.connect.receiveMaximum { configuration.receiveMaximum = maximum }

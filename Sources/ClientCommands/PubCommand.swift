@@ -31,16 +31,15 @@ struct PubCommand: AsyncParsableCommand {
 
     @Option(
         parsing: .unconditional,
-        help: ArgumentHelp("Delay between repeated messages, in seconds.", valueName: "seconds"),
-        transform: TimeValue.parseFractionalSeconds
+        help: ArgumentHelp("Delay between repeated messages, in seconds.", valueName: "seconds")
     )
-    var repeatDelay = 0.0
+    var repeatDelay = Seconds(0.0)
 
     @OptionGroup(title: "Connection") var connection: ConnectionArguments
 
     func validate() throws {
         guard self.repeat > 0 else { throw ValidationError("--repeat must be at least 1") }
-        guard self.repeatDelay >= 0, self.repeatDelay <= 1e9 else {
+        guard self.repeatDelay.value >= 0, self.repeatDelay.value <= 1e9 else {
             throw ValidationError("--repeat-delay must be between 0 and 1000000000 seconds")
         }
         guard let topic = self.topic ?? self.connection.topic, self.payload.count + (self.isLines ? 1 : 0) > 0 else {
@@ -75,7 +74,9 @@ struct PubCommand: AsyncParsableCommand {
             for number in 1...self.repeat {
                 try await client.publish(message)
                 // The pause that --repeat-delay asks for.
-                if number < self.repeat, self.repeatDelay > 0 { try await Task.sleep(for: .seconds(self.repeatDelay)) }
+                if number < self.repeat, self.repeatDelay.value > 0 {
+                    try await Task.sleep(for: .seconds(self.repeatDelay.value))
+                }
             }
         }
     }

@@ -1,4 +1,4 @@
-import ArgumentParser
+package import ArgumentParser
 
 /// Reads durations such as `250ms`, `90s`, `15m`, `12h` and `7d`.
 package enum TimeValue {
@@ -20,14 +20,29 @@ package enum TimeValue {
         return isOver ? nil : product
     }
 
-    @Sendable package static func parseSeconds(_ text: String) throws -> Int {
+    @Sendable static func parseSeconds(_ text: String) throws -> Int {
         guard let seconds: Int = Self.seconds(text) else {
             throw ValidationError("expected a time such as 90s, 15m, 12h or 7d")
         }
         return seconds
     }
+}
 
-    @Sendable static func parseFractionalSeconds(_ text: String) throws -> Double {
-        try Double(text) ?? Self.milliseconds(text).map { Double($0) / 1_000 } ?? Double(Self.parseSeconds(text))
+/// The value of an option whose default appears in the help, which a `transform` would hide.
+package struct Seconds<Value: LosslessStringConvertible & Sendable>: ExpressibleByArgument, Sendable {
+    package let value: Value
+
+    package init(_ value: Value) {
+        self.value = value
     }
+
+    package init?(argument: String) {
+        let number: String? =
+            TimeValue.seconds(argument).map { "\($0)" }
+            ?? TimeValue.milliseconds(argument).map { "\(Double($0) / 1_000)" }
+        guard let value = Value(number ?? argument) else { return nil }
+        self.value = value
+    }
+
+    package var defaultValueDescription: String { self.value.description }
 }
