@@ -1,4 +1,4 @@
-package import ArgumentParser
+import ArgumentParser
 
 /// Reads durations such as `250ms`, `90s`, `15m`, `12h` and `7d`.
 package enum TimeValue {
