@@ -57,7 +57,9 @@ extension FailoverCoordinator: PeerLifecycle {
         let process: NodeID = NodeID(name: node.name, epoch: earlier.epoch)
         self.onProvenDead(process)
         // Sessions may have left it without this node's knowledge.
-        if !earlier.state.isHandedOver, wasUnreachable || self.isReplaced(process) {
+        let isOutOfTouch: Bool =
+            self.outbox?.isDurable == true && self.hub.peers.values.contains(where: \.outgoing.hasMissedHeartbeat)
+        if !earlier.state.isHandedOver, wasUnreachable || isOutOfTouch || self.isReplaced(process) {
             self.backlogs.redirect(earlier.sender, of: process, isOrphaned: self.beginsAnew(node.name))
         }
         guard self.beginsAnew(node.name) || self.inheritsBacklog(of: process) else { return true }

@@ -165,10 +165,12 @@ extension Succession {
         self.opened[owner]?.copy = copy
         guard !self.isStopping else { return }
         let bound: NIOLoopBound<Succession> = NIOLoopBound(self, eventLoop: self.hub.loop)
+        let hasRestarted: Bool = self.hub.peers[owner.name].map { $0.epoch != owner.epoch } ?? false
+        let keepsWills: Bool = hasRestarted && !copy.needsRepair && !self.failover.hasSuccessor(owner)
         self.opened[owner]?.ending = Task(executorPreference: self.maker.executor) {
             [root = self.keeper.directory, logger = self.hub.logger] in
             if isOpen { await copy.close() }
-            let detached: [StoredCopy] = await copy.detached(in: root, logger).map { [$0] } ?? []
+            let detached: [StoredCopy] = await copy.detached(in: root, keepsWills: keepsWills, logger).map { [$0] } ?? []
             let found: [OwnerCopies] = await OwnerCopies.group(detached, in: root, logger)
             bound.eventLoop.execute {
                 bound.value.keeper.add(found)

@@ -17,6 +17,9 @@ extension MessageID {
     /// The identity that a presumed will had before `markPresumed`.
     var proven: MessageID { MessageID(stream: self.stream & ~0x1000_0000_0000_0000, sequence: self.sequence &- 1) }
 
+    /// The identity that a presumed will gets when its connection turns out to be open.
+    var renewed: MessageID { MessageID(stream: self.proven.stream, sequence: self.sequence &+ 1) }
+
     /// Marks a will that is published without proof that its connection has ended.
     ///
     /// It takes the next epoch, which no connection gets. Nodes announce that epoch like a connection, so the client's

@@ -23,7 +23,7 @@ final class Crossing {
     var earlyRest = OutboundLog()
     /// The numbers of messages that are stored for the session although it does not take them. They are for its copy at a backup.
     var storedBeside: Set<UInt64> = []
-    /// The outbox segment with an arriving session's messages for share groups; nil if there are none.
+    /// The outbox segment with the session's new messages for share groups; nil if there are none.
     var shareSegment: UInt64?
     /// Protects `rest` against failures.
     weak var remnant: Remnant?

@@ -226,6 +226,7 @@ extension SessionMigration {
             self.shard.scheduleTimer(of: session)
         }
         if !reply.states.isEmpty {
+            session.hasMergedCopy = true
             session.wasSubscribed = true
             // Its new shared subscriptions do not know yet whether the client is connected.
             session.state.isAwayInGroups = true

@@ -29,8 +29,8 @@ extension SessionMigration {
         return ArrivingSession(session, crossing, shard: self.shard)
     }
 
-    /// Stores a share group's message that an arriving session has accepted. The source has no copy of it, so it is
-    /// stored as an outbox segment, which only a later process loads and reassigns.
+    /// Stores a share group's message that is not part of a migrating session's state. The other node has no copy of it,
+    /// so it is stored as an outbox segment, which only a later process or a promoted replica loads and reassigns.
     func protectShare(_ message: MessageView, _ share: UInt16, of session: Session, _ crossing: Crossing) {
         let outbox = OutboxStorage(on: self.shard)
         guard outbox.isDurable, let filter: [UInt8] = session.state.shares.filter(share) else { return }
@@ -48,11 +48,16 @@ extension SessionMigration {
         self.shard.retire(session, session.state.subscriptions.keys.map { .unsubscribe(filter: $0.bytes, from) }) {
             session in
             // Messages for its share groups have no other receiver yet.
-            self.shard.delivery.redistribute(session)
+            self.redistributeShares(of: session)
             self.shard.forget(session)
-            guard let segment: UInt64 = session.crossing?.shareSegment else { return }
-            OutboxRouter(on: self.shard).whenHandedOver { OutboxStorage(on: self.shard).delete(segment) }
         }
+    }
+
+    /// Gives the messages that `protectShare` has stored to other members.
+    func redistributeShares(of session: Session) {
+        self.shard.delivery.redistribute(session)
+        guard let segment: UInt64 = session.crossing?.shareSegment.take() else { return }
+        OutboxRouter(on: self.shard).whenHandedOver { OutboxStorage(on: self.shard).delete(segment) }
     }
 
     /// Hands the arrived sessions to the client's shard, one after the other, and then answers the claim.

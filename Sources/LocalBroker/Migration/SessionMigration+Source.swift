@@ -103,7 +103,8 @@ extension SessionMigration {
         guard session.isBridge || crossing.keptCount < self.shard.configuration.maximumQueuedMessages,
             crossing.keptBytes + message.payload.count < bytesMax
         else {
-            // The destination receives the other messages itself.
+            // The destination receives the other messages itself, but this session lacks them if it is taken back.
+            session.lacksEarlier(self.shard.shared)
             guard isRest || share != 0 else { return }
             self.shard.statistics.droppedQueueFull += 1
             return self.shard.noteDropped(of: session, .queueFull)
@@ -138,7 +139,7 @@ extension SessionMigration {
             // members.
             session.state.log = crossing.copies
             crossing.copies = OutboundLog()
-            self.shard.delivery.redistribute(session)
+            self.redistributeShares(of: session)
             session.state.log = OutboundLog()
             if !keepsRoutes { self.onRoutesRemoved(session) }
         }
@@ -163,7 +164,6 @@ extension SessionMigration {
         crossing.remnant?.cancel()
         session.crossing = nil
         session.phase = .present
-        session.lacksEarlier(self.shard.shared)
         self.forgetStoredBeside(session, crossing)
         self.shard.reconciler.onTakenBack(session)
         // Of each node's messages `copies` has the newer ones, so `rest` comes first.
@@ -173,6 +173,7 @@ extension SessionMigration {
         self.shard.appendEarly(self.shard.wills.withoutSuperseded(crossing.copies, asOf: horizon), to: session)
         self.keepAway(session)
         self.shard.storeEarly(session)
+        if let segment: UInt64 = crossing.shareSegment { OutboxStorage(on: self.shard).delete(segment) }
         self.shard.goOn(withHeldHandOversOf: session)
     }
 
@@ -188,8 +189,11 @@ extension SessionMigration {
         _ session: Session,
         _ crossing: Crossing
     ) {
-        // A remnant is not a member of the session's share groups.
-        guard entry.qos != .atMostOnce, entry.share == 0 || !crossing.isLeft else { return }
+        guard entry.qos != .atMostOnce else { return }
+        // A promoted replica discards a session that has migrated, and a remnant is not a member of its share groups.
+        if entry.share != 0, crossing.isLeft || OutboxStorage(on: self.shard).isDurable {
+            return self.protectShare(message, entry.share, of: session, crossing)
+        }
         if crossing.isLeft, let remnant = crossing.remnant { return remnant.store(message, entry) }
         guard session.state.storedNumber != 0 else { return }
         var entry: OutboundLog.Entry = entry

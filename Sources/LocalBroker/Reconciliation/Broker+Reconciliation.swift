@@ -88,6 +88,7 @@ extension Broker {
                 .command { shard in
                     let origins = Set(shard.sessions.values.lazy.compactMap { $0.state.provisional?.original.node })
                     for epoch in origins.subtracting(bootEpochs).sorted() { self.onProvenDead(bootEpoch: epoch) }
+                    shard.reconciler.rankAdoptedSessions(except: bootEpochs)
                 }
             )
         }
@@ -95,6 +96,9 @@ extension Broker {
 
     /// A process that was declared dead is alive, and publishes the wills of its clients itself.
     package func onReturned(bootEpoch: UInt64) {
+        for deletion in self.shared.absence.endedSessions.withLock({ $0.remove(storedBy: bootEpoch) }) {
+            self.linkShard.storeInBackground(deletion)
+        }
         guard self.shared.reconciliation.isEnabled.load(ordering: .relaxed) else { return }
         for mailbox in self.shared.mailboxes { mailbox.post(.command { $0.reconciler.cancelWills(from: bootEpoch) }) }
     }

@@ -124,11 +124,17 @@ struct DeliveryHistory: Sendable {
 
 extension SessionState {
     /// Identifies the delivery that a queue entry makes; nil if its record was not kept.
-    func delivery(of entry: OutboundLog.Entry) -> (id: MessageID, hasIdentity: Bool)? {
-        var result: (id: MessageID, hasIdentity: Bool)?
+    ///
+    /// - Returns: `successor` is the identity with which the client's own node may publish a presumed will again. A
+    ///   retained will has none, because it must then replace the restored value.
+    func delivery(of entry: OutboundLog.Entry) -> (id: MessageID, hasIdentity: Bool, successor: MessageID?)? {
+        var result: (id: MessageID, hasIdentity: Bool, successor: MessageID?)?
         self.log.withBytes(of: entry) { record in
-            guard let message = MessageRecord.read(record) else { return }
-            result = (id: MessageID(of: message, entry, shares: self.shares), hasIdentity: message.id.isPresent)
+            guard var message: MessageView = MessageRecord.read(record) else { return }
+            result = (MessageID(of: message, entry, shares: self.shares), message.id.isPresent, nil)
+            guard message.id.isPresumed, message.stamp == 0 else { return }
+            message.id = message.id.renewed
+            result?.successor = MessageID(of: message, entry, shares: self.shares)
         }
         return result
     }

@@ -77,6 +77,13 @@ struct EndedSessionLog: Sendable {
         }
     }
 
+    /// The member's process has kept running, so its own sessions did not end with their copies.
+    mutating func remove(storedBy epoch: UInt64) -> [JournalEntry] {
+        let obsolete: Set<Row> = self.rows.filter { $0.stream == epoch | 1 << 63 }
+        self.rows.subtract(obsolete)
+        return obsolete.map { .delete(.setting($0.name)) }
+    }
+
     mutating func removeAll() -> [JournalEntry] {
         exchange(&self.rows, with: []).map { .delete(.setting($0.name)) }
     }

@@ -53,6 +53,7 @@ final class HistoryRecorder {
         session.deliveriesInFlight.remove(delivery.id)
         if delivery.hasIdentity {
             session.state.addToHistory(delivery.id)
+            if let successor: MessageID = delivery.successor { session.state.addToHistory(successor) }
         } else {
             session.state.ledger?.unidentified.insert(delivery.id)
         }

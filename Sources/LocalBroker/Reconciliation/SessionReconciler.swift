@@ -228,6 +228,16 @@ final class SessionReconciler {
         }
     }
 
+    /// Gives the adopted sessions of ended processes the rank of originals. Otherwise a copy from this node's replica could
+    /// win a later merge, although it lacks the messages that were published here in the meantime.
+    func rankAdoptedSessions(except running: Set<UInt64>) {
+        for session in self.shard.sessions.values
+        where session.state.epoch == ProvisionalSession.epoch && session.phase == .present && !session.isUniting {
+            guard let node: UInt64 = session.state.provisional?.original.node, !running.contains(node) else { continue }
+            session.state.epoch = LoadedEpoch.unknown
+        }
+    }
+
     func reviewProvisionalSessions() {
         self.shard.beginTick()
         for session in self.shard.sessions.values { self.review(session) }

@@ -150,6 +150,8 @@ final class Session {
     /// The client is connected here, and its other session is being fetched from another node.
     var isUniting = false
     var origin: SessionOrigin = .created
+    /// A copy from another node was merged into it, so that copy had not ended.
+    var hasMergedCopy: Bool = false
     /// `BusyMemberWatch` polls this member, and has not yet told `JobDispatcher` of its latest job.
     var isWatchedMember: Bool = false
     var hasUnofferedJobs: Bool = false

@@ -68,10 +68,10 @@ final class WillRegistry: Sendable {
 
     // MARK: Connections
 
-    /// The epoch for a new connection. It leaves room for the identity that `close` may have given to the last will.
+    /// The epoch for a new connection. It leaves room for the last will's presumed and renewed identities.
     func epoch(for proposed: AcceptedConnection) -> UInt64 {
         let latest: UInt64 = self.state.withLock { $0.log[proposed.client]?.epoch ?? 0 }
-        return max(proposed.epoch, min(latest, UInt64.max - 2) + 2)
+        return max(proposed.epoch, min(latest, UInt64.max - 3) + 3)
     }
 
     /// Records a connection to this node.

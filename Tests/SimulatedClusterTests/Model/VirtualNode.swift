@@ -351,7 +351,9 @@ final class VirtualNode: @unchecked Sendable {
             configuration.maximumInflight = 1
         }
         if self.simulation.script == .replacedWorkers { configuration.queueMemoryBytes = 512 }
-        if self.simulation.script == .presumedWills { configuration.failoverWillDelaySeconds = 2 }
+        if [.presumedWills, .willAfterFalseWill].contains(self.simulation.script) {
+            configuration.failoverWillDelaySeconds = 2
+        }
         self.simulation.pair?.apply(to: &configuration)
         configuration.logger = self.logger
         return configuration

@@ -191,6 +191,14 @@ extension ClusterSimulation {
         case jobsForFinishedPromotion
         /// A node dies as soon as a returning worker has received its queued QoS 2 jobs.
         case deathAfterResumption
+        /// A node dies after it has given jobs to a session whose state it had sent to another node.
+        case departingMember
+        /// A device does not return after it was disconnected because of a false will.
+        case willAfterFalseWill
+        /// The copy of a session ends during a network partition, and the original continues.
+        case returnAfterEndedCopy
+        /// An adopted session is adopted again while its node is frozen.
+        case twoProvisionalCopies
 
         /// Whether it simulates minutes, which needs the optimized build.
         var isLong: Bool {
@@ -216,6 +224,7 @@ extension ClusterSimulation {
                 true
             case .healthyPair, .willsAfterRestart, .willsAfterUnreplicatedRestart: true
             case .restartAfterAdoption, .arrivingMember, .deathAfterResumption: true
+            case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies: true
             case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
                 true
             case .receiptOnFailingDisk, .willDuringStartup, .promotionOnFailingDisk, .jobsAfterMissedDeparture,
@@ -261,6 +270,7 @@ extension ClusterSimulation {
             case .oldReplica, .abandonedReplica, .silentBystander, .acknowledgedAfterMigration, .unannouncedConnection:
                 .all
             case .restartAfterAdoption, .arrivingMember, .deathAfterResumption: .all
+            case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies: .all
             case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
                 .all
             case .receiptOnFailingDisk, .willDuringStartup, .promotionOnFailingDisk, .jobsAfterMissedDeparture,

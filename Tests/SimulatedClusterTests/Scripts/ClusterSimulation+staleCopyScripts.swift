@@ -64,6 +64,22 @@ extension ClusterSimulation {
         self.waitForRecovery()
     }
 
+    func dieWithDepartingMember(_ roles: Roles) {
+        let member = self.join(roles.owner, subscribing: ["$share/g/s/#"])
+        let publisher = self.join(roles.owner, isKept: false)
+        // The destination confirms the migration only when it has stored the session.
+        roles.third.drive.inject(.hung)
+        self.connect(member, to: roles.third, closingFirst: true)
+        for _ in 0..<200 {
+            self.send(1, on: "s/0", by: publisher)
+            self.runWhileSound(milliseconds: 0.5)
+        }
+        self.runWhileSound(milliseconds: 300)
+        self.end(roles.owner, isTold: true)
+        roles.third.drive.repair()
+        self.runWhileSound(milliseconds: 5_000)
+    }
+
     func acknowledgeBesideSilentNode(_ roles: Roles) {
         self.membership.ignoresPartitions = true
         self.join(roles.owner, subscribing: ["t/0"])

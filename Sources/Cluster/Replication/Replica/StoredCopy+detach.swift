@@ -13,9 +13,11 @@ extension StoredCopy {
     /// Turns a replica that was promoted into the replica of a node that does not exist, so that it can be promoted again
     /// alongside its primary. It may hold the only copy of messages that it accepted. The storage must be closed.
     ///
-    /// - Parameter root: the folder of all replicas; nil if they are in memory.
+    /// - Parameters:
+    ///   - root: the folder of all replicas; nil if they are in memory.
+    ///   - keepsWills: its primary may have discarded its own, relying on a promotion that did not finish.
     /// - Returns: nil if that fails, which is logged.
-    func detached(in root: String?, _ logger: Logger) async -> StoredCopy? {
+    func detached(in root: String?, keepsWills: Bool = false, _ logger: Logger) async -> StoredCopy? {
         var head: CopyHead = self.head
         head.owner = StandIn.name(of: head.process, at: "\(head.position.generation) \(head.position.batch)")
         do {
@@ -33,8 +35,8 @@ extension StoredCopy {
                 storage = try await SQLiteStorage.open(directory: new)
                 directory = new
             }
-            // The node that has the sessions now is responsible for their wills.
-            while case let wills = try await storage.read(.wills, after: nil, limit: 1_000), !wills.isEmpty {
+            // Otherwise the node that has the sessions now is responsible for their wills.
+            while !keepsWills, case let wills = try await storage.read(.wills, after: nil, limit: 1_000), !wills.isEmpty {
                 try await storage.write(wills.map { .delete($0.key) }, isDurable: false)
             }
             try await storage.write([.put(.setting(head.setting))], isDurable: true)

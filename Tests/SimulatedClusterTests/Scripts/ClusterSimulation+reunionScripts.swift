@@ -1,0 +1,68 @@
+import Protocol
+import Synchronization
+
+@testable import Cluster
+@testable import LocalBroker
+
+/// Scripts in which a node returns after its sessions were adopted while it was running.
+extension ClusterSimulation {
+    func publishWillAfterFalseOne(_ roles: Roles) {
+        self.ledger.reportsAllAnomalies = true
+        let watchers = [roles.third, roles.owner].map { self.join($0, subscribing: ["\(Self.willTopic)#"]) }
+        let device = self.join(roles.owner, hasWill: true)
+        device.neverReturns = true
+        self.isolate(roles.owner)
+        self.wait("the will is presumed", stepMilliseconds: 50) { !watchers[0].lastValues.isEmpty }
+        self.runWhileSound(milliseconds: 500)
+        self.healPartition()
+        self.waitForRecovery()
+        self.wait("the will reaches the device's side", milliseconds: 70_000, stepMilliseconds: 100) {
+            !watchers[1].lastValues.isEmpty
+        }
+    }
+
+    func returnAfterEndedCopy(_ roles: Roles) {
+        self.stopGracefully(roles.third)
+        self.join(roles.owner, subscribing: ["\(Self.willTopic)#"])
+        let device = self.addClient(isKept: true)
+        device.neverReturns = true
+        self.move(device, to: roles.owner)
+        self.runWhileSound(milliseconds: 1_500)
+        self.isolate(roles.owner)
+        self.runWhileSound(milliseconds: 8_000)
+        let namesake = self.addClient(name: device.name)
+        namesake.neverReturns = true
+        self.move(namesake, to: roles.backup)
+        namesake.drop()
+        let isListed = {
+            let list = roles.backup.process?.broker.shared.absence.endedSessions.withLock(\.all) ?? NumberRuns()
+            return EndedSessionLog.list(list, contains: device.clientID, storedBy: roles.owner.epoch)
+        }
+        self.wait("the copy has ended") { isListed() }
+        self.healPartition()
+        self.runWhileSound(milliseconds: 5_000)
+        if isListed() { self.breaks("the node's next process would end a session that has continued") }
+        self.switchOn(roles.third)
+    }
+
+    /// The node whose name loses a tie adopts a session, and then freezes.
+    func mergeTwoProvisionalCopies() {
+        self.ledger.reportsAllAnomalies = true
+        let pairs = self.nodes.compactMap { node in self.backup(of: node).map { (node, $0) } }
+        guard let (failing, adopter) = pairs.min(by: { $0.1.name < $1.1.name }) else { return }
+        self.join(failing, subscribing: ["t/0"]).drop()
+        let publisher = self.join(adopter, isKept: false)
+        self.switchOff(failing, gracefully: false)
+        self.runWhileSound(milliseconds: 8_000)
+        failing.replaceDisk(with: VirtualDisk())
+        self.switchOn(failing)
+        self.runWhileSound(milliseconds: 10_000)
+        self.stall(adopter, nanoseconds: 5 * FaultHistory.second)
+        self.runWhileSound(milliseconds: 4_990)
+        for _ in 0..<160 {
+            self.publish(publisher, topic: "t/0", qos: .atLeastOnce, retain: false)
+            self.runWhileSound(milliseconds: 5)
+        }
+        self.runWhileSound(milliseconds: 3_000)
+    }
+}
