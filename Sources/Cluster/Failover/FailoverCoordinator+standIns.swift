@@ -381,9 +381,22 @@ extension FailoverCoordinator {
         self.observer?.standInDismissed(node.name)
         if self.hub.gone[owner.name]?.epoch == owner.epoch, self.hub.gone[owner.name]?.routes.isEmpty == false {
             self.takeBack(from: node.name, for: owner)
+            self.withdrawShares(from: node.name)
         } else {
             self.inheritRoutes(from: node.name, for: owner)
         }
+    }
+
+    /// An old replica has a backlog of its own. It will not return, so jobs must not wait there.
+    private func withdrawShares(from standIn: String) {
+        self.hub.collect(forGone: standIn)
+        guard let gone: GonePeer = self.hub.gone[standIn], var sender: LinkSender = gone.sender else { return }
+        let shares: ByteBuffer = self.hub.takeShares(of: &sender, all: true)
+        let routes: [TableChange] = gone.routes.filter { !$0.isShared }
+        self.hub.gone[standIn]?.sender = sender
+        self.hub.gone[standIn]?.routes = routes
+        if let outlet: PeerOutlet = gone.outlet { self.hub.host.replaceRoutes(routes, of: outlet) }
+        if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
     }
 
     /// This node has no routes of the returning member, as when it started during the outage. Until the member's table

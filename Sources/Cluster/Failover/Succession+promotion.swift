@@ -170,7 +170,8 @@ extension Succession {
         self.opened[owner]?.ending = Task(executorPreference: self.maker.executor) {
             [root = self.keeper.directory, logger = self.hub.logger] in
             if isOpen { await copy.close() }
-            let detached: [StoredCopy] = await copy.detached(in: root, keepsWills: keepsWills, logger).map { [$0] } ?? []
+            let detached: [StoredCopy] =
+                await copy.detached(in: root, keepsWills: keepsWills, logger).map { [$0] } ?? []
             let found: [OwnerCopies] = await OwnerCopies.group(detached, in: root, logger)
             bound.eventLoop.execute {
                 bound.value.keeper.add(found)

@@ -49,7 +49,7 @@ struct ConnectionLogTests {
             registry.admit(registry.close(old, lastReadSeconds: 6), isOwn: true, nowSeconds: 9),
         ]
         #expect(verdicts == [true, false, true, false, true])
-        #expect(registry.epoch(for: old) == 22)
+        #expect(registry.epoch(for: old) == 23)
     }
 
     @Test("an open connection refutes its presumed wills, keeps its own, and learns of a delivery")

@@ -343,7 +343,7 @@ extension ClusterSimulation {
 
     // MARK: Their steps
 
-    private func backup(of node: VirtualNode) -> VirtualNode? {
+    func backup(of node: VirtualNode) -> VirtualNode? {
         let name = node.process?.links.backups?.inStep.first?.name
         return self.nodes.first { $0.name == name }
     }

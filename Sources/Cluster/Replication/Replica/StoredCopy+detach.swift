@@ -36,7 +36,8 @@ extension StoredCopy {
                 directory = new
             }
             // Otherwise the node that has the sessions now is responsible for their wills.
-            while !keepsWills, case let wills = try await storage.read(.wills, after: nil, limit: 1_000), !wills.isEmpty {
+            while !keepsWills, case let wills = try await storage.read(.wills, after: nil, limit: 1_000), !wills.isEmpty
+            {
                 try await storage.write(wills.map { .delete($0.key) }, isDurable: false)
             }
             try await storage.write([.put(.setting(head.setting))], isDurable: true)
