@@ -15,13 +15,13 @@ struct CheckCommand: ParsableCommand {
 
     @OptionGroup var options: NodeCommandOptions
 
-    @Flag(help: "Also exit with status 1 if there is an alert. Works without clustering too.")
+    @Flag(help: "Also exit with status 1 if there is an alert.")
     var strict: Bool = false
 
     func run() throws {
         let answer: CheckQuestion.Answer
         do {
-            answer = try self.options.ask(CheckQuestion(standalone: self.strict), within: .seconds(20))
+            answer = try self.options.ask(CheckQuestion(standalone: true), within: .seconds(20))
         } catch is ExitCode {
             throw Self.couldNotCheck
         }

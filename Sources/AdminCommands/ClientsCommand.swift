@@ -52,6 +52,11 @@ struct ClientsCommand: ParsableCommand {
         let question = ClientsQuestion(search: self.search, state: self.state, limit: self.limit, after: self.after)
         let answer = try self.options.ask(question, within: .seconds(60))
         try self.options.show(answer, text: answer.table)
+        if !self.options.json, answer.items.isEmpty {
+            let hint: String =
+                "This node has no such clients. In a cluster, ask the other nodes or use the web console.\n"
+            Output.write(hint, to: STDERR_FILENO)
+        }
         guard !self.options.json, let next = answer.next else { return }
         // If the table goes into a pipe, the user must still see that it is incomplete.
         Output.write("There are more clients; use --after \(next) for the next page.\n", to: STDERR_FILENO)

@@ -1,6 +1,13 @@
 import ArgumentParser
 import DunlinControl
 import NIOCore
+import Support
+
+#if canImport(Glibc)
+import Glibc
+#elseif canImport(Darwin)
+import Darwin
+#endif
 
 /// `node forget`: removes a host that will not return.
 struct ForgetCommand: ParsableCommand {
@@ -19,11 +26,24 @@ struct ForgetCommand: ParsableCommand {
     @Argument(help: "Name of the member to remove, as listed by the members command.")
     var name: String
 
+    @OptionGroup var confirmation: Confirmation
     @OptionGroup var options: NodeCommandOptions
 
     func run() throws {
+        signal(SIGPIPE, SIG_IGN)
+        // An earlier release cannot count. The next request reports any other error.
+        let backlog: BacklogQuestion.Answer? = try? NodeFinder(wanted: self.options.node).find().ask(
+            BacklogQuestion(name: self.name),
+            within: .seconds(10)
+        )
+        var warning: String = ""
+        if let count: Int = backlog?.messages, count > 0 {
+            warning =
+                "Sessions that only \(self.name.escaped) has lose their part of \(counted(count, "queued message")).\n"
+            if isatty(STDIN_FILENO) == 1 { try self.confirmation.require("\(warning)Forget it?") }
+        }
         let answer: ForgetQuestion.Answer = try self.options.ask(ForgetQuestion(name: self.name), within: .seconds(30))
-        try self.options.show(answer, text: answer.text)
+        try self.options.show(answer, text: answer.text + warning)
         if let failure: String = answer.failure { try NodeCommandOptions.fail(failure) }
     }
 }

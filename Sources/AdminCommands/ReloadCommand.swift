@@ -19,7 +19,12 @@ struct ReloadCommand: ParsableCommand {
     func run() throws {
         let answer: ReloadQuestion.Answer = try self.options.ask(ReloadQuestion(), within: .seconds(60))
         var text: String = ""
-        if !answer.applied.isEmpty { text += "Applied: \(answer.applied.joined(separator: ", ").escaped)\n" }
+        var applied: [String] = answer.applied
+        for name in answer.removed ?? [] {
+            applied.removeAll { $0.hasPrefix("bridges.\(name).") }
+            text += "Removed bridge \(name.escaped). Its queue is kept, but gets no new messages.\n"
+        }
+        if !applied.isEmpty { text += "Applied: \(applied.joined(separator: ", ").escaped)\n" }
         if !answer.restart.isEmpty {
             text += "Restart required for: \(answer.restart.joined(separator: ", ").escaped)\n"
         }

@@ -133,7 +133,7 @@ struct RetainedCommand: ParsableCommand {
 
         /// Validates every line, so that a damaged file changes nothing.
         private func parse(_ bytes: [UInt8], expired: inout Int) throws -> [RetainedItem] {
-            let (decoder, now): (JSONDecoder, UInt64) = (JSONDecoder(), TimeText.now)
+            let now: UInt64 = TimeText.now
             var items: [RetainedItem] = []
             var topics: Set<[UInt8]> = []
             var scratch = ByteBuffer()
@@ -141,11 +141,7 @@ struct RetainedCommand: ParsableCommand {
                 .enumerated()
             where line.contains(where: { $0 > UInt8(ascii: " ") }) {
                 do {
-                    guard let record: RetainedRecord = try? decoder.decode(RetainedRecord.self, from: Data(line)) else {
-                        throw ControlFailure(
-                            "expected a JSON object as written by '\(ProgramName.current) retained export'"
-                        )
-                    }
+                    let record = try RetainedRecord(line: line)
                     let item: RetainedItem? = try record.item(now: now)
                     guard topics.insert(Array(record.topic.utf8)).inserted else {
                         throw ControlFailure("the topic occurs twice")

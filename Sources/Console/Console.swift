@@ -310,14 +310,16 @@ public final class Console: Service {
     ) async throws(ConsoleProblem) -> (socket: CInt, grant: AccessGrant) {
         // Read before the access rules, which can become stricter when the node is attached.
         let node: ClusterNode? = self.state.withLock(\.node)
+        let visitor: Visitor
         do throws(ConsoleProblem) {
             try ConsoleAccess.requireOwnOrigin(request)
-            try await self.logins.rules(for: request).require(.operate, request)
+            visitor = try await self.logins.rules(for: request).require(.operate, request)
         } catch {
             self.log(error, request)
             throw error
         }
-        guard let node, let socket = await node.broker.connectWebSocket() else {
+        guard let node, let socket = await node.broker.connectWebSocket(forAdministrator: visitor.isAdministrator)
+        else {
             throw ConsoleProblem(.starting, "Try again in a moment.")
         }
         return (socket, self.grant(.operate, request))

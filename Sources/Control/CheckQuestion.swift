@@ -135,7 +135,10 @@ extension CheckQuestion.Answer {
             ["members", "\(self.members.text) responded"],
             ["links", "\(self.links.text) are open"],
             ["tables", "\(self.tables.text) subscription table replicas match"],
-            ["retained", "\(self.retained.text) nodes have the same \(self.retainedMessages) messages"],
+            [
+                "retained",
+                "\(self.retained.text) nodes have the same \(self.retainedMessages) message\(self.retainedMessages == 1 ? "" : "s")",
+            ],
         ])
         guard !self.isEqual else {
             return counts + "\nNo differences found\(self.settings?.isEmpty == false ? " in the data" : "").\n"

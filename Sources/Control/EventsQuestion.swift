@@ -90,6 +90,7 @@ extension ClientChange {
         case .connected: "connected"
         case .disconnected: "disconnected"
         case .sessionEnded: "session-ended"
+        case .subscriptionRefused: "subscription-refused"
         case .dropped: "dropped"
         }
     }

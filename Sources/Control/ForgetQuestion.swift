@@ -68,5 +68,22 @@ package struct ForgetLocallyQuestion: ControlQuestion {
     package struct Answer: Codable, Equatable, Sendable {
         package var isKnown: Bool
         package var isLive: Bool
+        /// How many messages the outbox has for it; nil from earlier releases.
+        var backlog: Int?
+    }
+}
+
+/// Counts the messages that the reachable nodes hold for a departed member.
+package struct BacklogQuestion: ControlQuestion {
+    package static let command: String = "member-backlog"
+
+    package struct Answer: Codable, Sendable {
+        package var messages: Int
+    }
+
+    var name: String
+
+    package init(name: String) {
+        self.name = name
     }
 }

@@ -66,6 +66,11 @@ package struct ForgetQuestionHandler: Sendable {
         return ForgetQuestion.Answer(node: self.node, member: name, confirmed: confirmed.sorted(), nodes: unconfirmed)
     }
 
+    package func answer(_ question: BacklogQuestion) async throws -> BacklogQuestion.Answer {
+        let responses: Responses = try await self.askAll(ForgetLocallyQuestion(name: question.name, isDryRun: true))
+        return BacklogQuestion.Answer(messages: responses.answers.values.compactMap(\.backlog).reduce(0, &+))
+    }
+
     /// Removes the member from this node, unless it is alive or the request is a dry run.
     package func answerLocally(_ question: ForgetLocallyQuestion) async -> ForgetLocallyQuestion.Answer {
         let name: String = question.name
@@ -78,13 +83,14 @@ package struct ForgetQuestionHandler: Sendable {
         guard presence != .live else { return ForgetLocallyQuestion.Answer(isKnown: true, isLive: true) }
         let holdsData: Bool = await self.holdsData(of: name)
         let isKnown: Bool = self.forgetFailure(name, question.isDryRun) || presence == .departed || holdsData
+        let backlog: Int? = await self.cluster?.status().outbox.first { $0.member == name }?.messages
         if !question.isDryRun {
             await self.cluster?.forget(member: name)
             // If storage is failing, the only consequence is that a restarted node probes the member for an hour.
             try? await self.broker.whenStored(within: Self.storageTimeout).get()
             if isKnown { self.logger.notice("member removed by an operator", metadata: ["member": "\(name.logged)"]) }
         }
-        return ForgetLocallyQuestion.Answer(isKnown: isKnown, isLive: false)
+        return ForgetLocallyQuestion.Answer(isKnown: isKnown, isLive: false, backlog: backlog)
     }
 
     /// A stored record, a replica or an outbox can outlast its member's entry in the member list.

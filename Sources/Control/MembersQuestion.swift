@@ -50,7 +50,11 @@ extension MembersQuestion.Answer {
     package var table: String {
         let heading = ["name", "address", "state", "incarnation", "round trip", "tags"]
         let rows = self.members.map { member in
-            let tags = member.tags.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }
+            // The other tags of a node are ports and internal identifiers.
+            let shown: [String: String] = member.tags.filter {
+                member.tags["role"] != "dunlin" || ["version", "zone", "draining"].contains($0.key)
+            }
+            let tags = shown.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }
             return [
                 member.name, member.address, member.state, "\(member.incarnation)",
                 member.roundTripMilliseconds.map { "\($0) ms" } ?? "-", tags.joined(separator: ","),

@@ -8,6 +8,8 @@ package struct ReloadQuestion: ControlQuestion {
         /// The settings that differ from those in force, and require a restart.
         package var restart: [String] = []
         package var errors: [String] = []
+        /// The bridges that are no longer configured; nil if there are none.
+        package var removed: [String]?
 
         package init() {}
     }

@@ -15,6 +15,8 @@ package enum TimeText {
 
     /// Accepts times without milliseconds too. Nil if the text is no time, or is before the Unix epoch.
     static func milliseconds(of text: String) -> UInt64? {
+        // RFC 3339 also allows lowercase letters, and another separator between the date and the time.
+        let text: String = (text.prefix(10) + "T" + text.dropFirst(11)).uppercased()
         let time: Date? = (try? Self.style.parse(text)) ?? (try? Date.ISO8601FormatStyle().parse(text))
         return time.flatMap { UInt64(exactly: ($0.timeIntervalSince1970 * 1_000).rounded()) }
     }

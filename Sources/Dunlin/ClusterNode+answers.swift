@@ -21,6 +21,10 @@ extension ClusterNode {
         answers.add(UserSessionsQuestion.self) { [status = self.statusCollector] in try await $0.answer(on: status) }
         answers.add(DismissQuestion.self, self.dismissHandler)
         let handler: ForgetQuestionHandler? = self.forgetHandler
+        answers.add(BacklogQuestion.self) { question in
+            guard let handler else { throw ControlFailure.isAlone }
+            return try await handler.answer(question)
+        }
         answers.add(ForgetQuestion.self) { question in
             guard let handler else { throw ControlFailure.isAlone }
             return try await handler.answer(question)
@@ -96,7 +100,9 @@ extension ClusterNode {
         }
         answers.add(TraceQuestion.self) { try await $0.answer(on: status) }
         answers.add(QueueSizeQuestion.self) { await $0.answer(by: broker) }
-        answers.add(SessionsQuestion.self) { $0.answer(by: broker) }
+        answers.add(SessionsQuestion.self) { [bridges = self.importableBridges] in
+            $0.answer(by: broker, bridges: await bridges())
+        }
         answers.add(SampleQuestion.self) { $0.answer(by: broker) }
         let settings = self.state.withLock(\.settings)
         answers.add(SettingsQuestion.self) { _ in SettingsQuestion.Answer(node: identity.name, settings: settings) }

@@ -33,6 +33,18 @@ extension ClusterNode {
         await self.bridgeService.snapshots().map { BridgesQuestion.Item($0, node: self.name) }
     }
 
+    var importableBridges: @Sendable () async -> [SessionsQuestion.Bridge] {
+        { [service = self.bridgeService] in
+            await service.snapshots().compactMap(\.plan?.configuration).map {
+                SessionsQuestion.Bridge(
+                    name: $0.name,
+                    clientID: $0.clientID,
+                    filters: ($0.outgoing + $0.both).map(\.topics)
+                )
+            }
+        }
+    }
+
     /// This node's part of a request for dead letters.
     var deadLetterHandler: @Sendable (LocalDeadLettersQuestion) async -> LocalDeadLettersQuestion.Answer {
         { [broker = self.broker, service = self.bridgeService, logger = self.logger] question in

@@ -1,6 +1,7 @@
 import Cluster
 package import DunlinControl
 import LocalBroker
+import Protocol
 import Support
 import Synchronization
 
@@ -56,7 +57,7 @@ extension RecentEntries<EventsQuestion.Noted> {
         case .refused(let info, let reason):
             // Not all that the client has said of itself.
             let id = info.clientID
-            self.note(.other(kind: "refused") { "refused: \(id.logged), \(reason)" }, of: id)
+            self.note(.other(kind: "refused") { "refused: \(id.logged), \(reason.meaning) (\(reason))" }, of: id)
         case .missed: self.note(.other(kind: "missed") { "\(event)" }, of: nil)
         default: break
         }

@@ -107,7 +107,12 @@ public final class ClusterNode: Service {
     }
 
     /// Opens everything, and tells other nodes of this one. `serve` or `run` must follow.
-    package static func open(_ configuration: ClusterNodeConfiguration) async throws -> ClusterNode {
+    ///
+    /// - Parameter bindsListeners: false for a node that is only opened to import data, and then stopped.
+    package static func open(
+        _ configuration: ClusterNodeConfiguration,
+        bindsListeners: Bool = true
+    ) async throws -> ClusterNode {
         try configuration.validate()
         let bridges: [BridgePlan] = try configuration.bridgePlans()
         let security = ClusterSecurity(configuration)
@@ -144,7 +149,7 @@ public final class ClusterNode: Service {
             if let path: String = configuration.dataPath {
                 cluster?.onDataRetired { fate.fail(Self.retireData(in: path)) }
             }
-            try await broker.bindListeners()
+            if bindsListeners { try await broker.bindListeners() }
             let ring = try await Self.startGossip(configuration, secrets.keyRing, broker, cluster) { event in
                 memberFeed.replacements.withLock { $0.onEvent(event) }
                 if let change = ClusterMemberEvent(event) { memberFeed.tell(change) }

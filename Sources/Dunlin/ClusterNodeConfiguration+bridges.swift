@@ -44,6 +44,8 @@ extension ClusterNodeConfiguration {
                 maximumAgeSeconds: bridge.queueAgeSeconds,
                 upgradesQoS: bridge.upgradesQoS
             )
+            // `bridgePlans` reports invalid settings.
+            policies[bridge.name]?.isTwoWay = (try? BridgePlan(bridge))?.rules.mayEcho == true
             let rules: [BridgeRule] = bridge.outgoing + bridge.both
             guard rules.contains(where: { !$0.except.isEmpty }) else { continue }
             policies[bridge.name]?.rules = rules.map {

@@ -190,10 +190,9 @@ struct MosquittoDatabaseTests {
         buffer.writeInteger(Self.clientChunk)
         buffer.writeInteger(UInt32(body.count))
         buffer.writeBytes(body)
-        let batch: ImportBatch = try self.batch(of: Array(buffer.readableBytesView))
-        let session: ImportedSession = try #require(batch.sessions.last)
-        #expect(session.clientID == "stale")
-        #expect(session.userName == nil)
+        let client = try #require(MosquittoDatabase(buffer).clients.last)
+        #expect(client.id == "stale")
+        #expect(client.userName == nil)
     }
 
     /// The format has no end marker, so a file that ends between two chunks is valid.
@@ -214,7 +213,7 @@ struct MosquittoDatabaseTests {
     }
 
     /// Otherwise the node would refuse a batch after it has imported the earlier ones.
-    @Test("A mutated file is either refused or valid for the node", arguments: sampleVersions)
+    @Test("A mutated file is either refused or valid for the node", arguments: sampleVersions + ["old/1.5.8"])
     func fuzzesDatabase(version: String) throws {
         let original: [UInt8] = try self.sample(version)
         var generator = SplitMix64(seed: 1)

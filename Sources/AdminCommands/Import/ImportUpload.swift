@@ -53,17 +53,19 @@ struct ImportUpload {
     }
 
     private let options: ImportOptions
+    private let isAuthoritative: Bool
     /// The number of messages and sessions in all, in the batches that were sent, and in `batch`.
     private let total: Int
     private var sent: Int = 0
     private var pending: Int = 0
     private var batch = ByteBuffer()
     private var scratch = ByteBuffer()
-    private var counts = ImportQuestion.Answer()
+    private(set) var counts = ImportQuestion.Answer()
     private var client: ControlClient?
     private var nextProgress: NIODeadline = .now() + .seconds(1)
 
-    init(_ options: ImportOptions, total: Int) {
+    init(_ options: ImportOptions, total: Int, isAuthoritative: Bool = false) {
+        self.isAuthoritative = isAuthoritative
         self.options = options
         self.total = total
         // If the node exits during the import, report the progress instead of exiting too.
@@ -89,13 +91,14 @@ struct ImportUpload {
                 let part: [UInt8] =
                     self.batch.readBytes(length: min(self.batch.readableBytes, ImportQuestion.partBytes)) ?? []
                 let isLast: Bool = self.batch.readableBytes == 0
-                let question = ImportQuestion(
+                var question = ImportQuestion(
                     batch: number,
                     offset: offset,
                     bytes: part,
                     isLast: isLast,
                     isDryRun: self.options.dryRun
                 )
+                question.isAuthoritative = self.isAuthoritative
                 if let answer = try self.client?.ask(question, within: .seconds(120)) { self.counts.add(answer) }
                 offset += part.count
             } while self.batch.readableBytes > 0

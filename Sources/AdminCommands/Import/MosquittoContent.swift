@@ -14,12 +14,19 @@ struct MosquittoContent {
         var state: ImportedSession.Delivery.State = .queued
         var packetID: UInt16 = 0
         var subscriptionIdentifier: UInt32
+        var isForBridge: Bool = false
     }
 
     struct Session {
         /// Everything but the deliveries.
         var head: ImportedSession
         var deliveries: [Delivery] = []
+        var isBridge: Bool = false
+        var isOnOpenListener: Bool = false
+
+        var isEmpty: Bool {
+            self.deliveries.isEmpty && self.head.subscriptions.isEmpty && self.head.receivedPacketIDs.isEmpty
+        }
     }
 
     /// Values of mosquitto's message states.
@@ -34,28 +41,41 @@ struct MosquittoContent {
     private var expiredMessages: Int = 0
     private var expiredSessions: Int = 0
     private var missingMessages: Int = 0
-    /// For each of mosquitto's bridges, how many messages it has not forwarded.
-    private var bridges: [String: Int] = [:]
+    private var messagesOfExpiredSessions: Int = 0
+    private var messagesWithoutSession: Int = 0
+    private var forwardedMessages: Int = 0
+    private var emptySessions: Int = 0
+    private let target: ImportTarget
+    /// For each of mosquitto's bridges that the node lacks, how many messages it has not forwarded.
+    private(set) var strandedBacklogs: [String: Int] = [:]
 
     var hasUserNames: Bool { self.database.format > 5 }
 
     /// What was left out.
     var notes: [String] {
-        var notes: [String] = []
-        if self.expiredMessages > 0 {
-            notes.append("Skipped \(counted(self.expiredMessages, "expired or $SYS message")).")
+        let skipped: [(count: Int, noun: String, reason: String)] = [
+            (self.expiredMessages, "expired or $SYS message", ""),
+            (self.expiredSessions, "expired session", ""),
+            (self.messagesOfExpiredSessions, "message", " of expired sessions"),
+            (self.messagesWithoutSession, "message", " of sessions that mosquitto did not save"),
+            (self.forwardedMessages, "message", " that a remote broker has already had"),
+            (self.emptySessions, "session", " without subscriptions or messages"),
+            (self.database.invalidResponseTopics, "invalid Response Topic", "; the messages are imported without it"),
+        ]
+        var notes: [String] = skipped.filter { $0.count > 0 }.map {
+            "Skipped \(counted($0.count, $0.noun))\($0.reason)."
         }
-        if self.expiredSessions > 0 { notes.append("Skipped \(counted(self.expiredSessions, "expired session")).") }
         if self.missingMessages > 0 {
             notes.append("The file refers to \(counted(self.missingMessages, "message")) that it does not contain.")
         }
-        for (name, count) in self.bridges.sorted(by: { $0.key < $1.key }) {
-            let advice: String =
-                count == 0
-                ? "" : " To forward its \(counted(count, "queued message")), run mosquitto until it has caught up."
-            notes.append("Skipped \(name.logged), the session of a mosquitto bridge.\(advice)")
+        for (name, count) in self.strandedBacklogs.sorted(by: { $0.key < $1.key }) {
+            notes.append(
+                "Skipped \(name.logged), the session of a mosquitto bridge, with \(counted(count, "queued message"))."
+            )
         }
-        let doubtful: [String] = self.database.clients.filter(\.mayBeAnonymous).map(\.id.logged)
+        let doubtful: [String] = self.database.clients.filter { $0.mayBeAnonymous && !self.isOnOpenListener($0) }.map(
+            \.id.logged
+        )
         if !doubtful.isEmpty {
             notes.append(
                 """
@@ -67,12 +87,19 @@ struct MosquittoContent {
         return notes
     }
 
-    init(_ database: MosquittoDatabase, nowSeconds: Int64) throws(ControlFailure) {
+    init(_ database: MosquittoDatabase, nowSeconds: Int64, target: ImportTarget = ImportTarget()) throws(ControlFailure)
+    {
+        self.target = target
         self.database = database
         self.nowSeconds = nowSeconds
         var indices: [[UInt8]: Int] = [:]
+        let requests: [String: [(client: String, request: Subscribe)]] = Dictionary(
+            grouping: database.subscriptions,
+            by: \.client
+        )
         for client in database.clients {
-            guard let session: Session = self.session(of: client) else { continue }
+            let subscriptions: [Subscription] = requests[client.id]?.flatMap(\.request.subscriptions) ?? []
+            guard let session: Session = self.session(of: client, subscriptions) else { continue }
             guard indices.updateValue(self.sessions.count, forKey: Array(client.id.utf8)) == nil else {
                 throw ControlFailure("it is damaged: client \(client.id.logged) occurs twice")
             }
@@ -85,9 +112,14 @@ struct MosquittoContent {
             guard let (offset, message) = try self.liveMessage(id), message.payload.readableBytes > 0 else { continue }
             self.retained.append(offset)
         }
+        let saved = Set(database.clients.map(\.id))
         for entry in database.entries where !entry.isIncoming {
             guard let index: Int = indices[Array(entry.client.utf8)] else {
-                self.bridges[entry.client]? += 1
+                if saved.contains(entry.client) {
+                    self.messagesOfExpiredSessions += 1
+                } else {
+                    self.messagesWithoutSession += 1
+                }
                 continue
             }
             try self.add(entry, to: index)
@@ -98,24 +130,70 @@ struct MosquittoContent {
             }
             try self.route(entry)
         }
-        for index in self.sessions.indices { try self.putInFlightFirst(index) }
+        for index in self.sessions.indices {
+            if self.sessions[index].isBridge { try self.assignBacklog(index) } else { try self.putInFlightFirst(index) }
+        }
+        // A worker must not find its session present, because mosquitto does not save shared subscriptions.
+        self.emptySessions = self.sessions.count { $0.isEmpty && !$0.isBridge }
+        self.sessions.removeAll(where: \.isEmpty)
+        for id in Set(database.messages.keys).subtracting(database.retained + database.entries.map(\.message)) {
+            if try self.liveMessage(id) != nil { self.messagesWithoutSession += 1 }
+        }
     }
 
-    /// Before 2.1, a bridge is saved without an expiry interval. Later, it has no listener and subscribes with No Local.
-    private func isBridge(_ client: MosquittoDatabase.Client) -> Bool {
-        guard client.id.hasPrefix("local.") else { return false }
+    /// Before 2.1, a bridge is saved without an expiry interval. Later, it has no listener. It subscribes with No Local
+    /// and Retain As Published, and its client ID begins with `local.` unless `local_clientid` is set.
+    private func isBridge(_ client: MosquittoDatabase.Client, _ subscriptions: [Subscription]) -> Bool {
+        if self.target.bridgeNames[client.id] != nil { return true }
+        let hasOptions: Bool = subscriptions.allSatisfy { $0.noLocal && $0.retainAsPublished }
+        let lacksListener: Bool = self.hasUserNames && client.listenerPort == 0
+        if client.id.hasPrefix("local.") {
+            return client.expirySeconds == 0 || self.database.format < 5 || lacksListener && hasOptions
+        }
+        guard hasOptions, !subscriptions.isEmpty else { return false }
         return client.expirySeconds == 0
-            || self.hasUserNames && client.listenerPort == 0
-                && self.database.subscriptions.allSatisfy {
-                    $0.client != client.id || $0.request.subscriptions[0].noLocal
-                }
+            || lacksListener && self.target.bridge(for: client.id, filters: subscriptions.map(\.filter)) != nil
     }
 
-    private mutating func session(of client: MosquittoDatabase.Client) -> Session? {
-        // Such a session would fill up, because no client ever resumes it.
-        guard !self.isBridge(client) else {
-            self.bridges[client.id] = 0
-            return nil
+    /// Gives a bridge's messages to the node's bridge, which has its own subscriptions and packet identifiers.
+    private mutating func assignBacklog(_ index: Int) throws(ControlFailure) {
+        var session: Session = self.sessions[index]
+        let filters: [String] = exchange(&session.head.subscriptions, with: []).flatMap(\.subscriptions).map(\.filter)
+        for old in exchange(&session.deliveries, with: []) {
+            // mosquitto queues all retained messages when it starts, including those that came from the remote broker.
+            guard old.state != .received, try self.database.publisher(ofMessageAt: old.offset) != session.head.clientID
+            else {
+                self.forwardedMessages += 1
+                continue
+            }
+            session.deliveries.append(
+                Delivery(
+                    offset: old.offset,
+                    qos: old.qos,
+                    retain: old.retain,
+                    subscriptionIdentifier: 0,
+                    isForBridge: true
+                )
+            )
+        }
+        if let name: String = self.target.bridge(for: session.head.clientID, filters: filters) {
+            session.head.clientID = "$bridge/\(name)"
+        } else {
+            if !session.deliveries.isEmpty { self.strandedBacklogs[session.head.clientID] = session.deliveries.count }
+            (session.deliveries, session.head.receivedPacketIDs) = ([], [])
+        }
+        self.sessions[index] = session
+    }
+
+    /// mosquitto saves the user name that a client has sent, even if the listener ignores it.
+    private func isOnOpenListener(_ client: MosquittoDatabase.Client) -> Bool {
+        self.target.portsWithoutAuthentication.contains(Int(client.listenerPort))
+    }
+
+    private mutating func session(of client: MosquittoDatabase.Client, _ subscriptions: [Subscription]) -> Session? {
+        guard !self.isBridge(client, subscriptions) else {
+            let head = ImportedSession(clientID: client.id, userName: nil, expirySeconds: .max, remainingSeconds: .max)
+            return Session(head: head, isBridge: true)
         }
         let isCounting: Bool = client.expirySeconds != .max && client.expiresAt > 0
         let remaining: UInt32 = isCounting ? UInt32(clamping: client.expiresAt - self.nowSeconds) : client.expirySeconds
@@ -126,10 +204,11 @@ struct MosquittoContent {
         return Session(
             head: ImportedSession(
                 clientID: client.id,
-                userName: client.userName,
+                userName: self.isOnOpenListener(client) ? nil : client.userName,
                 expirySeconds: client.expirySeconds,
                 remainingSeconds: remaining
-            )
+            ),
+            isOnOpenListener: self.isOnOpenListener(client)
         )
     }
 
@@ -185,7 +264,10 @@ struct MosquittoContent {
             let isOwn: Bool = self.sessions[index].head.clientID == entry.client
             let matches: [(request: Subscribe, subscription: Subscription)] = self.sessions[index].head.subscriptions
                 .map { ($0, $0.subscriptions[0]) }
-                .filter { TopicFilter.matches(filter: $0.1.filter, topic: message.topic) && !(isOwn && $0.1.noLocal) }
+                .filter {
+                    TopicFilter.matches(filter: $0.1.filter, topic: message.topic)
+                        && !(isOwn && ($0.1.noLocal || self.sessions[index].isBridge))
+                }
             guard let best = matches.max(by: { $0.subscription.maximumQoS < $1.subscription.maximumQoS }),
                 best.subscription.maximumQoS != .atMostOnce
             else { continue }
@@ -225,11 +307,13 @@ struct MosquittoContent {
     func resolve(_ delivery: Delivery) throws(ControlFailure) -> ImportedSession.Delivery {
         var message: Message = try self.message(at: delivery.offset)
         (message.qos, message.retain) = (delivery.qos, delivery.retain)
-        return ImportedSession.Delivery(
+        var resolved = ImportedSession.Delivery(
             message,
             state: delivery.state,
             packetID: delivery.packetID,
             subscriptionIdentifier: delivery.subscriptionIdentifier
         )
+        if delivery.isForBridge { resolved.sourceID = try self.database.message(at: delivery.offset).id }
+        return resolved
     }
 }

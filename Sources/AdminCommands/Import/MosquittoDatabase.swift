@@ -2,7 +2,7 @@ import DunlinControl
 import NIOCore
 import Protocol
 
-/// The records of a `mosquitto.db` in format 5 (mosquitto 1.6.0 to 1.6.9) or 6.
+/// The records of a `mosquitto.db` in format 5 (mosquitto 1.6.0 to 1.6.9) or 6. Older formats are converted first.
 ///
 /// The file is a header followed by chunks, each with its type and length. A chunk begins with a C structure, whose
 /// 64-bit fields have the byte order of the machine and whose padding depends on it. The file has no checksum.
@@ -34,13 +34,13 @@ struct MosquittoDatabase {
         var subscriptionIdentifier: UInt32
     }
 
-    private enum Chunk: UInt32 {
+    enum Chunk: UInt32 {
         case configuration = 1
         case message, entry, retained, subscription, client
     }
 
     private static let magic: [UInt8] = [0x00, 0xB5, 0x00] + Array("mosquitto db".utf8)
-    private static let headerBytes: Int = 23
+    static let headerBytes: Int = 23
 
     let format: UInt32
     private let file: ByteBuffer
@@ -50,33 +50,31 @@ struct MosquittoDatabase {
     private(set) var entries: [Entry] = []
     private(set) var subscriptions: [(client: String, request: Subscribe)] = []
     private(set) var retained: [UInt64] = []
+    private(set) var invalidResponseTopics: Int = 0
 
     /// Validates the whole file.
     init(_ file: ByteBuffer) throws(ControlFailure) {
         guard file.readableBytesView.starts(with: Self.magic), let format: UInt32 = file.getInteger(at: 19) else {
             throw ControlFailure(Self.description(ofUnknown: file))
         }
-        guard format == 5 || format == 6 else {
-            throw ControlFailure(
-                "it has database format \(format), but only 5 and 6 are supported"
-                    + (format < 5 ? "; start and stop mosquitto 2 with this file to convert it" : "")
-            )
+        guard (3...6).contains(format) else {
+            throw ControlFailure("it has database format \(format), but only 3 to 6 are supported")
         }
         self.format = format
-        self.file = file
+        self.file = format < 5 ? try LegacyMosquittoFile.converted(file, format: format) : file
         var offset: Int = Self.headerBytes
         repeat {
             do throws(ControlFailure) {
-                var (chunk, fields): (Chunk, Fields) = try self.chunk(at: offset)
+                var (chunk, fields): (Chunk, ChunkFields) = try self.chunk(at: offset)
                 guard (chunk == .configuration) == (offset == Self.headerBytes) else {
                     throw ControlFailure("a chunk is out of place")
                 }
                 try self.add(chunk, &fields, at: offset)
                 offset = fields.end
             } catch {
-                throw ControlFailure("it is damaged at byte \(offset): \(error)")
+                throw ControlFailure("it is damaged\(format < 5 ? "" : " at byte \(offset)"): \(error)")
             }
-        } while offset < file.writerIndex
+        } while offset < self.file.writerIndex
     }
 
     private static func description(ofUnknown file: ByteBuffer) -> String {
@@ -88,8 +86,8 @@ struct MosquittoDatabase {
             ? "it ends within its header" : "it is not a mosquitto.db"
     }
 
-    private func chunk(at offset: Int) throws(ControlFailure) -> (Chunk, Fields) {
-        var fields = Fields(file: self.file, offset: offset, end: self.file.writerIndex)
+    private func chunk(at offset: Int) throws(ControlFailure) -> (Chunk, ChunkFields) {
+        var fields = ChunkFields(file: self.file, offset: offset, end: self.file.writerIndex)
         let (type, length): (UInt32, UInt32) = (try fields.integer(), try fields.integer())
         guard let chunk = Chunk(rawValue: type) else { throw ControlFailure("chunk type \(type) is unknown") }
         guard length <= fields.end - fields.offset else { throw ControlFailure("the file ends within a chunk") }
@@ -97,13 +95,16 @@ struct MosquittoDatabase {
         return (chunk, fields)
     }
 
-    private mutating func add(_ chunk: Chunk, _ fields: inout Fields, at offset: Int) throws(ControlFailure) {
+    private mutating func add(_ chunk: Chunk, _ fields: inout ChunkFields, at offset: Int) throws(ControlFailure) {
         switch chunk {
         case .configuration:
             _ = try fields.bytes(9)
             guard try fields.integer() as UInt8 == 8 else { throw ControlFailure("message IDs do not have 8 bytes") }
         case .message:
-            guard self.messages.updateValue(offset, forKey: try self.message(at: offset).id) == nil else {
+            var isCorrected: Bool = false
+            let id: UInt64 = try self.message(at: offset) { isCorrected = true }.id
+            if isCorrected { self.invalidResponseTopics += 1 }
+            guard self.messages.updateValue(offset, forKey: id) == nil else {
                 throw ControlFailure("two messages have the same ID")
             }
         case .entry: self.entries.append(try Self.entry(&fields))
@@ -116,8 +117,11 @@ struct MosquittoDatabase {
     }
 
     /// - Returns: `expiresAt` is in seconds since the Unix epoch; 0 for never.
-    func message(at offset: Int) throws(ControlFailure) -> (id: UInt64, message: Message, expiresAt: Int64) {
-        var fields: Fields = try self.chunk(at: offset).1
+    func message(
+        at offset: Int,
+        onCorrected: () -> Void = {}
+    ) throws(ControlFailure) -> (id: UInt64, message: Message, expiresAt: Int64) {
+        var fields: ChunkFields = try self.chunk(at: offset).1
         let (id, expiresAt, payloadLength): (UInt64, Int64, UInt32) = (
             try fields.integer(), try fields.time(), try fields.integer()
         )
@@ -129,12 +133,49 @@ struct MosquittoDatabase {
         _ = try fields.bytes(sourceLength)
         let topic: ByteBufferView = try fields.bytes(topicLength)
         let payload = ByteBuffer(bytes: try fields.bytes(Int(clamping: payloadLength)))
-        let head: Publish = try Self.publish(topic: topic, properties: try fields.bytes(fields.end - fields.offset))
+        // Malformed properties are reported when they are decoded.
+        let corrected: ByteBufferView? = try? Self.withoutInvalidResponseTopic(fields)
+        if corrected != nil { onCorrected() }
+        let saved: ByteBufferView = try fields.bytes(fields.end - fields.offset)
+        let head: Publish = try Self.publish(topic: topic, properties: corrected ?? saved)
         var message = Message(head.topic, payload, qos: qos, retain: retain != 0)
         var properties: Properties = head.properties
         (properties.messageExpiryInterval, properties.subscriptionIdentifiers) = (nil, [])
         if !properties.isEmpty { message.properties = properties }
         return (id, message, expiresAt)
+    }
+
+    /// The client ID of a message's publisher.
+    func publisher(ofMessageAt offset: Int) throws(ControlFailure) -> String {
+        var fields: ChunkFields = try self.chunk(at: offset).1
+        _ = try fields.bytes(22)
+        let length: Int = try fields.length()
+        _ = try fields.bytes(8)
+        return String(decoding: try fields.bytes(length), as: UTF8.self)
+    }
+
+    /// mosquitto accepts a Response Topic that is empty or has wildcards. Returns nil if the properties have none.
+    private static func withoutInvalidResponseTopic(_ properties: ChunkFields) throws(ControlFailure) -> ByteBufferView?
+    {
+        var fields: ChunkFields = properties
+        while fields.offset < fields.end, try fields.integer() as UInt8 >= 0x80 {}
+        let first: Int = fields.offset
+        while fields.offset < fields.end {
+            let (start, kind): (Int, UInt8) = (fields.offset, try fields.integer())
+            // These are Payload Format Indicator, Message Expiry Interval and User Property. All others have one length.
+            if kind == 0x26 { _ = try fields.bytes(fields.length()) }
+            let value: ByteBufferView = try fields.bytes(kind == 0x01 ? 1 : kind == 0x02 ? 4 : fields.length())
+            guard kind == 0x08, !TopicName.isValid(String(decoding: value, as: UTF8.self)) else { continue }
+            let all: ByteBufferView = fields.file.readableBytesView
+            let rest: [UInt8] = Array(all[first..<start]) + all[fields.offset..<fields.end]
+            var result = ByteBuffer()
+            for part in sequence(first: rest.count, next: { $0 < 0x80 ? nil : $0 >> 7 }) {
+                result.writeInteger(UInt8(part & 0x7F) | (part < 0x80 ? 0 : 0x80))
+            }
+            result.writeBytes(rest)
+            return result.readableBytesView
+        }
+        return nil
     }
 
     /// Validates and decodes a topic and its properties, as those of a PUBLISH packet.
@@ -159,7 +200,7 @@ struct MosquittoDatabase {
         return publish
     }
 
-    private static func entry(_ fields: inout Fields) throws(ControlFailure) -> Entry {
+    private static func entry(_ fields: inout ChunkFields) throws(ControlFailure) -> Entry {
         let (message, packetID, idLength): (UInt64, UInt16, Int) = (
             try fields.integer(), try fields.integer(), try fields.length()
         )
@@ -187,7 +228,7 @@ struct MosquittoDatabase {
     }
 
     private static func subscription(
-        _ fields: inout Fields
+        _ fields: inout ChunkFields
     ) throws(ControlFailure) -> (client: String, request: Subscribe) {
         let (identifier, idLength, filterLength): (UInt32, Int, Int) = (
             try fields.integer(), try fields.length(), try fields.length()
@@ -209,11 +250,11 @@ struct MosquittoDatabase {
         return (client, request)
     }
 
-    private func client(_ fields: inout Fields) throws(ControlFailure) -> Client {
+    private func client(_ fields: inout ChunkFields) throws(ControlFailure) -> Client {
         let (expiresAt, expirySeconds): (Int64, UInt32) = (try fields.time(), try fields.integer())
         _ = try fields.bytes(2)
         let idLength: Int = try fields.length()
-        let (port, userLength): (UInt16, Int) = self.format == 5 ? (0, 0) : (try fields.integer(), try fields.length())
+        let (port, userLength): (UInt16, Int) = self.format <= 5 ? (0, 0) : (try fields.integer(), try fields.length())
         try fields.skipPadding(before: idLength + userLength)
         var client = Client(
             id: try fields.text(idLength),
@@ -223,7 +264,7 @@ struct MosquittoDatabase {
         )
         // Before 2.1, an anonymous client gets the previous chunk's name with its length byte-swapped. The result is
         // alternately that name followed by NUL and arbitrary memory, and an exact copy of it.
-        var lookahead: Fields = fields
+        var lookahead: ChunkFields = fields
         let name: ByteBufferView = try lookahead.bytes(userLength)
         if name.contains(0) {
             client.staleUserName = String(decoding: name.prefix { $0 != 0 }, as: UTF8.self)
@@ -232,58 +273,5 @@ struct MosquittoDatabase {
             client.mayBeAnonymous = client.userName == self.clients.last?.staleUserName
         }
         return client
-    }
-}
-
-/// Reads the fields of one chunk.
-private struct Fields {
-    let file: ByteBuffer
-    var offset: Int
-    var end: Int
-
-    mutating func bytes(_ count: Int) throws(ControlFailure) -> ByteBufferView {
-        guard count <= self.end - self.offset,
-            let view: ByteBufferView = self.file.viewBytes(at: self.offset, length: count)
-        else {
-            throw ControlFailure(
-                self.end == self.file.writerIndex ? "the file ends within a chunk" : "a chunk is too short"
-            )
-        }
-        self.offset += count
-        return view
-    }
-
-    mutating func integer<Value: FixedWidthInteger>() throws(ControlFailure) -> Value {
-        self.file.getInteger(at: try self.bytes(MemoryLayout<Value>.size).startIndex) ?? 0
-    }
-
-    mutating func length() throws(ControlFailure) -> Int { Int(try self.integer() as UInt16) }
-
-    /// In the wrong byte order, any time of this era is a far larger number.
-    mutating func time() throws(ControlFailure) -> Int64 {
-        let value: UInt64 = try self.integer()
-        guard min(value, value.byteSwapped) < 1 << 40 else { throw ControlFailure("a time is invalid") }
-        return Int64(min(value, value.byteSwapped))
-    }
-
-    mutating func qos() throws(ControlFailure) -> QoS {
-        guard let qos = QoS(rawValue: try self.integer()) else { throw ControlFailure("a QoS is invalid") }
-        return qos
-    }
-
-    mutating func text(_ count: Int) throws(ControlFailure) -> String {
-        let bytes: ByteBufferView = try self.bytes(count)
-        guard !bytes.contains(0), let text = String(validating: bytes, as: UTF8.self) else {
-            throw ControlFailure("a name is not UTF-8 text")
-        }
-        return text
-    }
-
-    /// Skips to the chunk's last `count` bytes.
-    mutating func skipPadding(before count: Int) throws(ControlFailure) {
-        guard (0...4).contains(self.end - self.offset - count) else {
-            throw ControlFailure("a chunk has the wrong length")
-        }
-        self.offset = self.end - count
     }
 }

@@ -35,13 +35,18 @@ struct UserImportCommand: ParsableCommand {
 
     @OptionGroup var options: NodeCommandOptions
 
-    func run() throws {
-        var plan: ImportPlan
+    func run() throws { try self.run(Self.read(self.file)) }
+
+    static func read(_ file: String) throws -> ImportPlan {
         do {
-            plan = try ImportPlan.parse(FileText.decodeLarge(FileContents.read(self.file)))
+            return try ImportPlan.parse(FileText.decodeLarge(FileContents.read(file)))
         } catch {
-            try NodeCommandOptions.fail("cannot import \(self.file.escaped): \(plainDescription(of: error))")
+            try NodeCommandOptions.fail("cannot import \(file.escaped): \(plainDescription(of: error))")
         }
+    }
+
+    func run(_ plan: ImportPlan) throws {
+        var plan: ImportPlan = plan
         for index in plan.users.indices { plan.users[index].user.roles += self.role }
         // If the node exits during the import, report the progress instead of exiting too.
         signal(SIGPIPE, SIG_IGN)

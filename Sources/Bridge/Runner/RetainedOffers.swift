@@ -21,6 +21,7 @@ struct RetainedOffers {
     }
 
     mutating func onRemoteRetainedReceived(_ local: LocalConnection) {
+        local.link.releaseImportedRetained()
         // A remote broker that has kept its retained messages lacks only those that were deleted there.
         let isKept: Bool = local.link.hasRemoteKeptRetained
         local.link.resendRetained(

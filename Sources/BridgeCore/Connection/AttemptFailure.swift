@@ -40,10 +40,9 @@ package enum AttemptFailure: Equatable, Sendable {
         case .transport(let text, .socket) where configuration.proxy != nil:
             return "\(text); check the address in proxy and the network"
         case .transport(let text, .proxy):
-            let advice: String =
-                text.hasSuffix("407") || text.hasSuffix("401")
-                ? "proxy-user and its password" : "proxy, and that it allows the address in 'to'"
-            return "\(text); check \(advice)"
+            return "\(text); check proxy, and that it allows the address in 'to'"
+        case .transport(let text, .proxyAuthentication):
+            return "\(text); check proxy-user and its password"
         case .transport(let text, .socket):
             return
                 "\(text); check the address in 'to'\(configuration.bindAddress == nil ? "" : ", bind") and the network"

@@ -1,10 +1,10 @@
 // The cluster's bridges to other brokers, with their backlogs.
 
 import { alertCard, watchAlerts } from "./alerts.js";
-import { ask } from "./api.js";
+import { act, ask } from "./api.js";
 import { nodeLink } from "./cluster.js";
 import { fill, h } from "./dom.js";
-import { bytes, count } from "./format.js";
+import { age, bytes, count, plural } from "./format.js";
 import { queueLink } from "./listing.js";
 import { dataTable } from "./table.js";
 import { badge, card, emptyState, missingNotes, pageHeader, stat, stats } from "./ui.js";
@@ -26,6 +26,11 @@ export const texts = {
   none: "No bridges",
   noneText: "A bridge forwards topics to and from another broker, and queues messages during an outage. To add one, start a node with these flags:",
   example: "--uplink-to mqtts://hq.example.org \\\n--uplink-client-id gateway-7 \\\n--uplink-out 'plant/#'",
+  deadLetters: ({ bridge, count: number }) => `${bridge}: ${plural(number, ["dead letter", "dead letters"])}`,
+  deadColumns: ["Age", "Topic", "Size", "Reason"],
+  oldest: (number) => `These are the oldest ${number}.`,
+  retry: "Retry",
+  retrying: (number) => `Moving ${plural(number, ["dead letter", "dead letters"])} to the end of the queue.`,
   unknown: "The nodes that responded have no bridges.",
 };
 
@@ -59,13 +64,24 @@ function tiles(bridges) {
   );
 }
 
-export function show(main, parameters, view) {
-  const [missing, alerts, totals] = [h("div"), h("div"), h("div")];
+function deadLetterCard(letters, mayOperate, view) {
+  const retry = () => act("POST", "dead-letters", { bridge: letters.bridge }).then((answer) => texts.retrying(answer.count), (error) => error.message);
+  const actions = mayOperate && h("button", { "data-key": `retry ${letters.bridge}`, onclick: async () => view.say(await retry()) }, texts.retry);
+  const cells = [({ time }) => age(time), ({ topic }) => h("span", { class: "mono" }, topic), (letter) => bytes(letter.bytes), ({ reason }) => reason];
+  const list = dataTable(texts.deadLetters(letters), texts.deadColumns.map((heading, index) => ({ heading, cell: cells[index] })));
+  list.update(letters.items);
+  const rest = letters.items.length < letters.count && h("p", { class: "weak small" }, texts.oldest(letters.items.length));
+  return h("div", {}, card(texts.deadLetters(letters), { flush: true, actions }, list.element), rest);
+}
+
+export async function show(main, parameters, view) {
+  const mayOperate = (await ask("session", {}, view.signal)).right === "operate";
+  const [missing, alerts, totals, deadLetters] = [h("div"), h("div"), h("div"), h("div", { class: "stack" })];
   const table = bridgeTable();
   const list = h("div", { hidden: true }, card(null, { flush: true }, table.element), h("p", { class: "weak small" }, texts.counters));
   const example = h("pre", { class: "code bridges-example" }, texts.example);
   const empty = h("div", { hidden: true }, card(null, { flush: true }, emptyState(texts.none, texts.noneText, { icon: "bridges", action: example })));
-  fill(main, pageHeader(texts.title, { description: texts.description }), missing, h("div", { class: "dashboard" }, alerts, totals, list, empty));
+  fill(main, pageHeader(texts.title, { description: texts.description }), missing, h("div", { class: "dashboard" }, alerts, totals, list, deadLetters, empty));
   watchAlerts(view, ({ items }) => fill(alerts, alertCard(items.filter(({ kind }) => kind.startsWith("bridge_")))));
   view.repeat(2, async () => {
     const { items, nodes } = await ask("bridges", {}, view.signal);
@@ -74,5 +90,7 @@ export function show(main, parameters, view) {
     fill(missing, missingNotes(nodes), list.hidden && empty.hidden && h("p", { class: "weak" }, texts.unknown));
     fill(totals, items.length > 0 && tiles(items));
     table.update(items);
+    const lists = await Promise.all(items.filter((bridge) => bridge.dead_letters > 0).map(({ name }) => ask("dead-letters", { bridge: name }, view.signal)));
+    fill(deadLetters, lists.map((letters) => deadLetterCard(letters, mayOperate, view)));
   });
 }

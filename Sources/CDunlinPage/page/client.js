@@ -3,7 +3,7 @@
 import { act, ask, listen } from "./api.js";
 import { choice, entries, facts, field, fill, h, link, save } from "./dom.js";
 import { addBan, outcome } from "./editor.js";
-import { age, amount, bytes, bytesASecond, clock, count, duration, payload } from "./format.js";
+import { age, amount, bytes, bytesASecond, clock, count, duration, payload, plural } from "./format.js";
 import { filterLink, stateBadge } from "./listing.js";
 import { showEvents } from "./overview.js";
 import { dataTable } from "./table.js";
@@ -32,13 +32,15 @@ const texts = {
   ask: "Check",
   access: {
     allowed: "Allowed.",
-    denied: "Denied: an ACL rule denies it, or no rule allows it.",
+    denied: "Denied: a role or ACL rule denies it, or none allows it.",
     undecided: "The embedding application decides on each request.",
   },
   disconnect: "Disconnect",
   keepOut: "Ban duration",
   times: [["", "no ban"], ["60", "1 minute"], ["300", "5 minutes"], ["3600", "1 hour"], ["86400", "1 day"]],
   endSession: "Also delete the session",
+  remove: "Delete session",
+  removed: "Session deleted.",
   disconnected: "Client disconnected.",
   partlyBanned: (names) => `Client disconnected, but the ban is missing on ${names.map(words.nodeName).join(", ")}.`,
   ban: "Ban",
@@ -72,7 +74,7 @@ const texts = {
   sinceConnecting: "since it connected",
   topic: "Topic",
   disconnectTitle: "Disconnect this client",
-  deleteSession: (id) => `Delete the session of ${id}, with its subscriptions and queued messages?`,
+  deleteSession: (id, queued) => `Delete the session of ${id}, with its subscriptions and ${plural(queued, ["queued message", "queued messages"])}?`,
 };
 
 export async function show(main, { id = "" }, view) {
@@ -88,14 +90,16 @@ export async function show(main, { id = "" }, view) {
     card(texts.details, {}, properties),
     card(texts.subscriptions, { flush: true, class: "client-subscriptions" }, subscriptions.element, truncated)
   );
-  const removal = card(texts.disconnectTitle, {}, disconnect(id, view));
-  removal.hidden = true;
   let lastSeen;
+  const confirmDeletion = () => confirm(texts.deleteSession(id, lastSeen.queued_messages));
+  const removal = card(texts.disconnectTitle, {}, disconnect(id, view, confirmDeletion));
+  removal.hidden = true;
+  const remove = h("button", { class: "danger", hidden: true, onclick: () => confirmDeletion() && deleteSession(id, view) }, texts.remove);
   const queue = h("a", { class: "button", href: link("queue", { id }), hidden: true }, texts.showQueue);
   const ban = h("button", { class: "danger", onclick: () => banClient(id, lastSeen, view) }, texts.ban);
   fill(
     main,
-    pageHeader(id || '""', { back: [words.views.clients, link("clients")], badges, description: summary, actions: mayOperate && [queue, ban] }),
+    pageHeader(id || '""', { back: [words.views.clients, link("clients")], badges, description: summary, actions: mayOperate && [queue, remove, ban] }),
     alerts(id, view),
     notes,
     tiles,
@@ -114,9 +118,10 @@ export async function show(main, { id = "" }, view) {
     fill(tiles, client && counters(client, details));
     replaceIfChanged(events, items.length ? showEvents(items.slice(-30).reverse(), id) : h("p", { class: "empty" }, texts.noPast));
     session.hidden = queue.hidden = !client;
+    remove.hidden = !client || client.state === "connected";
     if (!client) return;
     lastSeen = client;
-    removal.hidden = false;
+    removal.hidden = !remove.hidden;
     replaceIfChanged(properties, describe(client, details));
     subscriptions.update(details?.subscriptions ?? []);
     truncated.hidden = !(details?.subscription_count > details?.subscriptions.length);
@@ -209,14 +214,18 @@ async function banClient(id, client, view) {
   if (answer) view.say(outcome(answer));
 }
 
-function disconnect(id, view) {
+async function deleteSession(id, view) {
+  view.say(await act("DELETE", "client", { id, session: "end" }).then(() => texts.removed, (error) => error.message));
+}
+
+function disconnect(id, view, confirmDeletion) {
   const form = h(
     "form",
     {
       class: "row",
       async onsubmit(event) {
         event.preventDefault();
-        if (form.elements.session.checked && !confirm(texts.deleteSession(id))) return;
+        if (form.elements.session.checked && !confirmDeletion()) return;
         const answer = await act("DELETE", "client", { id, ...entries(form) }).catch((error) => error);
         if (answer instanceof Error) view.say(answer.message);
         else view.say(answer.pending?.length ? texts.partlyBanned(answer.pending) : texts.disconnected);

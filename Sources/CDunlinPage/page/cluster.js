@@ -12,7 +12,7 @@ export const texts = {
   healthy: "healthy",
   unknown: "unknown",
   silent: "not responding",
-  dead: "failed",
+  dead: "dead",
   left: "left",
   stopped: "stopped",
   alerts: ["alert", "alerts"],

@@ -22,8 +22,9 @@ const texts = {
   away: (id, time) => `${id} has been offline for ${time}.`,
   nobody: (id) => `Client ${id} was not found on any node.`,
   last: (text) => `Last event: ${text}`,
+  refused: (id, text) => `${id} could not connect. Its last attempt was ${text}.`,
   may: (id) => `${id} is allowed to publish to this topic.`,
-  mayNot: (id) => `${id} is not allowed to publish to this topic: an ACL rule denies it, or no rule allows it.`,
+  mayNot: (id) => `${id} is not allowed to publish to this topic: a role or ACL rule denies it, or none allows it.`,
   mayUndecided: "The embedding application decides for each message whether it may be published.",
   mayUnknown: "Permissions can be checked only for connected clients.",
   value: (value, time) => (value ? `The last retained value is ${value}, ${time} old.` : `The retained message is ${time} old.`),
@@ -34,7 +35,7 @@ const texts = {
   maybeRefused: "A subscription may also have been refused. Enter the subscriber's client ID above to check.",
   stuck: (seconds, queued) =>
     ` is connected, but is not acknowledging messages or is too slow. Its queue holds ${messages(queued)}, and the oldest has waited ${duration(seconds)}.`,
-  denied: " is subscribed, but lacks read permission for this topic: an ACL rule denies it, or no rule allows it.",
+  denied: " is subscribed, but lacks read permission for this topic: a role or ACL rule denies it, or none allows it.",
   lost: " is offline and subscribed with QoS 0, so messages are not queued for it and are lost.",
   queued: (queued) => ` is offline. QoS 1 and 2 messages are queued until it reconnects; its queue holds ${messages(queued)}.`,
   offline: " is offline.",
@@ -42,10 +43,11 @@ const texts = {
   onlySubscriber: "This topic has no other subscribers.",
   subscribed: (filters) => ` is connected and subscribed to ${filters.join(", ")}.`,
   shared: "Its subscription is shared, so each message goes to only one member of the group.",
-  mayNotSubscribe: " is not allowed to subscribe to this topic: an ACL rule denies it, or no rule allows it.",
+  mayNotSubscribe: " is not allowed to subscribe to this topic: a role or ACL rule denies it, or none allows it.",
   notSubscribed: " has no subscription that matches this topic.",
   filters: (filters, all) =>
     all === 0 ? "It has no subscriptions." : `Its filters: ${filters.join(", ")}${all > filters.length ? ` and ${count(all - filters.length)} more` : ""}`,
+  refusal: (text) => `${text[0].toUpperCase()}${text.slice(1)}. It must subscribe again after its permissions are corrected.`,
   subscribeUndecided: "An authorization service or the embedding application may have refused its subscription.",
   tooMany: " could not be checked, because its node lists only 1,000 subscribers of a topic.",
   moreProblems: (number) => `${plural(number, ["more subscriber has", "more subscribers have"])} delivery problems.`,
@@ -63,7 +65,7 @@ const texts = {
   steps: { publisher: "Publisher", permission: "Permission", retained: "Retained message", subscribers: "Subscribers", subscriber: "Subscriber", cluster: "Cluster" },
   details: "Details",
   noAlerts: "There are no alerts.",
-  allAlerts: (count) => (count === 1 ? "Show the alert" : `Show all ${count} alerts`),
+  allAlerts: (count) => (count === 1 ? "Show the alert" : `Show ${count} alerts`),
   incomplete: "Some nodes could not be checked.",
   doubtful: "Delivery may be delayed or incomplete. See the warnings below.",
 };
@@ -129,7 +131,9 @@ async function inspect(id, action, signal) {
   const [found, events] = await Promise.all([findClient(id, signal), ask("events", { client: id, limit: 20 }, signal)]);
   const ignoreDisconnect = (error) => (error.status === 404 ? {} : Promise.reject(error));
   const { access } = found.client?.state === "connected" ? await ask("access", { id, ...action }, signal).catch(ignoreDisconnect) : {};
-  return { ...found, id, access, lastEvent: events.items.at(-1) };
+  const current = events.items.slice(events.items.findLastIndex(({ kind }) => kind === "connected") + 1);
+  const refusals = new Set(current.filter(({ kind }) => kind === "subscription-refused").map(({ text }) => text));
+  return { ...found, id, access, lastEvent: events.items.at(-1), refusals: [...refusals].map(texts.refusal) };
 }
 
 /** A step has a `name`, a `text`, and optionally a `tone` and further lines in `notes`. */
@@ -158,6 +162,7 @@ async function check(topic, publisherID, subscriberID, signal) {
 function connectionStep({ id, client, nodes, lastEvent }) {
   const details = [" ", h("a", { href: link("client", { id }) }, texts.details)];
   if (client?.state === "connected") return { text: [texts.known(id, words.nodeName(client.node), age(client.connected_since)), details], tone: "good" };
+  if (lastEvent?.kind === "refused") return { text: [texts.refused(id, lastEvent.text.replace(`${id}, `, "")), details], tone: "bad" };
   if (!client && nodes?.length) return { text: [texts.incomplete, details], tone: "warn" };
   const state = client ? texts.away(id, age(client.disconnected_since)) : texts.nobody(id);
   return { text: [state, lastEvent && ` ${texts.last(lastEvent.text)}`, details], tone: "bad" };
@@ -204,7 +209,7 @@ function subscribersStep({ items, nodes }, problems, publisherID, subscriberID) 
 
 function subscriberStep(subscriber, receivers, problems, alerts) {
   const { id, client } = subscriber;
-  if (!client) return connectionStep(subscriber);
+  if (!client || (client.state !== "connected" && subscriber.lastEvent?.kind === "refused")) return connectionStep(subscriber);
   const drops = alerts.items.filter(({ kind, subject }) => kind === "messages_dropped" && subject === id).map(({ message, advice }) => `${message} ${advice}`);
   const problem = problems.find((problem) => problem.id === id);
   if (problem) return { text: problem.text, notes: drops, tone: "bad" };
@@ -220,13 +225,13 @@ function subscriberStep(subscriber, receivers, problems, alerts) {
 }
 
 /** A known client that is not listed among the topic's subscribers. */
-function unsubscribedStep({ id, client, details, access }, { items, denied = [], nodes }) {
+function unsubscribedStep({ id, client, details, access, refusals }, { items, denied = [], nodes }) {
   if (nodes.some(({ name }) => name === client.node)) return { text: texts.incomplete, tone: "warn" };
-  if (access === "denied") return { text: about(id, texts.mayNotSubscribe), tone: "bad" };
+  if (access === "denied") return { text: about(id, texts.mayNotSubscribe), notes: refusals, tone: "bad" };
   const listed = [...items, ...denied].filter(({ node }) => node === client.node).length;
   if (listed >= receiversPerNodeMax) return { text: about(id, texts.tooMany), tone: "warn" };
   const filters = details && texts.filters(details.subscriptions.slice(0, filtersShown).map(({ filter }) => filter), details.subscription_count);
-  return { text: about(id, texts.notSubscribed), notes: [filters, access === "undecided" && texts.subscribeUndecided], tone: "bad" };
+  return { text: about(id, texts.notSubscribed), notes: [...refusals, filters, access === "undecided" && texts.subscribeUndecided], tone: "bad" };
 }
 
 /** An alert about one of the topic's subscribers explains more than the most severe one. */

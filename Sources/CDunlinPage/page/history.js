@@ -27,7 +27,7 @@ export const texts = {
   offline: (number) => `${count(number)} offline ${number === 1 ? "session" : "sessions"}`,
   allSessions: "of all sessions",
   waiting: "waiting or in flight",
-  perTopic: "one per topic",
+  perTopic: "including bridge states",
   empty: "Waiting for the first sample",
   missing: (names) => `The totals and the latest chart values do not include ${names.join(", ")}.`,
   unavailable: (name) => `No totals or history are available from ${name}.`,

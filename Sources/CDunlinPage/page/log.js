@@ -21,7 +21,7 @@ const texts = {
   noMatch: ["No matching entries.", "Change the filters, or wait for a new entry that matches."],
 };
 const levels = ["trace", "debug", "info", "notice", "warning", "error", "critical"];
-const eventTones = { refused: "warn", dropped: "bad", "node-suspected": "warn", "node-failed": "bad" };
+const eventTones = { refused: "warn", "subscription-refused": "warn", dropped: "bad", "node-suspected": "warn", "node-failed": "bad" };
 const linesMax = 2000;
 
 export async function show(main, parameters, view) {

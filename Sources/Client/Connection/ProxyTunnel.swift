@@ -42,10 +42,15 @@ final class ProxyTunnel: ChannelInboundHandler, RemovableChannelHandler {
         guard self.response.count <= Self.responseBytesMax, "HTTP/".utf8.starts(with: self.response.prefix(5)) else {
             return self.completion(ProxyRefusal(status: nil))
         }
-        let head: [UInt8] = self.response.filter { $0 != UInt8(ascii: "\r") }
-        guard head.firstRange(of: "\n\n".utf8) != nil else { return }
-        let code: ArraySlice<UInt8> = head.drop { $0 != UInt8(ascii: " ") }.dropFirst().prefix(3)
-        let status: Int? = Int(String(decoding: code, as: UTF8.self))
+        var head: ArraySlice<UInt8> = self.response.filter { $0 != UInt8(ascii: "\r") }[...]
+        var status: Int?
+        // Interim responses may precede the final one. (RFC 9110, section 15.2)
+        repeat {
+            guard let end: Range<Int> = head.firstRange(of: "\n\n".utf8) else { return }
+            let code: ArraySlice<UInt8> = head[..<end.lowerBound].drop { $0 != UInt8(ascii: " ") }.dropFirst().prefix(3)
+            status = Int(String(decoding: code, as: UTF8.self))
+            head = head[end.upperBound...]
+        } while (100..<200).contains(status ?? 0) && status != 101
         guard let status, (200..<300).contains(status) else { return self.completion(ProxyRefusal(status: status)) }
         context.pipeline.syncOperations.removeHandler(context: context, promise: nil)
         self.completion(nil)

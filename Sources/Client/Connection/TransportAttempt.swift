@@ -22,6 +22,7 @@ package final class TransportAttempt: ChannelInboundHandler {
     package enum Layer: Sendable {
         case socket
         case proxy
+        case proxyAuthentication
         case tls
         case webSocket
     }
@@ -103,8 +104,9 @@ package final class TransportAttempt: ChannelInboundHandler {
         guard let proxy: HTTPProxy = self.transport.proxy else { return try self.onServerReached(channel) }
         self.stage = .opening(.proxy)
         let tunnel: ProxyTunnel = ProxyTunnel(through: proxy, to: self.server) { refusal in
-            if let refusal { return self.fail(refusal) }
             guard case .opening(.proxy) = self.stage else { return }
+            if [401, 407].contains(refusal?.status) { self.stage = .opening(.proxyAuthentication) }
+            if let refusal { return self.fail(refusal) }
             do {
                 try self.onServerReached(channel)
             } catch {
@@ -147,7 +149,7 @@ package final class TransportAttempt: ChannelInboundHandler {
 
     private func onDeadline() {
         switch self.stage {
-        case .opening(.proxy): self.end("timed out waiting for the proxy")
+        case .opening(.proxy), .opening(.proxyAuthentication): self.end("timed out waiting for the proxy")
         case .opening(.tls): self.end("timed out waiting for the TLS handshake")
         case .opening(.webSocket): self.end("timed out waiting for the WebSocket upgrade")
         case .ready: self.delegate?.onHandshakeDeadline()

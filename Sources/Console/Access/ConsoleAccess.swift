@@ -40,7 +40,7 @@ struct ConsoleAccess: Sendable {
         if let visitor: Visitor = self.tokens[token] { return visitor }
         guard let owner: ConsoleSessions.Owner = self.sessions[token, now: now] else { return nil }
         guard let credential: SecretHash = owner.credential else {
-            return Visitor(right: .operate, name: owner.name, label: owner.issuer)
+            return Visitor(right: .operate, name: owner.name, label: owner.issuer, isAdministrator: true)
         }
         // This node's own settings decide, whichever node checked the password. A new password ends the login.
         guard let account = self.users.account(of: owner.name), account.credential == credential else { return nil }

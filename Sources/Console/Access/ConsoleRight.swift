@@ -26,6 +26,8 @@ struct Visitor: Equatable, Sendable {
     var name: String?
     /// Distinguishes tokens with the same `name` in the log.
     var label: String?
+    /// The login comes from the control socket, whose users can change all permissions anyway.
+    var isAdministrator: Bool = false
     var scopes: Set<ConsoleScope> = []
     /// The topics of the `publish` scope.
     var publishFilters: [[UInt8]] = []

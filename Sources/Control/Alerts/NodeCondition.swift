@@ -287,7 +287,7 @@ struct NodeCondition: Sendable {
                 .warning,
                 bridge.name,
                 "\(title) has \(BridgeText.deadLetters(count)).",
-                "Run '\(ProgramName.current) dead-letters list \(bridge.name)' for the reasons, then retry or purge them."
+                "See the Bridges view or '\(ProgramName.current) dead-letters list \(bridge.name)' for the reasons, then retry or purge them."
             )
         }
         if bridge.state == .orphaned, bridge.queuedMessages > 0 || bridge.deadLetters ?? 0 == 0 {

@@ -18,6 +18,8 @@ package struct ImportBatch: Equatable, Sendable {
         case delivery
         /// PUBREC.
         case receipt
+        /// PUBLISH in a bridge's backlog; the number is its ID at the other broker.
+        case backlog
     }
 
     package var retained: [RetainedItem] = []
@@ -44,6 +46,7 @@ package struct ImportBatch: Equatable, Sendable {
             delivery.message,
             packetID: delivery.state == .queued ? 1 : delivery.packetID
         )
+        if let id: UInt64 = delivery.sourceID { return try Self.append(.backlog, id, .publish(packet), to: &buffer) }
         if delivery.subscriptionIdentifier != 0 {
             packet.properties.subscriptionIdentifiers = [delivery.subscriptionIdentifier]
         }
@@ -113,6 +116,10 @@ package struct ImportBatch: Equatable, Sendable {
                     subscriptionIdentifier: publish.properties.subscriptionIdentifiers.first ?? 0
                 )
             )
+        case (.backlog, .publish(let publish)) where last >= 0:
+            var delivery = ImportedSession.Delivery(Self.message(publish))
+            delivery.sourceID = number
+            self.sessions[last].deliveries.append(delivery)
         default: return false
         }
         return true

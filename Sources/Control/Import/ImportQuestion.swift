@@ -43,7 +43,7 @@ package struct ImportQuestion: ControlQuestion {
 
         mutating func count(_ item: RetainedItem, _ outcome: ImportOutcome) {
             switch outcome {
-            case .imported: self.retained += 1
+            case .imported, .appended: self.retained += 1
             case .exists: self.existingRetained += 1
             case .refused(let reason): self.refuse("the retained message of \(item.message.topic.logged): \(reason)")
             }
@@ -55,6 +55,7 @@ package struct ImportQuestion: ControlQuestion {
                 self.sessions += 1
                 self.subscriptions += session.subscriptions.count
                 self.messages += session.deliveries.count
+            case .appended(let count): self.messages += count
             case .exists: self.existingSessions += 1
             case .refused(let reason): self.refuse("the session of \(session.clientID.logged): \(reason)")
             }
@@ -72,6 +73,8 @@ package struct ImportQuestion: ControlQuestion {
     var base64: String
     var isLast: Bool
     var isDryRun: Bool
+    /// See `ImportMode`.
+    package var isAuthoritative: Bool?
 
     package init(batch: UInt64, offset: Int, bytes: [UInt8], isLast: Bool, isDryRun: Bool) {
         self.batch = batch
@@ -82,14 +85,31 @@ package struct ImportQuestion: ControlQuestion {
     }
 }
 
-/// Asks one node which of some clients it has sessions for.
+/// Asks one node which of some clients it has sessions for, and for the settings that affect an import.
 package struct SessionsQuestion: ControlQuestion {
     package static let command: String = "sessions"
+
+    package struct Bridge: Codable, Sendable {
+        package var name: String
+        /// At the remote broker.
+        package var clientID: String
+        /// The local filters of its outgoing rules.
+        package var filters: [String]
+
+        package init(name: String, clientID: String, filters: [String]) {
+            self.name = name
+            self.clientID = clientID
+            self.filters = filters
+        }
+    }
 
     package struct Answer: Codable, Sendable {
         /// Indices into the request's clients.
         var found: [Int]
         package var authenticatesClients: Bool
+        /// These two are nil from release 0.4.0.
+        package var portsWithoutAuthentication: [Int]?
+        package var bridges: [Bridge]?
     }
 
     var clients: [String]
@@ -98,10 +118,12 @@ package struct SessionsQuestion: ControlQuestion {
         self.clients = clients
     }
 
-    package func answer(by broker: Broker) -> Answer {
+    package func answer(by broker: Broker, bridges: [Bridge]) -> Answer {
         Answer(
             found: self.clients.indices.filter { broker.hasSession(of: self.clients[$0]) },
-            authenticatesClients: broker.authenticatesClients
+            authenticatesClients: broker.authenticatesClients,
+            portsWithoutAuthentication: broker.portsWithoutAuthentication,
+            bridges: bridges
         )
     }
 }

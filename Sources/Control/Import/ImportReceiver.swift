@@ -23,21 +23,30 @@ package final class ImportReceiver: Sendable {
             return answer
         }
         let broker: Broker = self.status.broker
-        let elsewhere: Set<Int> = try await self.sessionsOnPeers(batch.sessions)
-        let sessions: [ImportedSession] = batch.sessions.indices.filter { !elsewhere.contains($0) }.map {
-            batch.sessions[$0]
+        let mode = ImportMode(isDryRun: question.isDryRun, isAuthoritative: question.isAuthoritative == true)
+        let holders: [Int: String] = try await self.sessionsOnPeers(batch.sessions)
+        var sessions: [ImportedSession] = []
+        for (index, session) in batch.sessions.enumerated() {
+            guard let peer: String = holders[index] else {
+                sessions.append(session)
+                continue
+            }
+            let isBacklog: Bool = session.deliveries.first?.sourceID != nil
+            answer.count(
+                session,
+                isBacklog ? .refused("the bridge is on \(peer.logged); import the file there") : .exists
+            )
         }
-        answer.existingSessions = elsewhere.count
         do throws(BrokerRefusal) {
-            let retained: [ImportOutcome] = try await broker.importRetained(batch.retained, isDryRun: question.isDryRun)
-            for (item, outcome) in zip(batch.retained, retained) { answer.count(item, outcome) }
-            let (outcomes, created) = try await broker.importSessions(sessions, isDryRun: question.isDryRun)
+            let (outcomes, created) = try await broker.importSessions(sessions, mode)
             for (session, outcome) in zip(sessions, outcomes) { answer.count(session, outcome) }
             if !created.isEmpty { self.status.cluster?.announce(created) }
+            let retained: [ImportOutcome] = try await broker.importRetained(batch.retained, mode)
+            for (item, outcome) in zip(batch.retained, retained) { answer.count(item, outcome) }
         } catch {
             throw ControlFailure(error.text)
         }
-        if !question.isDryRun, answer.retained + answer.sessions > 0 {
+        if !question.isDryRun, answer.retained + answer.sessions + answer.messages > 0 {
             broker.logger.info(
                 "data imported by an operator",
                 metadata: [
@@ -82,9 +91,9 @@ package final class ImportReceiver: Sendable {
         }
     }
 
-    /// - Returns: the indices of the sessions that other nodes have.
-    private func sessionsOnPeers(_ sessions: [ImportedSession]) async throws -> Set<Int> {
-        guard !sessions.isEmpty else { return [] }
+    /// - Returns: the other nodes that have sessions, by the indices of those.
+    private func sessionsOnPeers(_ sessions: [ImportedSession]) async throws -> [Int: String] {
+        guard !sessions.isEmpty else { return [:] }
         let question = SessionsQuestion(clients: sessions.map(\.clientID))
         let (answers, missing) = try await self.status.askPeers(question, within: .seconds(20))
         guard missing.isEmpty else {
@@ -92,6 +101,7 @@ package final class ImportReceiver: Sendable {
                 "cannot tell which sessions exist: \(missing.map(\.explanation).joined(separator: ", "))"
             )
         }
-        return Set(answers.flatMap(\.body.found)).intersection(sessions.indices)
+        return Dictionary(answers.flatMap { answer in answer.body.found.map { ($0, answer.node) } }) { first, _ in first
+        }
     }
 }

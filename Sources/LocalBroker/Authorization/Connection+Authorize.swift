@@ -93,7 +93,9 @@ extension Connection {
         if coverage == .part, let session: Session = self.session { self.authorization.beginFiltering(session) }
         guard coverage == .nothing else { return true }
         self.shard.statistics.subscriptionsDenied += 1
-        self.log(.info, "client is not authorized to subscribe to '\(String(decoding: filter, as: UTF8.self).logged)'")
+        let text: String = String(decoding: filter, as: UTF8.self).logged
+        self.log(.info, "client is not authorized to subscribe to '\(text)'")
+        self.shard.tell(.subscriptionRefused(filter: text), of: self.clientID)
         return false
     }
 

@@ -20,6 +20,14 @@ extension BridgeLink {
         queue.bridge.remoteRetained = RemoteRetained(queue)
     }
 
+    /// The remote broker's retained messages have arrived, so imported ones can no longer replace newer ones there.
+    package func releaseImportedRetained() {
+        guard let queue else { return }
+        self.shard.beginTick()
+        queue.bridge.hasReadRemote = true
+        MissedRetained(queue: queue).resendImported()
+    }
+
     /// Whether the messages since `expectRemoteRetained` show that the remote broker has kept what it was sent before.
     package var hasRemoteKeptRetained: Bool { self.queue?.bridge.remoteRetained?.hasLocalTopics ?? false }
 
@@ -32,6 +40,7 @@ extension BridgeLink {
     /// The connection has ended, so the retained messages that were sent at QoS 0 and not confirmed may be lost.
     func abandonUnconfirmed() {
         guard let queue else { return }
+        queue.bridge.hasReadRemote = false
         for change in exchange(&queue.bridge.unconfirmed, with: []) { MissedRetained(queue: queue).add(change) }
     }
 }

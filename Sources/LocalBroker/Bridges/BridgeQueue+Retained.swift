@@ -18,7 +18,9 @@ extension BridgeQueue {
             let qos: QoS = QoS(rawValue: replay.options.qos) ?? .atMostOnce
             let chunk: RetainedChunk<RetainedCursor> = self.nextChunk(of: replay)
             self.shard.forEachMessage(in: chunk, of: replay, for: self.session) { message, _ in
-                guard replay.stamps?.contains(message.stamp) != false, !self.hasPublished(message) else { return }
+                guard replay.stamps?.contains(message.stamp) != false, !self.hasPublished(message),
+                    !replay.isOnlyImported || message.isImportedValue()
+                else { return }
                 self.deliver(message, subscribed: qos, retain: true, isReplayed: true, &context)
             }
             self.shard.advanceReplay(of: self.session, to: chunk.next)
@@ -35,10 +37,12 @@ extension BridgeQueue {
     /// Sends the retained messages of a subscription again, from the first one.
     ///
     /// - Parameter stamps: selects messages by their timestamps; nil for all.
-    func restartRetained(_ filter: [UInt8], stamps: ClosedRange<UInt64>? = nil) {
+    func restartRetained(_ filter: [UInt8], stamps: ClosedRange<UInt64>? = nil, onlyImported: Bool = false) {
         guard let held = self.session.state.subscriptions[FilterKey(filter)] else { return }
         var stamps: ClosedRange<UInt64>? = stamps
+        var onlyImported: Bool = onlyImported
         for unfinished in self.session.state.retained where unfinished.filter == filter {
+            onlyImported = onlyImported && unfinished.isOnlyImported
             stamps = unfinished.stamps.flatMap { stamps?.spanning($0) }
         }
         self.session.state.retained.removeAll { $0.filter == filter }
@@ -48,7 +52,8 @@ extension BridgeQueue {
                 options: held.options,
                 subscriptionIdentifier: held.identifier,
                 isStored: self.session.state.storedNumber != 0,
-                stamps: stamps
+                stamps: stamps,
+                isOnlyImported: onlyImported
             )
         )
         self.shard.storeSubscription(filter, held, of: self.session, retainedFrom: .start)

@@ -38,6 +38,14 @@ struct BridgeQueue {
         return bytes == 0 ? Self.transientBytes : min(bytes, largest)
     }
 
+    /// A queue that is larger than a new limit keeps its size until it has drained, so that a typo deletes nothing.
+    private func capacity() -> Int {
+        let (limit, bytes): (Int, Int) = (self.bytesMax, self.session.state.log.byteCount)
+        guard self.session.phase == .present else { return max(limit, bytes) }
+        if self.bridge.oversize?.limit != limit || bytes <= limit { self.bridge.oversize = (limit, bytes) }
+        return max(limit, self.bridge.oversize?.bytes ?? 0)
+    }
+
     /// How much larger than a client's session this one may be when it arrives in memory.
     var extraImageBytes: Int { 2 * min(self.bytesMax, Self.unstoredBytesMax) }
 
@@ -52,7 +60,8 @@ struct BridgeQueue {
 
     /// The oldest messages must be read to be dropped, so pages grow until that keeps up with the publishers.
     var pageBytes: Int {
-        let excess: Int = self.bridge.policy?.dropsOldest == true ? self.session.state.log.byteCount - self.bytesMax : 0
+        let excess: Int =
+            self.bridge.policy?.dropsOldest == true ? self.session.state.log.byteCount - self.capacity() : 0
         return self.residentBytes / 2 + min(max(0, excess), Self.excessPageBytesMax)
     }
 
@@ -86,6 +95,9 @@ struct BridgeQueue {
         guard let policy = self.bridge.policy, !Self.matchesOnlyMarkers(message),
             let qos: QoS = policy.qos(of: message, subscribed: subscribed)
         else { return }
+        if retain, policy.isTwoWay, !self.bridge.hasReadRemote, message.isImportedValue() {
+            return MissedRetained(queue: self).withholdImported()
+        }
         guard qos != .atMostOnce else { return self.sendUnqueued(message, retain: retain) }
         guard policy.queueBytes > 0 || self.isForwarding else {
             MissedRetained(queue: self).add(message)
@@ -175,7 +187,7 @@ struct BridgeQueue {
             return false
         }
         if policy.maximumAgeSeconds != nil { self.dropExpired() }
-        let allowed: Int = self.bytesMax - MessageRecord.size(of: message)
+        let allowed: Int = self.capacity() - MessageRecord.size(of: message)
         if self.session.state.log.byteCount <= allowed { return true }
         // A message that exceeds the whole queue must not empty it.
         let dropsOldest: Bool = policy.dropsOldest && allowed >= 0
@@ -193,7 +205,7 @@ struct BridgeQueue {
     func trim() {
         guard let policy = self.bridge.policy else { return }
         if policy.maximumAgeSeconds != nil { self.dropExpired() }
-        if policy.dropsOldest, policy.queueBytes > 0 { self.dropOldest(above: self.bytesMax) }
+        if policy.dropsOldest, policy.queueBytes > 0 { self.dropOldest(above: self.capacity()) }
     }
 
     private static let fullReason: String = "its queue is full (setting: queue-size)"

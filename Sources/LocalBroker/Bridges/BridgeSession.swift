@@ -15,6 +15,10 @@ final class BridgeSession {
     /// Retained messages that were forwarded at QoS 0 and may still be lost with the connection, oldest first.
     var unconfirmed: CircularBuffer<MissedRetained.Change> = []
     var remoteRetained: RemoteRetained?
+    /// The current connection has received the remote broker's retained messages.
+    var hasReadRemote: Bool = false
+    /// The queue's limit when it was last checked, and the size at which the queue already exceeded that limit.
+    var oversize: (limit: Int, bytes: Int)?
     var unstored: UnstoredBacklog = UnstoredBacklog()
     /// The message being queued was published at QoS 0, so no publisher waits for its write.
     var isQueuingUnacknowledged: Bool = false

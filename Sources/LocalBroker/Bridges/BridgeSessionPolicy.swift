@@ -24,6 +24,8 @@ package struct BridgeSessionPolicy: Hashable, Sendable {
     package var upgradesQoS: Bool
     /// Empty unless a rule has exceptions, which subscriptions cannot express.
     package var rules: [Rule] = []
+    /// Whether some topics are forwarded in both directions.
+    package var isTwoWay: Bool = false
 
     package init(queueBytes: Int, dropsOldest: Bool = true, maximumAgeSeconds: Int? = nil, upgradesQoS: Bool = true) {
         self.queueBytes = queueBytes

@@ -8,6 +8,7 @@ import Protocol
 /// |---|---|
 /// | `$bridge/missed/STAMP` | The remote may lack values with this timestamp or a later one. |
 /// | `$bridge/missed/deleted/TOPIC` | It may lack this deletion, which the retained store forgets after a while. |
+/// | `$bridge/missed/imported` | Imported values wait until those of the remote, which may be newer, have been read. |
 struct MissedRetained {
     struct Change {
         let stamp: UInt64
@@ -28,6 +29,7 @@ struct MissedRetained {
 
     static let prefix: [UInt8] = Array("$bridge/missed/".utf8)
     private static let deletionPrefix: [UInt8] = Self.prefix + "deleted/".utf8
+    private static let importMarker: [UInt8] = Self.prefix + "imported".utf8
     private static let deletionsMax: Int = 10_000
 
     let queue: BridgeQueue
@@ -84,8 +86,24 @@ struct MissedRetained {
         shard.shared.routes.apply(change.operations)
     }
 
+    func withholdImported() { self.addMarker(Self.importMarker) }
+
+    /// Sends the imported values that the remote broker has not replaced.
+    func resendImported() {
+        let (shard, session): (Shard, Session) = (self.queue.shard, self.queue.session)
+        guard session.state.subscriptions[FilterKey(Self.importMarker)] != nil else { return }
+        for filter in self.queue.outgoingSubscriptions.keys {
+            self.queue.restartRetained(filter.bytes, onlyImported: true)
+        }
+        let change: SubscriptionChange = shard.takeChange()
+        shard.unsubscribe(session, from: Self.importMarker, change)
+        shard.shared.routes.apply(change.operations)
+    }
+
     private var markers: [[UInt8]] {
-        self.queue.session.state.subscriptions.keys.map(\.bytes).filter { $0.starts(with: Self.prefix) }
+        self.queue.session.state.subscriptions.keys.map(\.bytes).filter {
+            $0.starts(with: Self.prefix) && $0 != Self.importMarker
+        }
     }
 
     private var summary: Summary {

@@ -34,6 +34,7 @@ struct RemoteRetained {
     mutating func admits(_ message: MessageView, to queue: BridgeQueue) -> Bool {
         let store: RetainedStore = queue.shard.shared.retained
         var isFromRemote: Bool = false
+        var isImported: Bool = false
         var isUnchanged: Bool = false
         if let entry = store.message(topic: message.topic, nowMilliseconds: queue.shard.nowMilliseconds) {
             let expiry: UInt64 = entry.expiryMilliseconds ?? 0
@@ -41,6 +42,7 @@ struct RemoteRetained {
             entry.withRecord { (record: UnsafeRawBufferPointer) -> Void in
                 guard let local: MessageView = MessageRecord.read(record) else { return }
                 isFromRemote = queue.hasPublished(local)
+                isImported = local.isImportedValue()
                 isUnchanged = local.payload.elementsEqual(message.payload)
             }
             if difference > Self.expiryToleranceMilliseconds { isUnchanged = false }
@@ -50,7 +52,7 @@ struct RemoteRetained {
         guard let stamp: HybridTimestamp = store.stamp(topic: message.topic) else { return !isQueued }
         if isQueued || stamp.rawValue >= self.firstUnsentStamp { return false }
         self.hasLocalTopics = true
-        return self.isExact && !isUnchanged
+        return (self.isExact || isImported) && !isUnchanged
     }
 }
 

@@ -27,7 +27,7 @@ extension Connection {
     /// The client's identifier, address and user.
     var metadata: Logger.Metadata {
         var metadata: Logger.Metadata = [
-            "client": "\(self.clientID.logged)", "address": "\(self.remoteAddress?.plainDescription ?? "unknown")",
+            "client": "\(self.clientID.logged)", "address": "\(self.remoteAddress?.unmappedDescription ?? "unknown")",
         ]
         if let user = self.clientAccess?.userName ?? self.login?.userName, !user.isEmpty {
             metadata["user"] = "\(user.logged)"
@@ -85,5 +85,15 @@ extension Connection {
     /// Must be called before the connection loses its session, and with it the client identifier.
     func logDisconnected() {
         self.shard.logger.debug("client disconnected: \(self.ending)", metadata: self.metadata)
+    }
+}
+
+extension SocketAddress {
+    /// A listener on all addresses sees an IPv4 client as `::ffff:10.0.0.50`.
+    fileprivate var unmappedDescription: String {
+        guard let host: String = self.ipAddress, host.hasPrefix("::ffff:"), let port: Int = self.port else {
+            return self.plainDescription
+        }
+        return "\(host.dropFirst(7)):\(port)"
     }
 }

@@ -24,6 +24,9 @@ final class RetainedPublishers {
         if let session, session.isBridge {
             return self.setPublisher(session.clientID.text, userName: nil, of: &message)
         }
+        if let session, session.isApplication, session.clientID.text == MessageView.importer {
+            return self.setPublisher(MessageView.importSource, userName: nil, of: &message)
+        }
         guard access.configuration.checksRetainedSource, let session, !session.isApplication,
             session.connection.map({ $0.clientAccess?.grant == nil }) ?? !access.mayGrant
         else { return }

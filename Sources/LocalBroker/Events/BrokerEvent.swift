@@ -101,7 +101,7 @@ extension BrokerEvent: CustomStringConvertible {
         switch self {
         case .connected(let client): ClientChange.connected.text(for: client.clientID)
         case .disconnected(let client, let ending): ClientChange.disconnected(ending).text(for: client.clientID)
-        case .refused(let client, let reason): "refused: \(client.clientID.logged), \(reason)"
+        case .refused(let client, let reason): "refused: \(client.clientID.logged), \(reason.meaning) (\(reason))"
         case .sessionEnded(let client, let ending): ClientChange.sessionEnded(ending).text(for: client)
         case .retained(let topic): "retained: \(topic.logged)"
         case .subscribed(let client, let subscription):

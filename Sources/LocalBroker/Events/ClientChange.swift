@@ -7,6 +7,7 @@ package enum ClientChange: Sendable {
     case connected
     case disconnected(ConnectionEnding)
     case sessionEnded(SessionEnding)
+    case subscriptionRefused(filter: String)
     /// Within a second.
     case dropped(DroppedMessages)
 
@@ -16,6 +17,7 @@ package enum ClientChange: Sendable {
         case .connected: "connected: \(clientID.logged)"
         case .disconnected(let ending): "disconnected: \(clientID.logged), \(ending)"
         case .sessionEnded(let ending): "session ended: \(clientID.logged), \(ending)"
+        case .subscriptionRefused(let filter): "subscription refused: \(clientID.logged) may not read \(filter)"
         case .dropped(let messages): "dropped: \(messages)"
         }
     }

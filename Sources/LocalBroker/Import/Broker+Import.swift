@@ -7,7 +7,20 @@ package enum ImportOutcome: Equatable, Sendable {
     case imported
     /// The topic already has a retained message, or the client a session. It was left unchanged.
     case exists
+    /// This many messages have joined a bridge's queue. An earlier import has added the others.
+    case appended(Int)
     case refused(String)
+}
+
+package struct ImportMode: Sendable {
+    package let isDryRun: Bool
+    /// The other broker has served the clients last, so its state also replaces what clients have done here.
+    let isAuthoritative: Bool
+
+    package init(isDryRun: Bool, isAuthoritative: Bool) {
+        self.isDryRun = isDryRun
+        self.isAuthoritative = isAuthoritative
+    }
 }
 
 extension Broker {
@@ -17,11 +30,23 @@ extension Broker {
     /// The size of the largest queue that `importSessions` accepts.
     package var queuedBytesMax: Int { self.shared.current.withLock { $0.maximumQueuedBytes } }
 
-    /// Publishes retained messages for the topics that have none, and waits until they are stored.
+    /// The ports on which no listener checks user names, so that all sessions there are anonymous.
+    package var portsWithoutAuthentication: [Int] {
+        let listeners: [BrokerConfiguration.Listener] = self.shared.configuration.listeners
+        let checking: [BrokerConfiguration.Listener] = listeners.filter {
+            $0.tls?.userNameFromCertificate == true || self.shared.access.configuration.authenticator != nil
+                || self.shared.access.configuration.checksCredentials(with: $0.passwordFile)
+        }
+        return Set(listeners.map(\.port)).subtracting(checking.map(\.port) + [0]).sorted()
+    }
+
+    /// Publishes retained messages for the topics that have none or an older imported one, and waits until they are stored.
     ///
     /// - Throws: if the node cannot take more. Some of the messages may have been imported.
-    package func importRetained(_ items: [RetainedItem], isDryRun: Bool) async throws(BrokerRefusal) -> [ImportOutcome]
-    {
+    package func importRetained(
+        _ items: [RetainedItem],
+        _ mode: ImportMode
+    ) async throws(BrokerRefusal) -> [ImportOutcome] {
         guard self.allowsRetained else { return items.map { _ in .refused("retained messages are disabled") } }
         let encoder: LocalEncoder = self.shared.localEncoder
         let latest: UInt64 = self.importTime
@@ -30,12 +55,16 @@ extension Broker {
             var outcome: ImportOutcome = .imported
             let refusal: BrokerRefusal? = encoder.withView(of: item.message) { message in
                 let old: RetainedEntry? = self.shared.retained.entry(topic: message.topic)
-                guard old?.isTombstone != false || old?.isExpired(nowMilliseconds: self.shared.nowMilliseconds) == true
-                else {
-                    outcome = .exists
-                    return
-                }
                 var stamp = HybridTimestamp(milliseconds: min(max(item.time, 1), latest))
+                if let old, !old.isTombstone, !old.isExpired(nowMilliseconds: self.shared.nowMilliseconds) {
+                    let isSame: Bool = old.withRecord {
+                        MessageRecord.read($0)?.payload.elementsEqual(message.payload) == true
+                    }
+                    guard !isSame, mode.isAuthoritative || old.isImported && old.stamp <= stamp else {
+                        outcome = .exists
+                        return
+                    }
+                }
                 if let old, old.stamp >= stamp, old.stamp.rawValue < .max - 8 {
                     stamp = HybridTimestamp(rawValue: old.stamp.skippingWills.rawValue + 1).next(isDeletion: false)
                 }
@@ -45,9 +74,9 @@ extension Broker {
             }
             return refusal.map { .refused($0.withSettingName.text) } ?? outcome
         }
-        guard !isDryRun, records.readableBytes > 0 else { return outcomes }
+        guard !mode.isDryRun, records.readableBytes > 0 else { return outcomes }
         let receipt = LocalReceipt()
-        await self.submit(records, of: ClientID(text: "$import"), receipt)
+        await self.submit(records, of: ClientID(text: MessageView.importer), receipt)
         do throws(BrokerRefusal) {
             try await receipt.result()
         } catch {
@@ -58,52 +87,65 @@ extension Broker {
         return outcomes
     }
 
-    /// Creates the sessions that this node does not have, and waits until they are stored and replicated.
+    /// Creates or replaces sessions, appends the backlogs of bridges, and waits until all is stored and replicated.
     ///
-    /// - Returns: the outcomes, and the new sessions, which the caller must announce to the other nodes.
+    /// - Returns: the outcomes, and the imported sessions, which the caller must announce to the other nodes.
     /// - Throws: if the node cannot take more. Nothing was imported then, unless the broker has stopped.
     package func importSessions(
         _ sessions: [ImportedSession],
-        isDryRun: Bool
+        _ mode: ImportMode
     ) async throws(BrokerRefusal) -> (outcomes: [ImportOutcome], created: [HeldSession]) {
-        var outcomes: [ImportOutcome] = []
-        var states: [Int: SessionState] = [:]
-        let room: Int = self.shared.current.withLock { $0.maximumSessions } - self.sessionCount
-        for (index, session) in sessions.enumerated() {
-            do throws(BrokerRefusal) {
-                guard !self.hasSession(of: session.clientID) else {
-                    outcomes.append(.exists)
-                    continue
-                }
-                guard states.count < room else { throw .exceeds("max-sessions") }
-                states[index] = try SessionState(session, self.shared)
-                outcomes.append(.imported)
-            } catch {
-                outcomes.append(.refused(error.text))
-            }
+        let bytes: Int = sessions.lazy.flatMap(\.deliveries).reduce(0) {
+            $0 + SpaceEstimate.row($1.message.topic.utf8.count + $1.message.payload.readableBytes)
         }
-        guard !isDryRun, !states.isEmpty else { return (outcomes, []) }
-        let bytes: Int = states.values.reduce(0) { $0 + $1.log.byteCount + $1.log.entries.count * SpaceEstimate.row(0) }
-        guard self.shared.storage?.space?.fits(bytes: bytes) != false else {
+        guard mode.isDryRun || sessions.isEmpty || self.shared.storage?.space?.fits(bytes: bytes) != false else {
             throw BrokerRefusal(.quotaExceeded, "the node's disk is full")
         }
         let epoch: UInt64 = LoadedEpoch.estimate(disconnectedAt: self.importTime)
+        var room: Int = self.shared.current.withLock { $0.maximumSessions } - self.sessionCount
+        var outcomes: [ImportOutcome] = []
         var created: [HeldSession] = []
-        for index in states.keys.sorted() {
-            guard let state: SessionState = states.removeValue(forKey: index) else { continue }
-            let clientID = ClientID(text: sessions[index].clientID)
-            let userName: UserName? = self.authenticatesClients ? sessions[index].userName.map { UserName($0) } : nil
-            let shard = Int(StableHash.hash(clientID.text) % UInt64(self.shards.count))
-            guard let isNew: Bool = await self.ask(shard, { $0.install(state, of: clientID, userName, epoch: epoch) })
-            else { throw .stopped }
-            if isNew {
-                created.append(HeldSession(clientID: clientID.text, epoch: epoch))
-            } else {
-                outcomes[index] = .exists
+        for var session in sessions {
+            if !self.authenticatesClients { session.userName = nil }
+            let isNew: Bool = !self.hasSession(of: session.clientID)
+            guard !isNew || room > 0 else {
+                outcomes.append(.refused(BrokerRefusal.exceeds("max-sessions").text))
+                continue
             }
+            outcomes.append(try await self.importSession(session, mode, epoch: epoch))
+            guard outcomes.last == .imported else { continue }
+            if isNew { room -= 1 }
+            if !mode.isDryRun { created.append(HeldSession(clientID: session.clientID, epoch: epoch)) }
         }
-        if self.shared.storage != nil { try await self.awaitEachShard { _ in } }
+        if !mode.isDryRun, !sessions.isEmpty, self.shared.storage != nil { try await self.awaitEachShard { _ in } }
         return (outcomes, created)
+    }
+
+    private func importSession(
+        _ imported: ImportedSession,
+        _ mode: ImportMode,
+        epoch: UInt64
+    ) async throws(BrokerRefusal) -> ImportOutcome {
+        let clientID = ClientID(text: imported.clientID)
+        let owner: SessionDirectory.Owner? = self.shared.directory.owner(of: clientID)
+        let shard: Int = owner?.shard ?? Int(StableHash.hash(clientID.text) % UInt64(self.shards.count))
+        let state: SessionState?
+        do throws(BrokerRefusal) {
+            state = clientID.isBridge ? nil : try SessionState(imported, self.shared)
+        } catch {
+            return .refused(error.text)
+        }
+        let outcome: ImportOutcome? = await self.shared.questions.ask { answer in
+            self.shared.mailboxes[shard].post(
+                .command { shard in
+                    shard.beginTick()
+                    let step = SessionImport(shard: shard, imported: imported, owner: owner, mode: mode, epoch: epoch)
+                    if let state { step.apply(state, done: answer) } else { answer(step.appendBacklog()) }
+                }
+            )
+        }
+        guard let outcome else { throw .stopped }
+        return outcome
     }
 
     /// Calls `body` on each shard, and waits until that shard's changes are stored.
@@ -119,25 +161,5 @@ extension Broker {
             }
             guard isStored != nil else { throw .stopped }
         }
-    }
-}
-
-extension Shard {
-    /// Stores the whole session in one transaction, as if another node had handed it over.
-    ///
-    /// - Returns: false if the client has connected meanwhile.
-    fileprivate func install(_ state: SessionState, of clientID: ClientID, _ userName: UserName?, epoch: UInt64) -> Bool
-    {
-        self.beginTick()
-        guard let owner = self.shared.directory.claimFree(clientID, shard: self.index, userName: userName) else {
-            return false
-        }
-        let session: Session = self.makeSession(clientID, owner: owner, phase: .arriving)
-        session.state.subscriptions = state.subscriptions
-        session.state.shares = state.shares
-        self.shared.routes.apply(self.routes(ofOffline: session))
-        self.migration.onAdopted(session, userName, epoch: epoch, ClaimReply(states: [state]))
-        session.lacksEarlier(self.shared)
-        return true
     }
 }

@@ -18,6 +18,8 @@ package struct ImportedSession: Equatable, Sendable {
         package var packetID: UInt16
         /// 0 for none.
         package var subscriptionIdentifier: UInt32
+        /// For a bridge's backlog, the other broker's ID of the message.
+        package var sourceID: UInt64?
 
         package init(
             _ message: Message,
@@ -71,24 +73,17 @@ extension SessionState {
         self.needsNoRepeated = true
         for packetID in imported.receivedPacketIDs { _ = self.received.insert(packetID) }
         try self.add(imported.subscriptions, limits, shared.topicLimits)
-        guard imported.deliveries.count(where: { $0.state == .queued }) <= limits.maximumQueuedMessages else {
+        // mosquitto's limits count only payloads, and exclude one window of messages even for an offline client.
+        let counted: ArraySlice<ImportedSession.Delivery> = imported.deliveries.dropFirst(limits.maximumInflight)
+        guard counted.count(where: { $0.state == .queued }) <= limits.maximumQueuedMessages else {
             throw .exceeds("max-queued-messages")
         }
-        let encoder: LocalEncoder = shared.localEncoder
-        let time: UInt64 = shared.wallClock()
-        var id = MessageID(stream: UInt64.random(in: 1...(1 << 61)), sequence: 0)
-        var isConsistent: Bool = true
-        for delivery in imported.deliveries {
-            id.sequence += 1
-            let refusal: BrokerRefusal? = encoder.withView(of: delivery.message) { message in
-                var message: MessageView = message
-                if message.qos != .atMostOnce { message.id = id }
-                PublicationTime.with(time, asOriginOf: message) { isConsistent = self.log.add(delivery, $0) }
-            }
-            if let refusal { throw refusal.withSettingName }
-            guard isConsistent else { throw BrokerRefusal(.malformedPacket, "its messages in flight are inconsistent") }
-            guard self.log.byteCount <= limits.maximumQueuedBytes else { throw .exceeds("max-queued-bytes") }
+        guard counted.dropLast().reduce(0, { $0 + $1.message.payload.readableBytes }) <= limits.maximumQueuedBytes
+        else {
+            throw .exceeds("max-queued-bytes")
         }
+        self.log = try OutboundLog(importing: imported.deliveries, shared)
+        self.importMark = ImportMark.of(imported)
     }
 
     private mutating func add(
@@ -120,6 +115,26 @@ extension SessionState {
 }
 
 extension OutboundLog {
+    init(importing deliveries: [ImportedSession.Delivery], _ shared: BrokerShared) throws(BrokerRefusal) {
+        self.init()
+        let encoder: LocalEncoder = shared.localEncoder
+        let time: UInt64 = shared.wallClock()
+        var id: MessageID = .makeImported()
+        var isConsistent: Bool = true
+        for delivery in deliveries {
+            id.sequence += 1
+            let refusal: BrokerRefusal? = encoder.withView(of: delivery.message) { message in
+                var message: MessageView = message
+                if message.qos != .atMostOnce { message.id = id }
+                PublicationTime.with(time, asOriginOf: message) { isConsistent = self.add(delivery, $0) }
+            }
+            if let refusal { throw refusal.withSettingName }
+            guard isConsistent else { throw BrokerRefusal(.malformedPacket, "its messages in flight are inconsistent") }
+            // A queue in memory is a single buffer.
+            guard self.byteCount <= 2 << 30 else { throw .exceeds("2 GiB") }
+        }
+    }
+
     /// - Returns: false if the message cannot be in flight at this place in the queue.
     fileprivate mutating func add(_ delivery: ImportedSession.Delivery, _ message: MessageView) -> Bool {
         let identifier: UInt32 = delivery.subscriptionIdentifier

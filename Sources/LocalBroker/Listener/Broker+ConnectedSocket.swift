@@ -12,7 +12,7 @@ extension Broker {
     /// header that names the client, and a WebSocket request for `/mqtt`.
     ///
     /// - Returns: the client's end, which the caller owns; nil if there are no more sockets.
-    package func connectWebSocket() async -> CInt? {
+    package func connectWebSocket(forAdministrator: Bool = false) async -> CInt? {
         var ends: [CInt] = [-1, -1]
         #if canImport(Glibc)
         let type = CInt(SOCK_STREAM.rawValue)
@@ -28,7 +28,13 @@ extension Broker {
         )
         let listener: BrokerConfiguration.Listener = self.shared.configuration.withListenerAccess(console)
         // It reads files only for TLS.
-        guard let context = try? ListenerContext(listener, of: self.shared.configuration, isPaced: true),
+        guard
+            let context = try? ListenerContext(
+                listener,
+                of: self.shared.configuration,
+                isPaced: true,
+                isForAdministrator: forAdministrator
+            ),
             let shard = self.shards.randomElement(), socketpair(AF_UNIX, type, 0, &ends) == 0
         else { return nil }
         let connected = try? await ClientBootstrap(group: shard.eventLoop)

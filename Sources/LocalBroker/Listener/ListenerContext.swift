@@ -21,6 +21,8 @@ final class ListenerContext: Sendable {
     let connectSizeMax: Int
     /// Whether messages are written a few times a second, and not at once.
     let isPaced: Bool
+    /// The web console has authenticated this host's administrator, who needs no MQTT credentials.
+    let isForAdministrator: Bool
     /// Whether nothing is between the socket and `Connection`, so that this gets the socket's reads directly.
     let isBare: Bool
     /// Whether the socket sends exactly what `Connection` writes.
@@ -35,9 +37,11 @@ final class ListenerContext: Sendable {
         _ configuration: BrokerConfiguration.Listener,
         of broker: BrokerConfiguration,
         isPaced: Bool = false,
+        isForAdministrator: Bool = false,
         bridgeName: String? = nil
     ) throws(TLSFileError) {
         self.isPaced = isPaced
+        self.isForAdministrator = isForAdministrator
         self.bridgeName = bridgeName
         self.configuration = configuration
         self.mountPoint = configuration.mountPoint.flatMap { MountPoint($0) }

@@ -58,6 +58,10 @@ final class Login {
             return self.refuse(.badUserNameOrPassword, "its certificate contains no user name")
         }
         if let method: String = self.request.authenticationMethod { return self.beginExchange(method, data) }
+        if self.listener.isForAdministrator, self.request.isAnonymous, !self.shared.configuration.isOpenToLocalUsers {
+            let grant = TopicGrant(publish: ["#"], subscribe: ["#", "$SYS/#"])
+            return self.accept(AcceptedClient(userName: nil, grant: grant), .none)
+        }
         let (access, request, passwords) = (self.access, self.request, self.passwords)
         let policy: BrokerConfiguration.AnonymousPolicy? = self.listener.anonymousPolicy(access)
         if let verdict: LoginVerdict = access.immediateVerdict(request, policy: policy, passwords: passwords) {

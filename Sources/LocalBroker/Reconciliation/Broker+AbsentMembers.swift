@@ -71,7 +71,8 @@ extension Broker {
                 .command { shard in
                     shard.beginTick()
                     for session in shard.sessions.values
-                    where session.isAsLoaded && !session.hasMergedCopy && EndedSessionLog.list(list, contains: session.clientID, storedBy: epoch)
+                    where session.isAsLoaded && !session.hasMergedCopy
+                        && EndedSessionLog.list(list, contains: session.clientID, storedBy: epoch)
                     {
                         session.delayedWill = nil
                         shard.end(session, nil)

@@ -101,6 +101,10 @@ final class SessionReconciler {
 
     /// A client has connected to its existing session.
     func onResumed(_ session: Session) {
+        if session.state.importMark != 0, !session.isBridge {
+            self.deleteMark(of: session)
+            session.state.importMark = 0
+        }
         guard self.isEnabled || session.state.provisional != nil else { return }
         self.allowForDuplicates(in: session)
         let mayBeStale: Bool =
@@ -185,12 +189,15 @@ final class SessionReconciler {
         } else if session.state.hasResumeMark {
             let epoch: UInt64 = session.state.epoch
             self.shard.store(.put(.setting(LoadedEpoch.setting(epoch, session: number, client: session.clientID))))
+        } else if session.state.importMark != 0 {
+            let mark: UInt64 = session.state.importMark
+            self.shard.store(.put(.setting(ImportMark.setting(mark, session: number, client: session.clientID))))
         }
     }
 
     func deleteMark(of session: Session) {
         let hasMark: Bool = exchange(&session.state.hasResumeMark, with: false) || session.state.provisional != nil
-        guard hasMark, session.state.storedNumber != 0 else { return }
+        guard hasMark || session.state.importMark != 0, session.state.storedNumber != 0 else { return }
         self.shard.store(.delete(.setting(ProvisionalSession.settingName(ofSession: session.state.storedNumber))))
     }
 

@@ -15,6 +15,8 @@ struct RetainedDelivery: Sendable {
     var isStored = false
     /// Selects the messages that a bridge has missed. It is not stored, so a replay that is interrupted sends all.
     var stamps: ClosedRange<UInt64>?
+    /// It selects only imported values. This is not stored.
+    var isOnlyImported: Bool = false
 }
 
 extension Connection {

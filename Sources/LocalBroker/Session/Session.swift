@@ -64,6 +64,8 @@ struct SessionState: Sendable {
     var provisional: ProvisionalSession?
     /// It was provisional until the present connection resumed it, so its epoch is stored (`LoadedEpoch.setting`).
     var hasResumeMark: Bool = false
+    /// See `ImportMark`; 0 for none.
+    var importMark: UInt64 = 0
     /// The epoch at which the client may last have received messages ahead of the queue, from a merged copy or past the
     /// `WillGate`; 0 if never. Queued wills that were superseded by then are not sent.
     var mergeEpoch: UInt64 = 0

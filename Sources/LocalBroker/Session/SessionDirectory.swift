@@ -77,6 +77,13 @@ final class SessionDirectory: Sendable {
         }
     }
 
+    /// Gives a session to another user, unless a connection has claimed it.
+    func setUser(_ userName: UserName?, of clientID: ClientID, owner: Owner) {
+        self.state.withLock { state in
+            if state.entries[clientID]?.owner == owner { state.entries[clientID]?.userName = userName }
+        }
+    }
+
     enum Taken {
         case none
         case claiming

@@ -180,6 +180,7 @@ extension BrokerStorage {
                 {
                     self.submit(.put(.setting(mark)))
                 }
+                if session.state.importMark != 0 { marks[ProvisionalSession.settingName(ofSession: number)] = nil }
             } else {
                 for message in session.state.log.storedMessages {
                     self.submit(.delete(.delivery(session: number, message: message)))
@@ -386,6 +387,7 @@ extension BrokerStorage {
             guard case .session(var stored) = value else { return }
             var session = LoadedSession(stored, nowMilliseconds: nowMilliseconds, wallLead: wallLead)
             if !marks.isEmpty, let mark = marks[ProvisionalSession.settingName(ofSession: stored.number)] {
+                session.state.importMark = ImportMark.mark(settingValue: mark, client: session.clientID)
                 if !session.wasConnected {
                     session.state.provisional = ProvisionalSession(settingValue: mark, client: session.clientID)
                 } else if let epoch: UInt64 = LoadedEpoch.resumedAt(settingValue: mark, client: session.clientID) {

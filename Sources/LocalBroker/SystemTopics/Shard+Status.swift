@@ -27,13 +27,14 @@ extension ShardStatus {
     ///
     /// - Returns: how many filters were counted.
     fileprivate mutating func add(_ session: Session) -> Int {
+        self.queuedMessages += session.state.log.waitingCount + session.state.log.unfinishedCount
+        self.queuedBytes += session.state.log.byteCount
+        guard !session.isBridge else { return 0 }
         if session.connection != nil {
             self.clientsConnected += 1
         } else if session.phase == .present {
             self.clientsDisconnected += 1
         }
-        self.queuedMessages += session.state.log.waitingCount + session.state.log.unfinishedCount
-        self.queuedBytes += session.state.log.byteCount
         let count = session.state.subscriptions.count
         // Most sessions have none, and the filters themselves are all over the memory.
         let shared = session.state.shares.isEmpty ? 0 : session.state.subscriptions.keys.count { $0.isShared }

@@ -37,6 +37,13 @@ struct Account {
         else { throw .last }
     }
 
+    /// Runs `body` as this user, and then becomes root again in every respect.
+    func perform<Value>(_ body: () async throws -> Value) async throws -> Value {
+        try self.assume()
+        defer { precondition(seteuid(0) == 0 && setuid(0) == 0 && setgid(0) == 0, "the saved user is root") }
+        return try await body()
+    }
+
     /// Takes root's rights again.
     func resign() throws(TextFile.Failure) {
         guard seteuid(0) == 0 else { throw .last }

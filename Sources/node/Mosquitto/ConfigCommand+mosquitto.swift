@@ -18,16 +18,7 @@ import Darwin
 /// `node config --from`.
 extension ConfigCommand {
     func translate(_ path: String) throws {
-        let files = MosquittoFiles(
-            text: { try FileText.decodeLarge(FileContents.read($0, bytesMax: $1)) },
-            names: Self.names(in:)
-        )
-        let translation: MosquittoTranslation
-        do {
-            translation = try MosquittoTranslation(path, files, hostName: ClusterNode.defaultName(bind: nil))
-        } catch let failure as MosquittoFiles.Failure {
-            try NodeCommandOptions.fail(MosquittoNotes.shortened(failure.description))
-        }
+        let translation = try MosquittoTranslation(reading: path, isImported: false)
         var said: [String] = []
         if let target = self.write?.path {
             // It may have been edited since.
@@ -52,6 +43,21 @@ extension ConfigCommand {
             said.append("Warning: disabled \(kind): \(count). See the comments in the generated configuration.")
         }
         Output.write(said.map { $0 + "\n" }.joined(), to: STDERR_FILENO)
+    }
+}
+
+extension MosquittoTranslation {
+    /// - Throws: the exit status 1, after printing why the file cannot be converted.
+    init(reading path: String, isImported: Bool) throws {
+        let files = MosquittoFiles(
+            text: { try FileText.decodeLarge(FileContents.read($0, bytesMax: $1)) },
+            names: Self.names(in:)
+        )
+        do {
+            self = try Self(path, files, hostName: ClusterNode.defaultName(bind: nil), isImported: isImported)
+        } catch let failure as MosquittoFiles.Failure {
+            try NodeCommandOptions.fail(MosquittoNotes.shortened(failure.description))
+        }
     }
 
     private static func names(in folder: String) throws -> [String] {

@@ -25,10 +25,9 @@ extension MosquittoAccessPlugin {
     }
 
     func translate(into node: inout TranslatedSettings) {
-        if let command: String = self.importCommand {
+        if self.usersFile != nil {
             node.set("users", ["true"], from: self.line)
             if !node.has("data") { node.set("data", "/var/lib/dunlin", because: "required for storing users") }
-            node.note(self.usersFile, "after starting the node, run: \(command)")
         }
         switch self.kind {
         case .dynamicSecurity:

@@ -84,7 +84,7 @@ enum MosquittoOption {
             .dropped("this user's ACL no longer applies to the bridge; check that its rules allow only intended topics")
         ),
         ("local_password", .dropped("not needed: a bridge does not log in locally")),
-        ("local_clientid", .dropped("not needed: the local client ID is $bridge/NAME")),
+        ("local_clientid", .translated(.bridge, .text)),
         ("round_robin", .dropped("addresses are tried in order, and a working connection is kept")),
         ("idle_timeout threshold", .dropped("not needed: bridges stay connected")),
         ("bridge_attempt_unsubscribe", .dropped("not needed: a bridge unsubscribes only when a rule is removed")),

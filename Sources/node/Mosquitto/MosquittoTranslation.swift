@@ -19,9 +19,15 @@ struct MosquittoTranslation {
     private(set) var notes: [String] = []
     /// The command that imports a plugin's users.
     let importCommand: String?
+    let usersFile: String?
+    /// Nil without persistence.
+    let databaseFile: String?
+    /// The names of the bridges, by the client IDs of their local sessions in mosquitto.
+    private(set) var bridgeNames: [String: String] = [:]
 
+    /// - Parameter isImported: the caller imports the data, so no note asks for that.
     /// - Throws: `MosquittoFiles.Failure` if the configuration cannot be read or is none.
-    init(_ path: String, _ files: MosquittoFiles, hostName: String) throws {
+    init(_ path: String, _ files: MosquittoFiles, hostName: String, isImported: Bool = false) throws {
         let lines = try files.lines(of: path)
         guard
             lines.isEmpty
@@ -44,7 +50,11 @@ struct MosquittoTranslation {
         }
         self.path = path
         self.importCommand = configuration.accessPlugin?.importCommand
+        self.usersFile = configuration.accessPlugin?.usersFile?.value
         self.broker = configuration.broker
+        let file: String = lines.last { $0.option == "persistence_file" }?.value ?? "mosquitto.db"
+        let location: String? = configuration.broker["persistence_location"]?.value
+        self.databaseFile = configuration.broker.isOn("persistence") ? location?.appendingPath(file) ?? file : nil
         self.node = TranslatedSettings(SettingCatalogue(try NodeOptions.parse([])))
         let passwords = configuration.listeners.compactMap { $0["password_file"] }.first
         let rules = configuration.listeners.compactMap { $0["acl_file"] }.first
@@ -62,6 +72,15 @@ struct MosquittoTranslation {
         self.translatePasswords(passwords, configuration, files)
         self.translateRules(rules, configuration, files)
         self.translateStorage()
+        if !isImported, self.databaseFile != nil {
+            self.node.note(
+                self.broker["persistence"],
+                "import mosquitto.db into the running node with '\(ProgramName.current) import'"
+            )
+        }
+        if !isImported, let command: String = self.importCommand {
+            self.node.note(configuration.accessPlugin?.usersFile, "after starting the node, run: \(command)")
+        }
         configuration.accessPlugin?.translate(into: &self.node)
         self.translateLimits()
         self.translateLog()
@@ -165,6 +184,9 @@ struct MosquittoTranslation {
         for section in sections {
             let bridge: TranslatedBridge = TranslatedBridge(section, hostName: hostName, after: self.bridges)
             self.bridges.append(bridge)
+            let localID: String = section["local_clientid"]?.value ?? "local.\(bridge.configuration.clientID)"
+            self.bridgeNames[localID] = bridge.configuration.name
+            self.node.note(section["local_clientid"], "not needed: the local client ID is $bridge/NAME")
             for note in bridge.notes { self.node.note(note.line, note.text) }
             for line in bridge.fileLines { self.check(line, files, bytesMax: Self.pemBytesMax) { _ in [] } }
         }
@@ -194,7 +216,6 @@ struct MosquittoTranslation {
         let folder = location.flatMap { $0.value.hasPrefix("/var/lib/mosquitto") ? nil : $0.value }
         self.node.set("data", from: location ?? persistence) { _ in folder?.appendingPath("dunlin") ?? "/var/lib/dunlin"
         }
-        self.node.note(persistence, "import mosquitto.db into the running node with '\(ProgramName.current) import'")
     }
 
     private mutating func translateLimits() {

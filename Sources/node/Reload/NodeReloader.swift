@@ -87,12 +87,15 @@ actor NodeReloader {
     }
 
     private func apply(_ settings: Settings, from path: String, _ answer: inout ReloadQuestion.Answer) async throws {
+        let bridges: [String] = await self.node.bridgeItems().filter { $0.state != .orphaned }.map(\.name)
+        let removed: [String] = bridges.filter { name in !settings.bridges.configurations.contains { $0.name == name } }
         // First, because this can still refuse the settings.
         try await self.node.updateBridges(settings.bridges.configurations)
         await self.node.broker.applyLimits(of: settings.options.brokerConfiguration)
         let change = SettingsChange(settings, current: self.items, currentSecrets: self.secrets)
         (self.items, self.secrets) = (change.items, change.secrets)
         (answer.applied, answer.restart) = (change.appliedKeys, change.ignoredKeys)
+        if !removed.isEmpty { answer.removed = removed }
         self.node.show(change.items)
         let output: OutputOptions = settings.options.output
         self.logFile = output.logFile.map { LogFile(path: $0.path) }

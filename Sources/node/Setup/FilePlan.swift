@@ -40,8 +40,6 @@ struct FilePlan {
         self.layout = layout
     }
 
-    private var account: Account? { self.layout.service == nil ? nil : Account(named: Account.serviceName) }
-
     mutating func add(_ path: String, _ text: String, _ access: Access = .nodeReads) throws(SetupError) {
         try self.add(path, FileText.encode(text), access)
     }
@@ -77,10 +75,10 @@ struct FilePlan {
     /// The settings that the node would have afterwards.
     ///
     /// - Throws: the exit status 64 if they are invalid.
-    func settings() throws -> Settings {
+    func settings(adding arguments: [String] = []) throws -> Settings {
         func text(_ path: String) -> String { FileText.decode(self.files.first { $0.path == path }?.content ?? []) }
         let environment: [String: String] = ServiceUnit.variables(inFile: text(self.layout.environmentFile))
-        let settings = try Settings(arguments: [], environment: environment, readFile: text)
+        let settings = try Settings(arguments: arguments, environment: environment, readFile: text)
         try settings.requireNoProblems()
         return settings
     }
@@ -131,7 +129,7 @@ struct FilePlan {
         DurableFile.syncDirectoryIfPossible(directory)
     }
 
-    private func makeDirectory(_ path: String, _ access: Access) throws(SystemCallError) {
+    func makeDirectory(_ path: String, _ access: Access) throws(SystemCallError) {
         guard path != "/" else { return }
         let isInside: Bool = path.hasPrefix(self.layout.directory + "/") && path != self.layout.dataDirectory
         let parent: String = Self.parent(of: path)
@@ -151,7 +149,7 @@ struct FilePlan {
 
     /// The highest ID leaves the owner or group unchanged.
     private func permissions(_ access: Access) -> (uid_t, gid_t, mode_t) {
-        switch (access, self.account) {
+        switch (access, self.layout.account) {
         case (.everybody, _): (.max, .max, 0o644)
         case (.nodeReads, let account?): (.max, account.groupID, 0o640)
         case (.nodeWrites, let account?): (account.userID, account.groupID, 0o600)

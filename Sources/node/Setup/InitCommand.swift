@@ -13,13 +13,15 @@ import Foundation
 #endif
 
 /// `node init`: sets up the first host of a secured site.
-struct InitCommand: ParsableCommand {
+struct InitCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "init",
         abstract: "Set up a secured broker, or the first host of a cluster.",
         discussion: """
             Writes the settings, a cluster key, a certificate authority (CA), this host's certificate and, for a virtual \
             address, keepalived.conf. Then starts the services. Add the other hosts with "invite" and "join".
+
+            With --from, it replaces this host's mosquitto instead, and keeps its settings, users, sessions and messages.
 
             Any setting of the node can be added as a flag, and the files that it names are copied. For example:
               --mqtt-port 1883                  plain MQTT for old devices
@@ -58,6 +60,7 @@ struct InitCommand: ParsableCommand {
     @Flag(help: "Only issue this host's certificate again, with any further --dns-name or new --certificate-days.")
     var renew: Bool = false
 
+    @OptionGroup(title: "Migrating from mosquitto") var migration: MigrationOptions
     @OptionGroup var setup: SetupOptions
 
     private var allHosts: [String] { Array(self.hosts.joined()) }
@@ -81,12 +84,17 @@ struct InitCommand: ParsableCommand {
         guard (2...36_500).contains(self.certificateDays ?? 2) else {
             throw ValidationError("--certificate-days must be from 2 to 36500")
         }
+        if self.migration.from != nil,
+            self.renew || !addresses.isEmpty || !self.dnsName.isEmpty || self.certificateDays != nil
+        {
+            throw ValidationError("--from sets up one host with mosquitto's certificates; form a cluster afterwards")
+        }
         if self.renew, try !addresses.isEmpty || !SetupOptions.givenSettings().isEmpty {
             throw ValidationError("--renew changes no addresses or settings; omit them")
         }
     }
 
-    func run() throws {
+    func run() async throws {
         let layout = try SiteLayout(directory: self.setup.directory?.path)
         guard !self.renew else { return try self.renewCertificate(layout) }
         let network = try HostNetwork()
@@ -96,6 +104,11 @@ struct InitCommand: ParsableCommand {
         var given = Dictionary(uniqueKeysWithValues: try SetupOptions.givenSettings().map { ($0.key, $0.values) })
         for (key, advice) in Self.refusedSettings where given[key] != nil {
             throw ValidationError("--\(key) cannot be used here: \(advice)")
+        }
+        if let path: String = self.migration.from?.path {
+            return try await MosquittoMigration(SiteLayout.absolute(path), layout, self.setup, self.migration).run(
+                given
+            )
         }
         let name: String =
             try given["name"]?.first ?? layout.invocation().settings().options.cluster.name

@@ -27,6 +27,8 @@ struct SiteLayout {
     var environmentFile: String { self.path("dunlin.env") }
     /// It is in the data directory because the node rewrites it during a key rotation.
     var clusterKeyFile: String { "\(self.dataDirectory)/\(Self.clusterKeyName)" }
+    /// Nil if the node runs as the current user.
+    var account: Account? { self.service == nil ? nil : Account(named: Account.serviceName) }
     var hasSystemd: Bool { self.service != nil && access("/run/systemd/system", F_OK) == 0 }
 
     /// - Parameter directory: nil for the system's directories.

@@ -167,7 +167,7 @@ def test_import_skips_expired_messages_other_topics_and_blank_lines(pair, prefix
     ("line", "cause"),
     [
         ('{"topic": "t", "payl', "expected a JSON object"),
-        ('{"payload": "x"}', "expected a JSON object"),
+        ('{"payload": "x"}', "'topic' is missing"),
         ('{"topic": "t/#", "payload": "x"}', "'topic'"),
         ('{"topic": "t"}', "'payload'"),
         ('{"topic": "t", "payload": ""}', "must not be empty"),
@@ -230,3 +230,12 @@ def test_export_to_a_full_disk_fails(pair, prefix):
     with open("/dev/full", "wb") as full:
         status, _, errors = run(pair[0], "retained", "export", prefix, stdout=full)
     assert status == 1 and "the export is incomplete: No space left on device" in errors
+
+
+def test_an_import_names_the_wrong_field_and_accepts_a_space_in_times(cluster):
+    node = cluster.node()
+    for fields, problem in [({"qos": "1"}, "'qos' must be"), ({"payload": 5}, "'payload' must be"), ({}, "'topic' is")]:
+        assert f"line 1: {problem}" in run(node, "retained", "import", stdin=json.dumps(fields).encode())[2]
+    line = b'{"topic": "a", "payload": "b", "published": "2026-01-31 12:00:00z"}'
+    succeed(node, "retained", "import", stdin=line)
+    assert "2026-01-31T12:00:00" in succeed(node, "retained", "export", "a")

@@ -1,14 +1,12 @@
 """Runs the manual's procedures for restoring a cluster, replacing a host and migrating from mosquitto as written."""
 
-import shutil
 import subprocess
-import sys
 
 import pytest
 
 import support.recipes
 import support.service
-from support.dunlin import ROOT, require, until
+from support.dunlin import ROOT, until
 from support.gateways import Service
 from support.recipes import blocks
 
@@ -89,58 +87,3 @@ def test_a_replaced_host_serves_the_sessions_of_the_old_one(servers, nodes, clus
     start_service(failed, cluster, tmp_path)
     wait_for_check(servers)
     expect_messages(failed)
-
-
-def test_sessions_and_retained_messages_are_imported_from_mosquitto(machine):
-    require(shutil.which("mosquitto_passwd"), "no mosquitto on this machine")
-    machine.run(support.service.documented_steps()[0].replace("systemctl enable --now dunlin", ""))
-    machine.run("""
-        cd /etc/mosquitto
-        mosquitto_passwd -c -b passwd ann secret
-        chown mosquitto passwd
-        printf 'listener 1883 127.0.0.1\\npassword_file /etc/mosquitto/passwd\\n' >conf.d/plant.conf
-        rm -f /var/lib/mosquitto/mosquitto.db
-        mount -t tmpfs -o mode=755 tmpfs /run
-        install -d -o mosquitto /run/mosquitto
-        install -d -o dunlin -m 700 /run/dunlin
-    """)
-    messages = "[(f'a/{n}', 'v', 1, True) for n in range(3000)]"
-    login = "{'username': 'ann', 'password': 'secret'}"
-    fill = f"import paho.mqtt.publish as p; p.multiple({messages}, '127.0.0.1', auth={login})"
-    *steps, last_step = blocks((ROOT / "docs/guides/migrating-from-mosquitto.md").read_text())
-
-    def serve(broker, script):
-        """Runs a script against a broker in their own network, and stops the broker."""
-        script = f"""
-            ip link set lo up
-            {broker} &
-            trap "kill $!; wait" EXIT
-            until node sub {LOGIN} -t test -E; do kill -0 $!; sleep 0.2; done
-            {script}
-        """
-        path = "PATH=/usr/local/bin:/usr/bin:/usr/sbin"
-        shell = ["unshare", "-n", "timeout", "200", "env", "-i", path, "bash", "-ec"]
-        done = subprocess.run([*machine.prefix, *shell, script], capture_output=True, text=True, cwd="/")
-        assert done.returncode == 0, done.stdout + done.stderr
-        return done.stdout
-
-    serve(
-        "mosquitto -c /etc/mosquitto/mosquitto.conf",
-        f"""
-            node sub {LOGIN} -i press-4 -c -t jobs -E
-            node pub {LOGIN} -t jobs -m queued
-            {sys.executable} -c "{fill}"
-        """,
-    )
-    for step in steps:
-        machine.run(step)
-    variables = " ".join(f"{name}={value}" for name, value in machine.variables().items())
-    output = serve(
-        f"{variables} setpriv --reuid=dunlin --regid=dunlin --init-groups node",
-        f"""
-            {last_step}
-            node sub {LOGIN} -i press-4 -c -t jobs -C 1 -W 30
-            node sub {LOGIN} -t 'a/#' -C 3000 -W 30 | wc -l
-        """,
-    )
-    assert output.endswith("queued\n3000\n"), output

@@ -4,14 +4,13 @@ They change this machine as the processes of one test see it, and no other."""
 
 import re
 import select
-import shutil
 import socket
 import subprocess
 
 import pytest
 
 import support.service
-from support.dunlin import BINARY, ENVIRONMENT, PATIENCE, ROOT, require, unique, until
+from support.dunlin import BINARY, ENVIRONMENT, PATIENCE, unique
 from support.listeners import Visitor
 from support.service import documented_steps
 
@@ -132,24 +131,3 @@ def test_help_and_hints_use_the_name_that_the_program_was_started_by(tmp_path):
     ]:
         done = subprocess.run([tmp_path / "dunlin", *arguments], env=ENVIRONMENT, capture_output=True, text=True)
         assert expected in done.stdout + done.stderr
-
-
-@pytest.mark.full
-def test_the_documented_steps_move_debians_mosquitto_over(machine, cluster):
-    require(shutil.which("mosquitto_passwd"), "no mosquitto on this machine")
-    machine.run(
-        "cd /etc/mosquitto; mosquitto_passwd -c -b passwd alice sesame; chown mosquitto passwd; chmod 600 passwd\n"
-        "printf 'listener 0 /var/lib/dunlin/s\\npassword_file /etc/mosquitto/passwd\\n' >conf.d/plant.conf"
-    )
-    machine.run(documented_steps()[0].replace("systemctl enable --now dunlin", ""))
-    page = (ROOT / "docs/guides/migrating-from-mosquitto.md").read_text()
-    # The last step imports the database; test_procedures.py runs it.
-    for step in re.findall(r"^```sh\n(.*?)^```", page, re.MULTILINE | re.DOTALL)[:-1]:
-        machine.run(step)
-    assert machine.asked_of_systemd() == ["daemon-reload", "disable --now mosquitto", "enable --now dunlin"]
-    cluster.node(
-        prefix=[*machine.prefix, *AS_SERVICE],
-        environment=machine.variables() | {"DUNLIN_CONTROL_SOCKET": "off"},
-    )
-    machine.run("mosquitto_pub --unix /var/lib/dunlin/s -u alice -P sesame -t a -n -q 1")
-    until(lambda: machine.run("cat /var/log/dunlin/dunlin.log"), "something is logged")

@@ -312,7 +312,11 @@ def test_expiry_intervals_count_the_time_since_mosquitto_stopped(pair, tmp_path,
         publish(broker, *(Message(f"{name}/{n}", b"x", 1, True, ((EXPIRY, n * hour),)) for n in (1, 5)))
     result = report(pair[0], "import", "-", stdin=aged(broker.database.read_bytes(), 2 * hour))
     assert counts(result) == {"retained": 1, "sessions": 1, "subscriptions": 1, "messages": 1}
-    assert result["notes"] == ["Skipped 2 expired or $SYS messages.", "Skipped 1 expired session."]
+    assert result["notes"] == [
+        "Skipped 2 expired or $SYS messages.",
+        "Skipped 1 expired session.",
+        "Skipped 2 messages of expired sessions.",
+    ]
     assert not has_session(pair[0], f"{name}-expired")
     for (message,) in (retained(pair[0], f"{name}/#", 1), resume(pair[0], name)):
         assert message.topic == f"{name}/5"
@@ -388,15 +392,19 @@ def test_a_session_over_the_queue_limit_is_refused_until_the_limit_is_raised(clu
         create_session(broker, "large", "orders/#")
         create_session(broker, "small", "orders/few")
         publish(broker, *numbered("orders/many", 100), *numbered("orders/few", 1))
-    node = cluster.node(flags=["--data", str(tmp_path / "data"), "--max-queued-messages", "100"])
+    node = cluster.node(flags=["--data", str(tmp_path / "data"), "--max-inflight", "20", "--max-queued-messages", "80"])
     status, output, errors = run(node, "import", broker.database, "--json")
     assert status == 1 and re.search(r"the session of .?large.?: it exceeds max-queued-messages", errors)
     assert counts(json.loads(output)) == {"sessions": 1, "subscriptions": 1, "messages": 1, "refused": 1}
 
     node.kill()
-    node.flags[-1] = "1000"
+    # As in mosquitto, one window of messages does not count.
+    node.flags[-1] = "81"
     result = report(node.start_anywhere(), "import", broker.database)
     assert counts(result) == {"sessions": 1, "subscriptions": 1, "messages": 101, "existing_sessions": 1}
+    node.kill()
+    node.flags[-1] = "1000"
+    node.start_anywhere()
     assert resume(node, "large") == numbered("orders/many", 100) + numbered("orders/few", 1)
     assert resume(node, "small") == numbered("orders/few", 1)
 
@@ -451,7 +459,7 @@ def test_session_user_does_not_override_the_users_in_a_file(cluster, tmp_path, v
 
 
 @pytest.mark.parametrize("has_older_session", [False, full_only(True)])
-def test_the_session_of_a_mosquitto_bridge_is_skipped(pair, cluster, tmp_path, name, has_older_session):
+def test_a_backlog_without_a_bridge_is_reported(pair, cluster, tmp_path, name, has_older_session):
     """mosquitto 2.0.11 saves a bridge with the listener port of the session before it, if that has one."""
     remote = cluster.node()
     bridge = ["connection uplink", f"address {remote.host}", "remote_clientid edge", "notifications false"]
@@ -465,7 +473,9 @@ def test_the_session_of_a_mosquitto_bridge_is_skipped(pair, cluster, tmp_path, n
         wait_for_bridge(broker.start(), remote)
         remote.pause()
         publish(broker, *numbered(name, 3))
-    result = report(pair[0], "import", broker.database)
+    status, output, errors = run(pair[0], "import", broker.database, "--json")
+    assert status == 1 and "--bridge ID=NAME" in errors
+    result = json.loads(output)
     assert counts(result) == ({"sessions": 1, "subscriptions": 1} if has_older_session else {})
     (note,) = result["notes"]
     assert re.search(r"local\.edge.*mosquitto bridge.*\d+ queued messages", note)
@@ -489,7 +499,7 @@ BAD_FILES = {
     "empty": (lambda data: b"", "it is empty"),
     "text": (lambda data: b"listener 1883\n", "it is not a mosquitto.db"),
     "SQLite": (lambda data: b"SQLite format 3\x00" + bytes(100), "SQLite database"),
-    "old format": (lambda data: with_format(data, 4), "format 4.*mosquitto 2"),
+    "old format": (lambda data: with_format(data, 2), "format 2"),
     "future format": (lambda data: with_format(data, 7), "format 7"),
     "truncated header": (lambda data: data[:20], "ends within its header"),
     "header only": (lambda data: data[:HEADER_BYTES], "at byte 23: the file ends"),

@@ -209,7 +209,7 @@ def test_nodes_with_alerts_are_listed_first(node, page):
     mock(page, "alerts", items=[alert("clock_skew", "n5", name) for name in names])
     page.goto(address(node))
     expect(column(page, "Nodes", "Node")).to_have_text(["n9", "n5", "n10", "n1", "n2", "n3", "n4", "n6", "n7", "n8"])
-    expect(column(page, "Nodes", "State")).to_have_text(["failed", "8 alerts", "left"] + 7 * ["healthy"])
+    expect(column(page, "Nodes", "State")).to_have_text(["dead", "8 alerts", "left"] + 7 * ["healthy"])
     expect(page.locator("[data-alert]")).to_have_count(5)
     page.get_by_role("link", name="Show all 8 alerts").click()
     expect(page.locator("[data-alert]")).to_have_count(8)

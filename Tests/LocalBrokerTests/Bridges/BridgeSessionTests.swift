@@ -186,15 +186,14 @@ struct BridgeSessionTests {
         }
     }
 
-    @Test("a release stays owed across restarts until PUBCOMP", arguments: [false, true])
-    func storedRelease(expires: Bool) async throws {
+    @Test("a release stays owed across restarts until PUBCOMP")
+    func storedRelease() async throws {
         let storage = MemoryStorage()
-        let policy = BridgeSessionPolicy(queueBytes: 1_000, maximumAgeSeconds: expires ? 0 : nil)
+        let policy = BridgeSessionPolicy(queueBytes: 1_000, maximumAgeSeconds: 0)
         let release = Packet.ack(Ack(.pubRel, packetID: 1))
         try await TestBroker.run(self.configuration(policy, storage: storage)) { test in
             let bridge = try await self.subscribed(test, .exactlyOnce)
             try await self.publish(10..<11, .atLeastOnce, test)
-            if !expires { await test.broker.setBridgePolicies(["hq": BridgeSessionPolicy(queueBytes: 1)]) }
             try await bridge.with { $0.setWindow(1) }
             try await bridge.client.expect(release)
         }

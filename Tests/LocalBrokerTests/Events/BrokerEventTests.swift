@@ -14,7 +14,7 @@ struct BrokerEventTests {
             .disconnected(client, .ended(.keepAliveTimeout)), .disconnected,
             "disconnected: c\\u{a}, by the broker, 0x8D keep alive timeout"
         ),
-        (.refused(client, .banned), .refused, "refused: c\\u{a}, 0x8A"),
+        (.refused(client, .banned), .refused, "refused: c\\u{a}, banned (0x8A)"),
         (.sessionEnded("c", .expired), .sessionEnded, "session ended: c, expired"),
         (.retained("t"), .retained, "retained: t"),
         (

@@ -219,10 +219,13 @@ struct ClientEventTests {
             try await TestBroker.run(.test { $0.access.passwordFile = path }) { broker in
                 let events = Self.read(broker, .refused)
                 try await broker.expectRefused(.credentials("alice", "wrong"), .badUserNameOrPassword)
-                try await events.expect("refused: c, 0x86")
+                try await events.expect("refused: c, bad user name or password (0x86)")
                 await broker.broker.setAccepting(false)
                 try await broker.expectRefused(.credentials("alice", "alicepw", id: "d"), .serverUnavailable)
-                try await events.expect("refused: c, 0x86", "refused: d, 0x88")
+                try await events.expect(
+                    "refused: c, bad user name or password (0x86)",
+                    "refused: d, server unavailable (0x88)"
+                )
                 guard case .refused(let info, _)? = events.events.first else { return }
                 #expect(info.userName == nil && info.connect.userName == "alice" && info.connect.password == nil)
             }

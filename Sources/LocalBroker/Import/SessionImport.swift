@@ -1,0 +1,145 @@
+import NIOCore
+import Protocol
+
+/// Puts one imported session into its shard. Confined to the shard's event loop.
+struct SessionImport {
+    let shard: Shard
+    let imported: ImportedSession
+    /// Nil if the client had no session when the shard was chosen.
+    let owner: SessionDirectory.Owner?
+    let mode: ImportMode
+    let epoch: UInt64
+
+    private var clientID: ClientID { ClientID(text: self.imported.clientID) }
+    private var userName: UserName? { self.imported.userName.map { UserName($0) } }
+
+    /// The existing session, unless it is being migrated or merged.
+    private var existing: Session? {
+        guard let owner, let session: Session = self.shard.sessions.find(self.clientID, owner),
+            session.phase == .present, !session.isUniting
+        else { return nil }
+        return session
+    }
+
+    // MARK: Clients
+
+    func apply(_ state: SessionState, done: @escaping (ImportOutcome) -> Void) {
+        guard self.owner != nil else {
+            return done(self.mode.isDryRun || self.create(state) != nil ? .imported : .exists)
+        }
+        guard let session: Session = self.existing, session.connection == nil, session.jobsInTransit == nil,
+            session.state.importMark != state.importMark, session.state.importMark != 0 || self.mode.isAuthoritative
+        else { return done(.exists) }
+        guard !self.mode.isDryRun else { return done(.imported) }
+        // This makes a connecting client wait.
+        session.isUniting = true
+        self.shard.readWholeTail(of: session) {
+            guard session.phase == .present else {
+                self.shard.retire(session, []) { session in
+                    session.isUniting = false
+                    self.shard.forget(session)
+                }
+                return done(.refused("its previous session has just expired"))
+            }
+            session.isUniting = false
+            self.replace(session, with: state)
+            done(.imported)
+        }
+    }
+
+    /// - Returns: nil if the client has connected meanwhile.
+    private func create(_ state: SessionState) -> Session? {
+        let directory: SessionDirectory = self.shard.shared.directory
+        guard let owner = directory.claimFree(self.clientID, shard: self.shard.index, userName: self.userName) else {
+            return nil
+        }
+        let session: Session = self.shard.makeSession(self.clientID, owner: owner, phase: .arriving)
+        self.install(state, in: session)
+        return session
+    }
+
+    /// The messages that this broker has acknowledged stay, after the imported ones.
+    private func replace(_ session: Session, with state: SessionState) {
+        var kept = OutboundLog()
+        session.state.log.forEachUnfinished { entry, record in
+            guard entry.qos != .atMostOnce, entry.state != .awaitingComplete,
+                let message: MessageView = MessageRecord.read(record), !message.id.isImported
+            else { return }
+            let identifier: UInt32 = entry.subscriptionIdentifier
+            kept.append(message, qos: entry.qos, retain: entry.retain, subscriptionIdentifier: identifier)
+        }
+        session.delayedWill = nil
+        (session.willDue, session.endDue) = (.distantFuture, .distantFuture)
+        self.shard.forgetWill(of: session)
+        self.shard.forgetStored(session, hasEnded: false)
+        session.state.log = kept
+        self.shard.shared.directory.setUser(self.userName, of: session.clientID, owner: session.owner)
+        self.install(state, in: session)
+    }
+
+    /// Stores the whole session in one transaction, as if another node had handed it over.
+    private func install(_ state: SessionState, in session: Session) {
+        let removals: [RouteOperation] = session.state.subscriptions.keys.filter { state.subscriptions[$0] == nil }
+            .map { .unsubscribe(filter: $0.bytes, session.subscriberID) }
+        session.state.subscriptions = state.subscriptions
+        session.state.shares = state.shares
+        self.shard.shared.routes.apply(self.shard.routes(ofOffline: session) + removals)
+        self.shard.migration.onAdopted(session, self.userName, epoch: self.epoch, ClaimReply(states: [state]))
+        session.lacksEarlier(self.shard.shared)
+    }
+
+    // MARK: Bridges
+
+    /// Appends the messages that follow the last one of an earlier import.
+    func appendBacklog() -> ImportOutcome {
+        let name = String(self.imported.clientID.dropFirst(BridgeSession.prefix.count))
+        guard let policy: BridgeSessionPolicy = self.shard.shared.bridges.policy(of: name) else {
+            return .refused("this node has no such bridge")
+        }
+        let all: [ImportedSession.Delivery] = self.imported.deliveries
+        let mark: UInt64? = self.existing?.state.importMark
+        let first: Int = all.lastIndex { ImportMark.of($0) == mark }.map { $0 + 1 } ?? 0
+        guard first < all.count || self.owner == nil else { return .exists }
+        let messages: OutboundLog
+        do throws(BrokerRefusal) {
+            messages = try OutboundLog(importing: all[first...].map(self.forwardable), self.shard.shared)
+            guard messages.byteCount + (self.existing?.state.log.byteCount ?? 0) <= policy.queueBytes else {
+                throw .exceeds("the bridge's queue-size")
+            }
+        } catch {
+            return .refused(error.text)
+        }
+        guard !self.mode.isDryRun else { return .appended(all.count - first) }
+        guard let session: Session = self.existing ?? self.create(self.emptyBridgeState) else {
+            return .refused("the bridge is restarting")
+        }
+        self.shard.appendAndStore(messages, to: session)
+        session.state.importMark = all.last.map { ImportMark.of($0) } ?? 0
+        self.shard.reconciler.storeMark(of: session)
+        session.connection?.pump()
+        return .appended(all.count - first)
+    }
+
+    /// The bridge subscribes when it starts.
+    private var emptyBridgeState: SessionState {
+        var state = SessionState()
+        state.expirySeconds = .max
+        state.absence = Absence(endsAt: nil, will: nil, willDueAt: 0)
+        for packetID in self.imported.receivedPacketIDs { _ = state.received.insert(packetID) }
+        return state
+    }
+
+    /// A bridge queues nothing at QoS 0, and its backlog must not replace a value that a client has published here.
+    private func forwardable(_ delivery: ImportedSession.Delivery) -> ImportedSession.Delivery {
+        var message: Message = delivery.message
+        message.qos = max(message.qos, .atLeastOnce)
+        // The pointer does not leave the closure.
+        if message.retain, !self.mode.isAuthoritative,
+            Array(message.topic.utf8).withUnsafeBytes({ self.shard.shared.retained.entry(topic: $0)?.isImported })
+                == false
+        {
+            message.retain = false
+        }
+        return ImportedSession.Delivery(message)
+    }
+}
