@@ -71,7 +71,7 @@ extension Delivery {
             if let feed = session.feed { self.feed(message, to: feed, &context) }
             return
         }
-        if message.id.isPresent, receiver.share == 0, session.hasBeenSent(message.id) { return }
+        if message.id.isPresent, receiver.share == 0, !self.shard.admitDowngraded(message, for: session) { return }
         if isShared, !retain, receiver.subscriptionIdentifier == 0, message.expiry == 0,
             !connection.topics.changesOutgoing
         {

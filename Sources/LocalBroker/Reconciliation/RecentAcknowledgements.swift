@@ -73,6 +73,20 @@ extension Shard {
         }
         session.lastAcknowledgement = self.recentAcknowledgements.append(id, after: session.lastAcknowledgement)
     }
+
+    /// Whether a message with an identity may be sent at QoS 0. After a fault, the delivery is remembered, because the
+    /// session can migrate to a node that has yet to receive the message from the outbox.
+    @inline(never)
+    func admitDowngraded(_ message: MessageView, for session: Session) -> Bool {
+        guard session.state.ledger != nil else { return true }
+        // The client may not have received it, so it must not suppress a delivery at a higher QoS.
+        let id = MessageID(stream: message.id.stream | 1 << 63, sequence: message.id.sequence)
+        guard !session.hasBeenSent(message.id), !session.hasBeenSent(id) else { return false }
+        if message.stamp == 0, !message.id.isWill {
+            session.lastAcknowledgement = self.recentAcknowledgements.append(id, after: session.lastAcknowledgement)
+        }
+        return true
+    }
 }
 
 /// These change nothing, but without `mutating` each call would copy the log.

@@ -45,6 +45,28 @@ extension ClusterSimulation {
         self.switchOn(roles.third)
     }
 
+    func migrateDuringMergeWait(_ roles: Roles) {
+        self.ledger.reportsAllAnomalies = true
+        self.stopGracefully(roles.third)
+        self.join(roles.owner, subscribing: ["t/0"])
+        let subscriber = self.addClient(isKept: true)
+        self.wishes[subscriber.index] = [("t/0", .atMostOnce)]
+        self.move(subscriber, to: roles.backup)
+        let publisher = self.join(roles.backup, isKept: false)
+        self.runWhileSound(milliseconds: 1_500)
+        self.isolate(roles.owner)
+        self.runWhileSound(milliseconds: 8_000)
+        self.time.skip(nanoseconds: 3_600 * FaultHistory.second)
+        self.runWhileSound(milliseconds: 2_000)
+        self.healPartition()
+        self.wait("the copy is merged") { roles.owner.process?.session(of: subscriber.clientID) == nil }
+        self.send(1, by: publisher)
+        self.wait("the message arrives") { !subscriber.lastValues.isEmpty }
+        self.move(subscriber, to: roles.owner)
+        self.runWhileSound(milliseconds: 3_000)
+        self.switchOn(roles.third)
+    }
+
     /// The node whose name loses a tie adopts a session, and then freezes.
     func mergeTwoProvisionalCopies() {
         self.ledger.reportsAllAnomalies = true

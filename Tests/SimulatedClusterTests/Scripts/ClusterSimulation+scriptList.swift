@@ -199,6 +199,8 @@ extension ClusterSimulation {
         case returnAfterEndedCopy
         /// An adopted session is adopted again while its node is frozen.
         case twoProvisionalCopies
+        /// A QoS 0 subscriber migrates to a node whose messages wait in the outbox.
+        case migrationDuringMergeWait
 
         /// Whether it simulates minutes, which needs the optimized build.
         var isLong: Bool {
@@ -224,7 +226,9 @@ extension ClusterSimulation {
                 true
             case .healthyPair, .willsAfterRestart, .willsAfterUnreplicatedRestart: true
             case .restartAfterAdoption, .arrivingMember, .deathAfterResumption: true
-            case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies: true
+            case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies,
+                .migrationDuringMergeWait:
+                true
             case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
                 true
             case .receiptOnFailingDisk, .willDuringStartup, .promotionOnFailingDisk, .jobsAfterMissedDeparture,
@@ -270,7 +274,9 @@ extension ClusterSimulation {
             case .oldReplica, .abandonedReplica, .silentBystander, .acknowledgedAfterMigration, .unannouncedConnection:
                 .all
             case .restartAfterAdoption, .arrivingMember, .deathAfterResumption: .all
-            case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies: .all
+            case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies,
+                .migrationDuringMergeWait:
+                .all
             case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
                 .all
             case .receiptOnFailingDisk, .willDuringStartup, .promotionOnFailingDisk, .jobsAfterMissedDeparture,

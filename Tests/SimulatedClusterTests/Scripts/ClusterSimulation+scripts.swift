@@ -44,6 +44,7 @@ extension ClusterSimulation {
         case .willAfterFalseWill: self.publishWillAfterFalseOne(roles)
         case .returnAfterEndedCopy: self.returnAfterEndedCopy(roles)
         case .twoProvisionalCopies: self.mergeTwoProvisionalCopies()
+        case .migrationDuringMergeWait: self.migrateDuringMergeWait(roles)
         case .replacedWorkers: self.replaceWorkers(roles)
         case .deathDuringJobTransfer: self.dieDuringJobTransfer(roles)
         case .presumedWills: self.outlastWills(roles)
