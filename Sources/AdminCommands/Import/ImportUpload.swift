@@ -132,7 +132,8 @@ struct ImportUpload {
                 ["subscriptions", "\(counts.subscriptions)", "-"], ["queued messages", "\(counts.messages)", "-"],
             ]
         }
-        let lines: [String] = notes + (self.options.dryRun ? ["This was a dry run. Nothing was changed."] : [])
+        let lines: [String] =
+            notes + (self.options.dryRun && !self.isAuthoritative ? ["This was a dry run. Nothing was changed."] : [])
         try self.options.node.show(
             Report(counts: counts, notes: notes, isDryRun: self.options.dryRun),
             text: TextTable.render(rows) + (lines.isEmpty ? "" : "\n") + lines.map { "\($0)\n" }.joined()

@@ -159,7 +159,7 @@ struct MosquittoContent {
     private mutating func assignBacklog(_ index: Int) throws(ControlFailure) {
         var session: Session = self.sessions[index]
         let filters: [String] = exchange(&session.head.subscriptions, with: []).flatMap(\.subscriptions).map(\.filter)
-        for old in exchange(&session.deliveries, with: []) {
+        for old in try self.inOrderOfPublication(exchange(&session.deliveries, with: [])) {
             // mosquitto queues all retained messages when it starts, including those that came from the remote broker.
             guard old.state != .received, try self.database.publisher(ofMessageAt: old.offset) != session.head.clientID
             else {
@@ -183,6 +183,16 @@ struct MosquittoContent {
             (session.deliveries, session.head.receivedPacketIDs) = ([], [])
         }
         self.sessions[index] = session
+    }
+
+    /// mosquitto can reorder a disconnected bridge's queue, and a repeated import relies on new messages coming last.
+    private func inOrderOfPublication(_ deliveries: [Delivery]) throws(ControlFailure) -> [Delivery] {
+        var ids: [UInt64] = []
+        for delivery in deliveries { ids.append(try self.database.message(at: delivery.offset).id) }
+        func spread(_ ids: [UInt64]) -> UInt64 { (ids.max() ?? 0) - (ids.min() ?? 0) }
+        // In the byte order of mosquitto's machine, the IDs are closer together.
+        if spread(ids.map(\.byteSwapped)) <= spread(ids) { ids = ids.map(\.byteSwapped) }
+        return zip(ids, deliveries).sorted { $0.0 < $1.0 }.map(\.1)
     }
 
     /// mosquitto saves the user name that a client has sent, even if the listener ignores it.

@@ -95,10 +95,13 @@ extension Broker {
         _ sessions: [ImportedSession],
         _ mode: ImportMode
     ) async throws(BrokerRefusal) -> (outcomes: [ImportOutcome], created: [HeldSession]) {
-        let bytes: Int = sessions.lazy.flatMap(\.deliveries).reduce(0) {
+        let added: [ImportedSession] = sessions.filter {
+            ClientID(text: $0.clientID).isBridge || !self.hasSession(of: $0.clientID)
+        }
+        let bytes: Int = added.lazy.flatMap(\.deliveries).reduce(0) {
             $0 + SpaceEstimate.row($1.message.topic.utf8.count + $1.message.payload.readableBytes)
         }
-        guard mode.isDryRun || sessions.isEmpty || self.shared.storage?.space?.fits(bytes: bytes) != false else {
+        guard mode.isDryRun || added.isEmpty || self.shared.storage?.space?.fits(bytes: bytes) != false else {
             throw BrokerRefusal(.quotaExceeded, "the node's disk is full")
         }
         let epoch: UInt64 = LoadedEpoch.estimate(disconnectedAt: self.importTime)

@@ -69,6 +69,8 @@ struct MosquittoMigration {
             )
         }
         guard self.translation.closedCount + self.translation.disabledBridgeCount > 0 else { return }
+        // With these files, a reboot could start the bridges before the import.
+        if self.controlsServices, !self.setup.dryRun, Self.isMosquittoActive { Self.disable("dunlin") }
         try converted.plan.apply(force: false, isDryRun: self.setup.dryRun)
         throw SetupError(
             """
@@ -104,17 +106,24 @@ struct MosquittoMigration {
 
     /// Dunlin is disabled too, so that a reboot cannot start it before the import is complete.
     private func stopBrokers() throws(SetupError) {
-        if !self.options.yes, ExternalCommand.succeeds(["systemctl", "is-active", "--quiet", "mosquitto"]) {
+        if !self.options.yes, Self.isMosquittoActive {
             guard isatty(STDIN_FILENO) == 1 else {
                 throw SetupError("this command stops mosquitto; add --yes to confirm")
             }
             Output.write("Stop mosquitto and replace it with Dunlin? [y/N] ", to: STDERR_FILENO)
             guard ["y", "yes"].contains(readLine()?.lowercased()) else { throw SetupError("nothing was changed") }
         }
-        // A unit may not exist. Whether both brokers have stopped shows when their ports are checked.
-        for unit in ["dunlin", "mosquitto"] {
-            _ = ExternalCommand.succeeds(["systemctl", "disable", "--quiet", "--now", unit])
-        }
+        Self.disable("dunlin")
+        Self.disable("mosquitto")
+    }
+
+    private static var isMosquittoActive: Bool {
+        ExternalCommand.succeeds(["systemctl", "is-active", "--quiet", "mosquitto"])
+    }
+
+    /// The unit may not exist. Whether a broker has stopped shows when its ports are checked.
+    private static func disable(_ unit: String) {
+        _ = ExternalCommand.succeeds(["systemctl", "disable", "--quiet", "--now", unit])
     }
 
     private func requireFreePorts(_ settings: Settings) async throws(SetupError) {
