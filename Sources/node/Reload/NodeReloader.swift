@@ -22,6 +22,7 @@ actor NodeReloader {
     private let path: String?
     private var items: [SettingsQuestion.Item]
     private var secrets: [String: String]
+    private var bridges: [String]
     private var logFile: LogFile?
     private var latest: Task<ReloadQuestion.Answer, Never>?
 
@@ -31,6 +32,7 @@ actor NodeReloader {
         self.logger = logger
         self.path = settings.options.config?.path
         self.items = settings.items
+        self.bridges = settings.bridges.configurations.map(\.name)
         self.secrets = SecretSettings.values(in: settings.options)
         self.logFile = settings.options.output.logFile.map { LogFile(path: $0.path) }
     }
@@ -87,14 +89,14 @@ actor NodeReloader {
     }
 
     private func apply(_ settings: Settings, from path: String, _ answer: inout ReloadQuestion.Answer) async throws {
-        let bridges: [String] = await self.node.bridgeItems().filter { $0.state != .orphaned }.map(\.name)
-        let removed: [String] = bridges.filter { name in !settings.bridges.configurations.contains { $0.name == name } }
         // First, because this can still refuse the settings.
         try await self.node.updateBridges(settings.bridges.configurations)
         await self.node.broker.applyLimits(of: settings.options.brokerConfiguration)
         let change = SettingsChange(settings, current: self.items, currentSecrets: self.secrets)
         (self.items, self.secrets) = (change.items, change.secrets)
         (answer.applied, answer.restart) = (change.appliedKeys, change.ignoredKeys)
+        let previous: [String] = exchange(&self.bridges, with: settings.bridges.configurations.map(\.name))
+        let removed: [String] = previous.filter { !self.bridges.contains($0) }
         if !removed.isEmpty { answer.removed = removed }
         self.node.show(change.items)
         let output: OutputOptions = settings.options.output
