@@ -100,6 +100,7 @@ final class OutboxCoordinator {
         lane.activate()
         if self.returningMember.take()?.name == peer.name, lacksBacklog {
             lane.mergeWait = MergeWait(now: self.hub.loop.now)
+            self.failover.broker?.delaysForMerges = true
             lane.divert()
         }
         self.scheduleReview(in: .zero)
@@ -242,6 +243,9 @@ final class OutboxCoordinator {
             self.reviewMergeWait(of: lane)
             if lane.hasRoom { lane.endDiversionIfCaughtUp() }
             self.queue.storage.setStoring(lane.outlet.isAway || lane.outlet.isDiverted, for: lane.outlet.slot)
+        }
+        if !self.lanes.contains(where: { $0.outlet.isDiverted && !$0.outlet.isAway }) {
+            self.failover.broker?.delaysForMerges = false
         }
         if gaps.isEmpty { self.routes.sweep(self.hub.peers.values) }
         let hasMessages: Bool = !self.queue.segments.isEmpty

@@ -218,11 +218,18 @@ extension Delivery {
     /// - Returns: false if the message must go through the link shard's outbox instead.
     private func encode(_ message: MessageView, for peer: Outbox.Receiver) -> Bool {
         // Another filter of the peer may ask for a higher QoS.
-        let qos: QoS = self.matches.runCount == 1 ? peer.qos : message.qos
+        let qos: QoS = self.matches.runCount == 1 ? self.qos(of: message, for: peer) : message.qos
         guard self.peerEncoder.add(message, qos: qos, for: peer, serial: self.publishSerial) else { return false }
         // The records are posted with this outbox, even if it is empty.
         self.outbox(Shard.linkShard) { _ in }
         return true
+    }
+
+    /// At QoS 0, a message would overtake its predecessors while they wait in the outbox.
+    @inline(__always)
+    private func qos(of message: MessageView, for peer: Outbox.Receiver) -> QoS {
+        guard peer.qos == .atMostOnce, message.qos != .atMostOnce, message.groups.isEmpty else { return peer.qos }
+        return self.shared.reconciliation.delaysForMerges.load(ordering: .relaxed) ? message.qos : peer.qos
     }
 
     /// Notes that a QoS 1 or 2 message goes to a peer.
@@ -323,7 +330,7 @@ extension Delivery {
             if message.retain, message.groups.count == 0, outlet.takesAllRetained { return }
             // Several filters of a peer may match. It gets one copy and matches again itself. The first filter may ask
             // for a lower QoS than the others, so the message keeps its own.
-            self.append(message, qos: isOnly ? receiver.qos : message.qos, to: outlet)
+            self.append(message, qos: isOnly ? self.qos(of: message, for: receiver) : message.qos, to: outlet)
         case .allPeers:
             // Peers that are away get it later, when the retained stores are made equal.
             for case let outlet? in self.outlets where outlet.takesAllRetained {

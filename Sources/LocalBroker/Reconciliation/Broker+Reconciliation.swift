@@ -10,6 +10,8 @@ final class ReconciliationState: Sendable {
     let hasUnreachableMembers: Atomic<Bool> = Atomic(false)
     /// A member that has left may return with old copies of sessions, so stored histories must not expire.
     let retainsHistory: Atomic<Bool> = Atomic(false)
+    /// New messages for a linked peer wait in the outbox until sessions have been merged.
+    let delaysForMerges = Atomic<Bool>(false)
     /// How often a history has exceeded its size limit and forgotten acknowledgements.
     let overflows: Atomic<UInt64> = Atomic(0)
     /// How many postponed wills were published because their clients reconnected.
@@ -37,6 +39,11 @@ extension Broker {
         let wasRecording: Bool = state.isRecording.exchange(isRecording, ordering: .relaxed)
         guard isRecording, !wasRecording else { return }
         for mailbox in self.shared.mailboxes { mailbox.post(.command { $0.reconciler.histories.beginRecording() }) }
+    }
+
+    package var delaysForMerges: Bool {
+        get { self.shared.reconciliation.delaysForMerges.load(ordering: .relaxed) }
+        set { self.shared.reconciliation.delaysForMerges.store(newValue, ordering: .relaxed) }
     }
 
     package var ledgerOverflowCount: UInt64 { self.shared.reconciliation.overflows.load(ordering: .relaxed) }

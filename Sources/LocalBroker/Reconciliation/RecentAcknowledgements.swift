@@ -1,5 +1,6 @@
 import NIOCore
 import Protocol
+import Synchronization
 
 /// The latest deliveries that a shard's clients have acknowledged while their sessions had no ledger.
 ///
@@ -74,15 +75,14 @@ extension Shard {
         session.lastAcknowledgement = self.recentAcknowledgements.append(id, after: session.lastAcknowledgement)
     }
 
-    /// Whether a message with an identity may be sent at QoS 0. After a fault, the delivery is remembered, because the
-    /// session can migrate to a node that has yet to receive the message from the outbox.
+    /// Whether a message with an identity may be sent at QoS 0. While the outbox delays messages, the delivery is
+    /// remembered, because the session can migrate to a node that has yet to receive the message.
     @inline(never)
     func admitDowngraded(_ message: MessageView, for session: Session) -> Bool {
-        guard session.state.ledger != nil else { return true }
         // The client may not have received it, so it must not suppress a delivery at a higher QoS.
         let id = MessageID(stream: message.id.stream | 1 << 63, sequence: message.id.sequence)
         guard !session.hasBeenSent(message.id), !session.hasBeenSent(id) else { return false }
-        if message.stamp == 0, !message.id.isWill {
+        if self.shared.reconciliation.delaysForMerges.load(ordering: .relaxed) {
             session.lastAcknowledgement = self.recentAcknowledgements.append(id, after: session.lastAcknowledgement)
         }
         return true

@@ -208,8 +208,7 @@ extension BrokerStorage {
             }
         }
         let lacksWills: Bool = lastWill == 0
-        // A promoted replica whose primary may be alive never accepts clients, and postpones its wills anyway.
-        shared.wills.awaitsRoutes.store(standsIn?.willsHeldSeconds ?? 0 == 0, ordering: .relaxed)
+        shared.wills.awaitsRoutes.store(true, ordering: .relaxed)
         // A will that is due must not be published before the routes of all shards exist.
         for (shard, folded) in zip(shards, remnants) {
             try await shard.eventLoop.submit {

@@ -48,10 +48,12 @@ extension ClusterSimulation {
     func migrateDuringMergeWait(_ roles: Roles) {
         self.ledger.reportsAllAnomalies = true
         self.stopGracefully(roles.third)
-        self.join(roles.owner, subscribing: ["t/0"])
-        let subscriber = self.addClient(isKept: true)
-        self.wishes[subscriber.index] = [("t/0", .atMostOnce)]
-        self.move(subscriber, to: roles.backup)
+        let reliable = self.join(roles.owner, subscribing: ["t/0"])
+        let (subscriber, resident) = (self.addClient(isKept: true), self.addClient(isKept: true))
+        for (client, node) in [(subscriber, roles.backup), (resident, roles.owner)] {
+            self.wishes[client.index] = [("t/0", .atMostOnce)]
+            self.move(client, to: node)
+        }
         let publisher = self.join(roles.backup, isKept: false)
         self.runWhileSound(milliseconds: 1_500)
         self.isolate(roles.owner)
@@ -63,6 +65,10 @@ extension ClusterSimulation {
         self.send(1, by: publisher)
         self.wait("the message arrives") { !subscriber.lastValues.isEmpty }
         self.move(subscriber, to: roles.owner)
+        // The returning node then needs the topic only at QoS 0.
+        self.move(reliable, to: roles.backup)
+        self.runWhileSound(milliseconds: 150)
+        self.send(1, by: publisher)
         self.runWhileSound(milliseconds: 3_000)
         self.switchOn(roles.third)
     }
