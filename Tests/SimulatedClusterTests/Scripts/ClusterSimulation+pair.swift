@@ -48,7 +48,7 @@ extension ClusterSimulation {
             self.work(site, for: 0...2_000)
             // Sometimes the next fault interrupts the recovery.
             isHealthy = !isHealthy || step == floodAt || step == restAt || self.chance(80)
-            guard isHealthy else { continue }
+            guard isHealthy || step == settings.faultCount - 1 else { continue }
             self.checkRecovery(sensors: site.sensors) {
                 if step == floodAt { self.excuseDrops(from: firstMessage, for: site.historian) }
             }

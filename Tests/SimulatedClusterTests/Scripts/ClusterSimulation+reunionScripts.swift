@@ -48,7 +48,7 @@ extension ClusterSimulation {
     func migrateDuringMergeWait(_ roles: Roles) {
         self.ledger.reportsAllAnomalies = true
         self.stopGracefully(roles.third)
-        let reliable = self.join(roles.owner, subscribing: ["t/0"])
+        let reliable = self.join(roles.owner, isKept: false, subscribing: ["t/0"])
         let (subscriber, resident) = (self.addClient(isKept: true), self.addClient(isKept: true))
         for (client, node) in [(subscriber, roles.backup), (resident, roles.owner)] {
             self.wishes[client.index] = [("t/0", .atMostOnce)]
@@ -66,7 +66,7 @@ extension ClusterSimulation {
         self.wait("the message arrives") { !subscriber.lastValues.isEmpty }
         self.move(subscriber, to: roles.owner)
         // The returning node then needs the topic only at QoS 0.
-        self.move(reliable, to: roles.backup)
+        reliable.drop()
         self.runWhileSound(milliseconds: 150)
         self.send(1, by: publisher)
         self.runWhileSound(milliseconds: 3_000)
