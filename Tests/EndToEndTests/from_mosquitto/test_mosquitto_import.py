@@ -4,7 +4,6 @@ To add a sample from another mosquitto version, run this in Tests/EndToEndTests:
 `python -m from_mosquitto.test_mosquitto_import EXECUTABLE VERSION`.
 """
 
-import contextlib
 import json
 import random
 import re
@@ -37,26 +36,17 @@ from support.importing import (
     wait_for_retained,
 )
 from support.mosquitto import wait_for_bridge
+from support.mosquitto_sessions import SAMPLES, create_session, has_session, mosquitto, numbered, resume
 from support.released_data import EXPIRY, PASSWORD, SUBSCRIPTION_IDENTIFIER, USER, Message, Session
 from support.replicas import wait_for_backup
 from support.tiers import full_only
 from support.wire import CONNACK, PUBACK, PUBCOMP, PUBREC, PUBREL, Raw, connect, packet, text, u16
 
-SAMPLES = Path(__file__).resolve().parents[1] / "samples/mosquitto_databases"
 # 63 years, so that nothing in a sample expires.
 DECADES = 2_000_000_000
 NO_LOCAL, RETAIN_AS_PUBLISHED = 0x04, 0x08
 HEADER_BYTES = 23
 MESSAGE_CHUNK, CLIENT_CHUNK = 2, 6
-
-
-@contextlib.contextmanager
-def mosquitto(directory, settings=()):
-    """Runs mosquitto. After the block, it has exited and saved `broker.database`."""
-    with bridges.remote_broker("mosquitto", directory, settings) as broker:
-        broker.database = directory / "mosquitto.db"
-        yield broker
-        assert broker.terminate() == 0
 
 
 @pytest.fixture(scope="module")
@@ -68,32 +58,6 @@ def pair(shared_cluster, tmp_path_factory):
 def name():
     """A client ID and topic prefix that no other test uses."""
     return unique("imported")
-
-
-def create_session(broker, client_id, topic_filter, options=2, identifier=0, **connecting):
-    with Session(broker, client_id, **connecting) as session:
-        session.subscribe(topic_filter, options, identifier)
-        session.leave()
-
-
-def resume(node, client_id, **connecting):
-    """Returns the queued messages of a session, which must be present."""
-    with Session(node, client_id, **connecting) as session:
-        assert session.is_present
-        messages = drain(session)
-        session.leave()
-    return messages
-
-
-def has_session(node, client_id):
-    """Discards the session, if there is one."""
-    with Session(node, client_id, expiry=0) as session:
-        session.leave()
-        return session.is_present
-
-
-def numbered(topic, count, qos=1):
-    return [Message(topic, b"%d" % number, qos) for number in range(count)]
 
 
 def small_database(directory, name):

@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from from_mosquitto.test_mosquitto_import import SAMPLES, create_session, has_session, mosquitto, numbered, resume
 from support import bridges
 from support.bridges import Inbox, Uplink, remote_broker, send_numbers, wait_for_bridge
 from support.dunlin import BINARY, ENVIRONMENT, PATIENCE, until
 from support.importing import counts, publish, report, retained, retained_topics, run, succeed
+from support.mosquitto_sessions import SAMPLES, create_session, has_session, mosquitto, numbered, resume
 from support.released_data import CONTENT_TYPE, RESPONSE_TOPIC, Message, Session
 from support.scripted_remote import closed_port, send, start_gateway
 from support.tiers import full_only
