@@ -85,7 +85,7 @@ package final class ImportReceiver: Sendable {
 
     private func expire(_ batch: UInt64) -> Task<Void, Never> {
         Task { [weak self] in
-            // The sleep fails if the upload has ended.
+            // This deadline frees the memory of an abandoned upload. The sleep is cancelled when the upload ends.
             guard (try? await Task.sleep(for: Self.uploadTime)) != nil else { return }
             self?.upload.withLock { if $0?.batch == batch { $0 = nil } }
         }
