@@ -1,7 +1,6 @@
 """The client library at Debian's mosquitto: all that both offer."""
 
 import random
-import socket
 import subprocess
 
 import pytest
@@ -11,14 +10,10 @@ from support.dunlin import BINARY, ENVIRONMENT, PATIENCE, Client, Tool, until
 from support.examples import program
 from support.full_disk import SmallDisk
 from support.mosquitto import Mosquitto
+from support.ports import unused_port
 from support.tiers import full_only
 
 ADDRESS = "127.0.0.90"
-
-
-def free_port():
-    with socket.create_server((ADDRESS, 0)) as server:
-        return server.getsockname()[1]
 
 
 @pytest.fixture(scope="module")
@@ -27,7 +22,7 @@ def broker(tmp_path_factory):
     authority = make_authority(directory, [ADDRESS])
     passwords = directory / "passwords"
     subprocess.run(["mosquitto_passwd", "-c", "-b", passwords, "anna", "secret"], check=True)
-    ports = {name: free_port() for name in ("tls", "ws", "wss")}
+    ports = {name: unused_port() for name in ("tls", "ws", "wss")}
     certificates = [
         f"certfile {directory}/server.pem",
         f"keyfile {directory}/server.key",

@@ -11,6 +11,7 @@ import threading
 import pytest
 
 from support import documentation
+from support.ports import unused_port
 from support.command_line import NO_PORTS, run, settings
 from support.dunlin import BINARY, DISCONNECT, ENVIRONMENT, PATIENCE, ROOT, Client, RawSession, unique, until
 
@@ -319,8 +320,7 @@ def test_a_port_in_use_is_named(listener):
 
 
 def test_an_unreachable_seed_is_logged_and_retried(cluster):
-    with socket.create_server(("127.0.0.1", 0)) as reserved:
-        port = reserved.getsockname()[1]
+    port = unused_port()
     seed = f"127.0.0.1:{port}"
     node = cluster.node(join=[seed])
     node.wait_for_log(re.escape(seed))
@@ -343,8 +343,7 @@ def test_a_seed_that_does_not_resolve_is_logged(cluster):
 
 def test_sigterm_ends_a_node_that_still_waits_for_others(tmp_path):
     log = tmp_path / "log"
-    with socket.create_server(("127.0.0.1", 0)) as reserved:
-        seed = f"127.0.0.1:{reserved.getsockname()[1]}"
+    seed = f"127.0.0.1:{unused_port()}"
     with open(log, "w") as output:
         process = subprocess.Popen(
             [BINARY, "--bind", "127.0.0.1", *NO_PORTS, "--join", seed, "--log-level", "debug"],

@@ -18,6 +18,7 @@ from support.documentation import fields, names, section
 from support.dunlin import BINARY, ENVIRONMENT, PATIENCE, ROOT, Client, require, unique, until
 from support.measurements import record
 from support.openapi import validate_response
+from support.ports import unused_port
 
 RULES = ROOT / "deploy/prometheus/dunlin.rules.yml"
 DASHBOARD = ROOT / "deploy/prometheus/dashboard.json"
@@ -217,8 +218,7 @@ def test_prometheus_reads_three_nodes(cluster, tmp_path):
         done = subprocess.run(["promtool", "check", *command], input=given, capture_output=True, text=True)
         assert done.returncode == 0 and "error" not in done.stderr, done.stdout + done.stderr
 
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = f"127.0.0.1:{free.getsockname()[1]}"
+    address = f"127.0.0.1:{unused_port()}"
     targets = [node.ready["console"] for node in nodes]
     settings = {
         "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},

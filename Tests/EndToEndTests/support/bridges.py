@@ -19,6 +19,7 @@ from support.durable import Flow
 from support.mosquitto import MOSQUITTO
 from support.network import within_namespace
 from support.node_status import status
+from support.ports import unused_port
 from support.wire import PUBACK, PUBCOMP, PUBREC, PUBREL, packet, publish, u16
 
 REMOTE_ADDRESS: str = "127.0.0.90"
@@ -34,8 +35,7 @@ class Mosquitto:
     def __init__(self, directory: pathlib.Path, settings: Sequence[str] = ()) -> None:
         require(MOSQUITTO, "no mosquitto on this machine")
         self.name: str = unique("mosquitto")
-        with socket.create_server((REMOTE_ADDRESS, 0)) as server:
-            self.mqtt: tuple[str, int] = server.getsockname()
+        self.mqtt: tuple[str, int] = (REMOTE_ADDRESS, unused_port())
         self.host: str = f"{self.mqtt[0]}:{self.mqtt[1]}"
         self.log_path: pathlib.Path = directory / f"{self.name}.log"
         self._path: pathlib.Path = directory / f"{self.name}.conf"

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import contextlib
 import shutil
-import socket
 import subprocess
 from pathlib import Path
 from typing import Any
 
 from support.dunlin import BINARY, ENVIRONMENT, PATIENCE, Node, Tool, require, until
+from support.ports import unused_port
 
 MOSQUITTO = shutil.which("mosquitto") or shutil.which("mosquitto", path="/usr/sbin")
 HOST = "127.0.0.1"
@@ -42,8 +41,7 @@ class Installation:
         require(MOSQUITTO, "no mosquitto on this machine")
         self.folder, self.is_mosquitto = folder, is_mosquitto
         self.process: Any = None
-        with contextlib.ExitStack() as sockets:
-            self.ports = [sockets.enter_context(socket.create_server((HOST, 0))).getsockname()[1] for _ in range(3)]
+        self.ports = [unused_port() for _ in range(3)]
         self.address = (HOST, self.ports[0])
 
     def write(self, name: str, *lines: str) -> Path:

@@ -5,6 +5,7 @@ import socket
 import subprocess
 
 from support.dunlin import PATIENCE, Client, require, settle, unique, until
+from support.ports import unused_port
 
 MOSQUITTO = shutil.which("mosquitto", path="/usr/sbin:/usr/local/sbin:/usr/bin")
 
@@ -15,8 +16,7 @@ class Mosquitto:
     def __init__(self, directory, *nodes, address="127.0.0.90", settings=(), connection=()):
         require(MOSQUITTO, "no mosquitto on this machine")
         self.name = unique("mosquitto")
-        with socket.create_server((address, 0)) as server:
-            self.mqtt = server.getsockname()
+        self.mqtt = (address, unused_port())
         self._log_path = directory / f"{self.name}.log"
         self._path = directory / f"{self.name}.conf"
         self._connections = [unique("joined") for _ in nodes]
@@ -41,6 +41,7 @@ class Mosquitto:
         until(self._serves, f"mosquitto serves clients; see {self._log_path}")
 
     def _serves(self):
+        assert self._process.poll() is None, self._log_path.read_text()
         try:
             socket.create_connection(self.mqtt, timeout=PATIENCE).close()
         except ConnectionRefusedError:

@@ -6,6 +6,7 @@ import shutil
 import socket
 import subprocess
 
+from support.ports import unused_port
 from support.dunlin import PATIENCE, require, unique, until
 
 
@@ -17,9 +18,7 @@ class SerfAgent:
         self.name = name or unique("agent")
         self.log_path = log_path
         self._prefix = list(prefix)
-        ports = {7373, 7946} if prefix else set()
-        while len(ports) < 2:
-            ports.add(_free_port(address))
+        ports = {7373, 7946} if prefix else {unused_port(), unused_port()}
         self._rpc, self.address = (f"{address}:{port}" for port in ports)
         command = [
             *self._prefix,
@@ -85,11 +84,3 @@ class SerfAgent:
     def kill(self):
         self._process.kill()
         self._process.wait()
-
-
-def _free_port(address):
-    """A port that is free for TCP and UDP alike."""
-    with socket.create_server((address, 0)) as server:
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as datagram:
-            datagram.bind((address, server.getsockname()[1]))
-            return server.getsockname()[1]
