@@ -30,14 +30,8 @@ struct ForgetCommand: ParsableCommand {
     @OptionGroup var options: NodeCommandOptions
 
     func run() throws {
-        signal(SIGPIPE, SIG_IGN)
-        // An earlier release cannot count. The next request reports any other error.
-        let backlog: BacklogQuestion.Answer? = try? NodeFinder(wanted: self.options.node).find().ask(
-            BacklogQuestion(name: self.name),
-            within: .seconds(10)
-        )
         var warning: String = ""
-        if let count: Int = backlog?.messages, count > 0 {
+        if let count: Int = try self.countBacklog(), count > 0 {
             warning =
                 "Sessions that only \(self.name.escaped) has lose their part of \(counted(count, "queued message")).\n"
             if isatty(STDIN_FILENO) == 1 { try self.confirmation.require("\(warning)Forget it?") }
@@ -45,5 +39,17 @@ struct ForgetCommand: ParsableCommand {
         let answer: ForgetQuestion.Answer = try self.options.ask(ForgetQuestion(name: self.name), within: .seconds(30))
         try self.options.show(answer, text: answer.text + warning)
         if let failure: String = answer.failure { try NodeCommandOptions.fail(failure) }
+    }
+
+    /// - Returns: nil if the node runs a release that cannot count.
+    private func countBacklog() throws -> Int? {
+        signal(SIGPIPE, SIG_IGN)
+        let question = BacklogQuestion(name: self.name)
+        do throws(ControlFailure) {
+            return try NodeFinder(wanted: self.options.node).find().ask(question, within: .seconds(30)).messages
+        } catch {
+            if BacklogQuestion.isUnsupported(error: error.description) { return nil }
+            try NodeCommandOptions.fail("\(error)")
+        }
     }
 }

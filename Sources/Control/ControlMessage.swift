@@ -67,6 +67,14 @@ package protocol ControlQuestion: Codable, Sendable {
     static var command: String { get }
 }
 
+extension ControlQuestion {
+    /// Whether a node's error says that it does not know this command. The protocol has no error codes, so this matches
+    /// the words that all releases share.
+    package static func isUnsupported(error: String?) -> Bool {
+        error?.hasSuffix("the command '\(Self.command)'") == true
+    }
+}
+
 /// Why a question was not answered. The client shows this text as it is.
 package struct ControlFailure: Error, CustomStringConvertible {
     package var description: String

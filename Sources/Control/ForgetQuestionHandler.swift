@@ -165,8 +165,7 @@ package struct ForgetQuestionHandler: Sendable {
         let response: Response? = try? JSONDecoder().decode(Response.self, from: Data(buffer.readableBytesView))
         if let answer: ForgetLocallyQuestion.Answer = response?.body {
             responses.answers[peer] = answer
-        } else if response?.error?.hasSuffix("the command '\(ForgetLocallyQuestion.command)'") == true {
-            // All earlier releases end their error for an unknown command with these words.
+        } else if ForgetLocallyQuestion.isUnsupported(error: response?.error) {
             responses.failures[peer] = .old
         } else {
             responses.failures[peer] = .failed

@@ -89,6 +89,9 @@ struct ImportCommand: ParsableCommand {
 
     private func content(of database: MosquittoDatabase, now: UInt64) throws -> MosquittoContent {
         let node: SessionsQuestion.Answer = try self.upload.node.ask(SessionsQuestion())
+        guard node.bridges != nil || self.bridge.isEmpty else {
+            try NodeCommandOptions.fail("this node cannot import a bridge's backlog; upgrade and restart it")
+        }
         var target = ImportTarget(
             portsWithoutAuthentication: node.portsWithoutAuthentication ?? [],
             bridges: node.bridges ?? []

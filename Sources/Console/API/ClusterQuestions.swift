@@ -43,7 +43,7 @@ struct ClusterQuestions: Sendable {
         }
         let answer = await self.node.cluster?.ask(ByteBuffer(bytes: self.line(question)), of: name).first
         switch answer?.outcome {
-        case .answer(let line) where self.isUnsupported(Question.command, line):
+        case .answer(let line) where self.isUnsupported(Question.self, line):
             throw ConsoleProblem(NodeNote(name: name, answer: .old))
         case .answer(let line): return try self.body(of: line, question)
         case .silent: throw ConsoleProblem(NodeNote(name: name, answer: .silent))
@@ -87,7 +87,7 @@ struct ClusterQuestions: Sendable {
                 if let answer = try? self.body(of: line, question) {
                     answers.append((peer.name, answer))
                 } else {
-                    let isOld: Bool = self.isUnsupported(Question.command, line)
+                    let isOld: Bool = self.isUnsupported(Question.self, line)
                     missing.append(NodeNote(name: peer.name, answer: isOld ? .old : .failed))
                 }
             case .silent: missing.append(NodeNote(name: peer.name, answer: .silent))
@@ -97,12 +97,11 @@ struct ClusterQuestions: Sendable {
         return (answers, missing)
     }
 
-    /// The control protocol has no error codes, so this matches the part of the message that all releases share.
-    private func isUnsupported(_ command: String, _ line: ByteBuffer) -> Bool {
+    private func isUnsupported(_ question: (some ControlQuestion).Type, _ line: ByteBuffer) -> Bool {
         guard self.reportsOldPeers else { return false }
         typealias Failure = ControlMessage.Answer<[String: String]>
         let failure: Failure? = try? JSONDecoder().decode(Failure.self, from: Data(line.readableBytesView))
-        return failure?.error?.hasSuffix(" the command '\(command)'") ?? false
+        return question.isUnsupported(error: failure?.error)
     }
 
     private func line<Question: ControlQuestion>(_ question: Question) -> [UInt8] {

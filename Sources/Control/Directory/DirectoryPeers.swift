@@ -55,9 +55,7 @@ struct LinkedDirectoryPeers: DirectoryPeers {
             // The decoding error is dropped, because it could quote a record.
             let response: Response? = try? JSONDecoder().decode(Response.self, from: Data(buffer.readableBytesView))
             if let answer: DirectoryQuestion.Answer = response?.body { return .answer(answer) }
-            // All earlier releases end their error for an unknown command with these words.
-            let isOld: Bool = response?.error?.hasSuffix("the command '\(DirectoryQuestion.command)'") == true
-            return isOld ? .unsupported : .failed
+            return DirectoryQuestion.isUnsupported(error: response?.error) ? .unsupported : .failed
         }
     }
 

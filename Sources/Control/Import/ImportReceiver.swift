@@ -101,7 +101,7 @@ package final class ImportReceiver: Sendable {
                 "cannot tell which sessions exist: \(missing.map(\.explanation).joined(separator: ", "))"
             )
         }
-        return Dictionary(answers.flatMap { answer in answer.body.found.map { ($0, answer.node) } }) { first, _ in first
-        }
+        let owners: [(Int, String)] = answers.flatMap { answer in answer.body.found.map { ($0, answer.node) } }
+        return Dictionary(owners) { first, _ in first }
     }
 }

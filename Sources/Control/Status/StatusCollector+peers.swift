@@ -27,8 +27,7 @@ extension StatusCollector {
                 switch peer.outcome {
                 case .silent: "silent"
                 case .unlinked: "unlinked"
-                // All releases end their error for an unknown command like this.
-                case .answer: response?.error?.hasSuffix("'\(Question.command)'") == true ? "old" : "failed"
+                case .answer: Question.isUnsupported(error: response?.error) ? "old" : "failed"
                 }
             missing.append(BridgeListQuestion.MissingNode(name: peer.name, answer: reason))
         }

@@ -70,7 +70,7 @@ struct MosquittoMigration {
         }
         guard self.translation.closedCount + self.translation.disabledBridgeCount > 0 else { return }
         // With these files, a reboot could start the bridges before the import.
-        if self.controlsServices, !self.setup.dryRun, Self.isMosquittoActive { Self.disable("dunlin") }
+        if self.controlsServices, !self.setup.dryRun, Self.isMosquittoActive { try Self.disable("dunlin") }
         try converted.plan.apply(force: false, isDryRun: self.setup.dryRun)
         throw SetupError(
             """
@@ -113,8 +113,8 @@ struct MosquittoMigration {
             Output.write("Stop mosquitto and replace it with Dunlin? [y/N] ", to: STDERR_FILENO)
             guard ["y", "yes"].contains(readLine()?.lowercased()) else { throw SetupError("nothing was changed") }
         }
-        Self.disable("dunlin")
-        Self.disable("mosquitto")
+        try Self.disable("dunlin")
+        try Self.disable("mosquitto")
     }
 
     private static var isMosquittoActive: Bool {
@@ -122,8 +122,13 @@ struct MosquittoMigration {
     }
 
     /// The unit may not exist. Whether a broker has stopped shows when its ports are checked.
-    private static func disable(_ unit: String) {
-        _ = ExternalCommand.succeeds(["systemctl", "disable", "--quiet", "--now", unit])
+    private static func disable(_ unit: String) throws(SetupError) {
+        guard !ExternalCommand.succeeds(["systemctl", "disable", "--quiet", "--now", unit]),
+            ExternalCommand.succeeds(["systemctl", "is-enabled", "--quiet", unit])
+        else { return }
+        throw SetupError(
+            "cannot disable \(unit), so a reboot would start it; run \"systemctl disable \(unit)\" and repeat this command"
+        )
     }
 
     private func requireFreePorts(_ settings: Settings) async throws(SetupError) {

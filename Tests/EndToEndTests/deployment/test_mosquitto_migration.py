@@ -85,6 +85,9 @@ def test_a_gateway_moves_in_after_a_rehearsal(new_host, headquarters):
     assert "/etc/dunlin/mosquitto/passwd" in gateway.run(DRY_RUN)
     assert "add --yes" in gateway.attempt(SWITCH).stderr
     assert switch(gateway, "n").returncode == 1
+    gateway.run("touch /run/mosquitto.cannot-disable")
+    assert "cannot disable mosquitto" in switch(gateway).stdout
+    gateway.run("rm /run/mosquitto.cannot-disable")
     gateway.run("systemctl is-active mosquitto; test ! -e /etc/dunlin/dunlin.yaml")
     rehearsal = switch(gateway)
     assert rehearsal.returncode == 0 and GO_BACK.strip() in rehearsal.stdout, rehearsal.stdout

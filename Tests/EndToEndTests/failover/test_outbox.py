@@ -83,7 +83,8 @@ def test_forgetting_a_member_discards_and_counts_its_messages(cluster, tmp_path)
     holder, owner = survivor_without_replica(cluster, tmp_path, ports=FREE)
     send(holder, "parts", range(20))
     assert outbox(holder) == {owner.name: 20}
-    assert command("forget", owner.name, "--node", holder.name, folder=holder.control).returncode == 0
+    done = command("forget", owner.name, "--node", holder.name, folder=holder.control)
+    assert done.returncode == 0 and "20 queued messages" in done.stdout
     until(lambda: not outbox(holder), "the outbox is empty")
     assert metrics(holder)['dunlin_link_dropped_total{reason="lost"}'] == 20
     assert holder.terminate() == 0

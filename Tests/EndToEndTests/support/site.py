@@ -41,6 +41,7 @@ start() {
         ;;
     esac
 }
+[ ! -e "/run/$unit.cannot-$1" ] || exit 1
 case "$*" in
 is-active*) running ;;
 stop* | disable*--now*) stop ;;
