@@ -14,6 +14,7 @@ import time
 
 import pytest
 
+from support import wire
 from support.dunlin import Client, RawSession, require, until
 from support.gateways import Gateway, Pair
 from support.measurements import record
@@ -58,12 +59,7 @@ def connect(host, **options):
         with contextlib.suppress(OSError), host.inside():
             return Client(Pair, **options)
 
-    begun = time.monotonic()
-    client = until(attempt, "a client is served")
-    seconds = time.monotonic() - begun
-    print(f"\nserved after {seconds:.2f} s")
-    record("gateway.reconnect_seconds", seconds)
-    return client
+    return until(attempt, "a client is served")
 
 
 def publish_until_lost(publisher, acknowledged):
@@ -152,6 +148,38 @@ def test_both_have_the_address_while_they_are_apart_and_one_when_they_are_not(ne
     until(connections[other].ended.is_set, "a connection to the one that has given up the address ends")
     # Its clients know where the address is now.
     connect(clients[other]).close()
+
+
+FAULTS = {
+    "crash": lambda _network, gateway: gateway.node.kill(),
+    "unreachable": lambda network, gateway: network.isolate(gateway.host),
+    "stop": lambda _network, gateway: gateway.node.process.terminate(),
+    "hang": lambda _network, gateway: gateway.node.pause(),
+}
+
+
+@pytest.mark.parametrize("network", [3], indirect=True)
+@pytest.mark.parametrize("fault", FAULTS)
+def test_an_interruption_ends_with_the_session_present(network, pair, fault):
+    """Also prints the interruption, for docs/reference/failover.md."""
+    owner, other = pair
+
+    def resume():
+        with contextlib.suppress(OSError), socket.create_connection(Pair.mqtt, timeout=0.25) as connection:
+            connection.sendall(wire.connect("away", version=4, flags=0))
+            answer = connection.recv(4)
+            return answer if answer.endswith(b"\x00") and other.has_address() else None
+
+    with network.hosts[2].inside():
+        keep_session(Pair)
+        begun = time.monotonic()
+        FAULTS[fault](network, owner)
+        assert until(resume, "the other gateway accepts the client") == b"\x20\x02\x01\x00"
+    seconds = time.monotonic() - begun
+    print(f"\n{fault}: {seconds:.2f} s")
+    if fault in ("crash", "unreachable"):
+        record("gateway.reconnect_seconds", seconds)
+    owner.power_off()
 
 
 PINGREQ, PINGRESP = 0xC0, 0xD0
