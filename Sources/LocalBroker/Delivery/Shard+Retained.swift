@@ -73,8 +73,10 @@ extension Shard {
         // A tombstone without an expiry must not stay forever.
         let end = message.expiry == 0 ? self.tombstoneEnd(HybridTimestamp(rawValue: message.stamp)) : message.expiry
         let isChange: Bool = !self.isRetained(payloadOf: message) || self.retainsSupersededWill(on: message.topic)
+        let mayBeFalse: Bool = message.id.isPresumed && !self.retainsSupersededWill(on: message.topic)
+        let kept: UInt64? = mayBeFalse ? Self.payloadHash(of: self.shared.retained.entry(topic: message.topic)) : nil
         if self.store(message, in: self.shared.retained, origin: .peer, tombstoneEnd: end) == .stored, isChange {
-            self.retainedCatchUp.onRepaired(message)
+            self.retainedCatchUp.onRepaired(message, kept: kept)
         }
         return true
     }

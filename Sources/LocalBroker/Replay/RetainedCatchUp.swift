@@ -82,7 +82,7 @@ final class RetainedCatchUp {
 
     /// A topic has got its value by a repair, or by a message that not all of its subscribers receive.
     ///
-    /// - Parameter kept: if the value is a superseded will, a hash of the previous payload, which subscribers keep.
+    /// - Parameter kept: if the value is a will that may be false, a hash of the payload that subscribers still have.
     func onRepaired(_ value: MessageView, kept: UInt64? = nil) {
         // A will concerns its client, even without subscribers.
         var shards: Set<Int> = PublicationTime.of(value) == nil ? [] : Set(0..<self.shard.shared.shardCount)

@@ -75,12 +75,16 @@ extension Shard {
         let old: RetainedEntry? = self.shared.retained.entry(topic: will.topic)
         let isChange: Bool = !self.isRetained(payloadOf: will)
         let outcome: RetainedOutcome = self.store(will, in: self.shared.retained, origin: .peer)
-        guard outcome == .stored, isChange, !will.payload.isEmpty, let old, Self.mayOvertake(will, replacing: old)
-        else { return }
-        // The previous value may return with a higher timestamp, and must not be sent again then.
-        let kept: UInt64 = old.withRecord { (record: UnsafeRawBufferPointer) -> UInt64 in
-            StableHash.hash(MessageRecord.read(record)?.payload ?? record)
+        guard outcome == .stored, isChange, !will.payload.isEmpty, Self.mayOvertake(will, replacing: old) else {
+            return
         }
-        self.retainedCatchUp.onRepaired(will, kept: kept)
+        self.retainedCatchUp.onRepaired(will, kept: Self.payloadHash(of: old))
+    }
+
+    /// Identifies the value that a will replaces. It may return with a higher timestamp, and must not be sent again then.
+    static func payloadHash(of entry: RetainedEntry?) -> UInt64 {
+        // A missing value counts as a deletion. The empty buffer is never read.
+        let empty = UnsafeRawBufferPointer(start: nil, count: 0)
+        return entry?.withRecord { StableHash.hash(MessageRecord.read($0)?.payload ?? empty) } ?? StableHash.hash(empty)
     }
 }

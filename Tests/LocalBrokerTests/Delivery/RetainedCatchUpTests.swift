@@ -82,10 +82,11 @@ struct RetainedCatchUpTests {
         }
 
         /// A peer repairs the retained store with the will of one connection of the client "device".
-        func repairWill(epoch: UInt64, counter: UInt64) {
+        func repairWill(epoch: UInt64, counter: UInt64, isPresumed: Bool = false) {
             self.withValue("offline", counter) { message in
                 var will = message
                 will.id = MessageID(willOf: AcceptedConnection(ClientID(text: "device"), epoch: epoch))
+                if isPresumed { will.id.markPresumed() }
                 var record = ByteBuffer()
                 MessageRecord.append(will, qos: .atLeastOnce, to: &record)
                 _ = record.withUnsafeReadableBytes { self.shard.storeFromPeer($0) }
@@ -128,6 +129,16 @@ struct RetainedCatchUpTests {
         bench.publish("old", counter: 2)
         bench.publish("new", counter: 4)
         try bench.expect(["old", "new"], afterSeconds: 3)
+    }
+
+    @Test("a false will is revoked only for subscribers that have received it", arguments: [false, true])
+    func revokedWill(isDelivered: Bool) throws {
+        let bench = try Bench()
+        bench.repairWill(epoch: 8, counter: 2, isPresumed: true)
+        if isDelivered { try bench.expect(["offline"], afterSeconds: 2) }
+        bench.repair("", counter: 5)
+        try bench.expect(isDelivered ? [""] : [], afterSeconds: 3)
+        #expect(bench.retained == nil)
     }
 
     @Test("a restated value does not suppress another payload with the same topic and timestamp")
