@@ -225,8 +225,7 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
             )
             self.departing.removeValue(forKey: key)?.takeBack()
         case .quiesce(let key, let oldOwner, let tableSequence):
-            let request = MarkerScheduler.Request(key: key, source: oldOwner, tableSequence: tableSequence)
-            self.markers.add(request, isBusy: self.core.isBusy)
+            self.schedule(MarkerScheduler.Request(key: key, source: oldOwner, tableSequence: tableSequence))
         case .install(let number, let oldOwner, let subscriptions):
             self.install(MoveKey(number: number, oldOwner: oldOwner), subscriptions)
         case .markerForArriving(let number, let oldOwner, let origin):
@@ -336,6 +335,15 @@ final class TakeoverShell: LinkObserver, FailoverObserver {
         } else if let slot = self.slots[origin] {
             body(slot)
         }
+    }
+
+    private func schedule(_ request: MarkerScheduler.Request) {
+        let add: () -> Void = { [weak self] in self?.markers.add(request, isBusy: self?.core.isBusy == true) }
+        guard let outbox: OutboxCoordinator = self.failover.outbox else { return add() }
+        let isForOwnClient: Bool =
+            request.key.newOwner == self.hub.configuration.name
+            && self.core.claims.isForConnection(request.key.number)
+        outbox.whenMarkerMayFollow(to: request.source, mayBeForMerge: !isForOwnClient, add)
     }
 
     private func sendMarkers(_ requests: [MarkerScheduler.Request]) {

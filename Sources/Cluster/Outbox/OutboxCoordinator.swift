@@ -23,6 +23,7 @@ final class OutboxCoordinator {
     private let router: OutboxRouter
     private(set) var routes: StoredRoutes
     private var lanes: [OutboxLane] = []
+    private var markers = HeldMarkers()
     /// The member that is being added, if its sessions were adopted while it was running.
     var returningMember: NodeID?
     private var isStarted: Bool = false
@@ -202,6 +203,15 @@ final class OutboxCoordinator {
         if self.isDurable { self.queue.storage.whenStored(body) } else { body() }
     }
 
+    /// Calls `send`, usually at once, when this node's marker for a session that leaves `member` may follow its messages.
+    func whenMarkerMayFollow(to member: String, mayBeForMerge: Bool, _ send: @escaping () -> Void) {
+        guard self.failover.broker?.delaysForMerges == true, let lane: OutboxLane = self.lane(to: member) else {
+            return send()
+        }
+        self.markers.add(behind: lane, mayBeForMerge: mayBeForMerge, now: self.hub.loop.now, send: send)
+        self.scheduleReview(in: .zero)
+    }
+
     /// The operator states that a member will not return.
     func forget(_ name: String) {
         guard let member: NodeID = self.members.roster[name]?.node else { return }
@@ -244,9 +254,8 @@ final class OutboxCoordinator {
             if lane.hasRoom { lane.endDiversionIfCaughtUp() }
             self.queue.storage.setStoring(lane.outlet.isAway || lane.outlet.isDiverted, for: lane.outlet.slot)
         }
-        if !self.lanes.contains(where: { $0.outlet.isDiverted && !$0.outlet.isAway }) {
-            self.failover.broker?.delaysForMerges = false
-        }
+        if !self.lanes.contains(where: \.isCatchingUp) { self.failover.broker?.delaysForMerges = false }
+        self.sendDueMarkers()
         if gaps.isEmpty { self.routes.sweep(self.hub.peers.values) }
         let hasMessages: Bool = !self.queue.segments.isEmpty
         if hasMessages || self.members.expectsRedirections { self.failover.onDisturbance() }
@@ -254,7 +263,7 @@ final class OutboxCoordinator {
         self.router.setExpectsBacklog(gaps.isEmpty && self.members.expectsRedirections)
         self.members.report(hasMessages: hasMessages)
         self.sender.resume(gaps: gaps)
-        if hasMessages && self.hub.loop.now < self.lastEvent + Self.reviewPeriod
+        if hasMessages && self.hub.loop.now < self.lastEvent + Self.reviewPeriod || !self.markers.isEmpty
             || self.lanes.contains(where: { $0.isActive && $0.mergeWait != nil })
         {
             self.scheduleReview(in: Self.reviewInterval)
@@ -265,6 +274,11 @@ final class OutboxCoordinator {
         guard lane.mergeWait != nil else { return }
         let isBusy: Bool = self.hub.peers[lane.outlet.name]?.isInStep != true || self.failover.isMerging()
         if lane.mergeWait?.isOver(isBusy: isBusy, now: self.hub.loop.now) == true { lane.mergeWait = nil }
+    }
+
+    private func sendDueMarkers() {
+        guard !self.markers.isEmpty else { return }
+        for send in self.markers.takeDue(isMerging: self.failover.isMerging(), now: self.hub.loop.now) { send() }
     }
 
     private func reviewLanes(isComplete: Bool) {

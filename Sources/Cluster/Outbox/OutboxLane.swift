@@ -43,6 +43,9 @@ final class OutboxLane: OutletBacking {
 
     var isActive: Bool { self.outlet.backing != nil }
 
+    /// The member is present, but new messages for it still go to the outbox.
+    var isCatchingUp: Bool { self.outlet.isDiverted && !self.outlet.isAway }
+
     /// Whether the link has room for another segment.
     var hasRoom: Bool { self.linkBytes <= self.linkBytesMax / 16 }
 
@@ -134,7 +137,7 @@ final class OutboxLane: OutletBacking {
     }
 
     func endDiversionIfCaughtUp() {
-        guard self.outlet.isDiverted, !self.outlet.isAway, self.mergeWait == nil else { return }
+        guard self.isCatchingUp, self.mergeWait == nil else { return }
         self.outlet.isDiverted = self.queue.segments.contains { $0.lane === self && $0.progress.isQueued }
     }
 

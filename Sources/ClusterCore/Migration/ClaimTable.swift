@@ -25,6 +25,8 @@ package struct ClaimTable: Sendable {
     /// The claim for which a connecting client waits.
     func connection(of clientID: String) -> Claim? { self.connections[clientID].flatMap { self.claims[$0] } }
 
+    package func isForConnection(_ number: UInt64) -> Bool { self.claims[number]?.message.isTransfer == false }
+
     func transfer(of clientID: String) -> Claim? { self.transfers[clientID].flatMap { self.claims[$0] } }
 
     func contains(client clientID: String) -> Bool {

@@ -212,7 +212,10 @@ extension Connection {
     /// routed again. [MQTT-4.3.3-10]
     private func deliverOnce(_ message: MessageView, _ packet: PublishedPacket, _ session: Session) {
         guard !session.state.received.contains(packet.packetID) else {
-            if session.state.unconfirmed.remove(packet.packetID) { self.delivery.publishAgain(message, from: self) }
+            if session.state.unconfirmed.remove(packet.packetID) {
+                self.delivery.publishAgain(message, from: self)
+                self.shard.storeReceipt(packet.packetID, of: session)
+            }
             // Earlier the message may not have been acknowledged, as nothing could be stored or peers had not confirmed
             // it.
             var awaits = AnswerWait(storage: self.shard.shared.storage != nil, peers: self.shard.awaitAllPeers())

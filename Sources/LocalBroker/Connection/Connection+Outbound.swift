@@ -240,7 +240,9 @@ extension Connection {
             if entry.qos == .exactlyOnce, mayHaveBeenSent { self.freePacketID(entry.packetID) }
             return false
         }
-        if entry.share != 0, entry.qos == .exactlyOnce, !isDuplicate, message.id.isPresent, let session,
+        // Only a delivery at QoS 2 must be finished once it has begun.
+        if entry.share != 0, self.shard.checksCompletedJobs(at: entry.qos), !isDuplicate || entry.qos != .exactlyOnce,
+            message.id.isPresent, let session,
             self.shard.shared.completedJobs.contains(MessageID(of: message, entry, shares: session.state.shares))
         {
             return false

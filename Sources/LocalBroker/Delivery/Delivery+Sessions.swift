@@ -251,7 +251,8 @@ extension Delivery {
     ) -> Bool {
         // The queue checks jobs against `CompletedJobs` and `FailingJobs`.
         guard let connection = session.connection,
-            share == 0 || qos != .exactlyOnce && !self.shared.failingJobs.isAnyDelayed(at: self.shard.now)
+            share == 0
+                || !self.shard.checksCompletedJobs(at: qos) && !self.shared.failingJobs.isAnyDelayed(at: self.shard.now)
         else { return false }
         let header = PublishHeader(
             version: connection.version,

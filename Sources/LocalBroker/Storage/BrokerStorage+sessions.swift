@@ -108,10 +108,15 @@ extension BrokerStorage {
             )
         }
         let (last, lastOrphan) = try await self.readMessages(into: sessions)
+        let hasHadPeers: Bool = self.hasHadCopies || !outbox.settings.isEmpty
         try await self.forEach(.receipts) { value in
             guard case .receipt(let receipt) = value else { return }
-            if sessions[receipt.session] == nil { self.submit(.delete(value.key)) }
-            sessions[receipt.session]?.session.add(receipt)
+            guard let loading: Loading = sessions[receipt.session] else { return self.submit(.delete(value.key)) }
+            loading.session.add(receipt)
+            // The next process would assume that all stored sessions have the message, even those that arrive later.
+            if hasHadPeers, standsIn == nil, loading.session.state.unconfirmed.contains(receipt.packetID) {
+                self.submit(.delete(value.key))
+            }
         }
         var (wills, lastWill) = try await self.readWills(
             into: sessions,
@@ -157,7 +162,7 @@ extension BrokerStorage {
                 session.state.provisional = session.state.provisional?.inheriting(wasPromoted ? OutboundLog() : known)
             }
             session.state.history = histories.take(session: number, client: session.clientID)
-            if self.hasHadCopies || !outbox.settings.isEmpty || standsIn != nil || session.state.history != nil {
+            if hasHadPeers || standsIn != nil || session.state.history != nil {
                 // With stored identifiers, all messages that may have been sent are marked as in flight.
                 session.state.ledger = SessionLedger(restoring: session.identifiers == nil ? known : OutboundLog())
                 session.state.ledger?.addHome(

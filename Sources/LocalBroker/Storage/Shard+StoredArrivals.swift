@@ -33,7 +33,9 @@ extension Shard {
         }
         BridgeReceipts(shard: self, session: session).storeAll()
         OwedReleases(shard: self, session: session).storeAll()
-        for packetID in session.state.received.all { self.storeReceipt(packetID, of: session) }
+        for packetID in session.state.received.all where !session.state.unconfirmed.contains(packetID) {
+            self.storeReceipt(packetID, of: session)
+        }
         // Its old owner has waited for the peers. Without this, its messages would be published again if this node died.
         self.storeConfirmation(of: session)
         var log = session.state.log

@@ -1,4 +1,5 @@
 import NIOCore
+import Protocol
 import Synchronization
 
 /// The QoS 2 jobs that members have recently received. Safe on any thread.
@@ -73,6 +74,12 @@ extension Broker {
 }
 
 extension Shard {
+    /// After an outage, the second copy of a QoS 2 job can also be with a member that subscribes at QoS 1.
+    @inline(__always)
+    func checksCompletedJobs(at qos: QoS) -> Bool {
+        qos == .exactlyOnce || self.shared.reconciliation.isRecording.load(ordering: .relaxed)
+    }
+
     /// Call this before the session's queue handles the PUBREC.
     func noteJobReceived(_ packetID: UInt16, by session: Session) {
         guard let index = session.state.log.find(packetID) else { return }

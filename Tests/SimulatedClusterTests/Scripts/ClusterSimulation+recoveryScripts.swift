@@ -6,6 +6,24 @@ import Protocol
 
 /// Scripts for the cases of `RecoveryBranch` that random faults seldom reach.
 extension ClusterSimulation {
+    func arriveBetweenRestarts(_ roles: Roles) {
+        let subscriber = self.join(roles.backup, subscribing: ["t/0"])
+        let publisher = self.join(roles.owner)
+        self.network.cut(roles.owner.site, roles.backup.site)
+        self.send(1, by: publisher)
+        self.runWhileSound(milliseconds: 100)
+        for _ in 0..<2 {
+            self.end(roles.owner, isTold: true)
+            self.network.healAll()
+            self.switchOn(roles.owner)
+            self.move(subscriber, to: roles.owner)
+            self.runWhileSound(milliseconds: 1_500)
+        }
+        if !subscriber.lastValues.isEmpty { self.breaks("the message has arrived without its retransmission") }
+        self.move(publisher, to: roles.owner)
+        self.wait("the message arrives") { !subscriber.lastValues.isEmpty }
+    }
+
     func migrateWithUnstoredReceipt(_ roles: Roles) {
         self.join(roles.owner, subscribing: ["t/0"]).drop()
         let publisher = self.join(roles.owner)

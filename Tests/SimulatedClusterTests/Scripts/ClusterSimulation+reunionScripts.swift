@@ -55,12 +55,7 @@ extension ClusterSimulation {
             self.move(client, to: node)
         }
         let publisher = self.join(roles.backup, isKept: false)
-        self.runWhileSound(milliseconds: 1_500)
-        self.isolate(roles.owner)
-        self.runWhileSound(milliseconds: 8_000)
-        self.time.skip(nanoseconds: 3_600 * FaultHistory.second)
-        self.runWhileSound(milliseconds: 2_000)
-        self.healPartition()
+        self.isolateForAnHour(roles.owner)
         self.wait("the copy is merged") { roles.owner.process?.session(of: subscriber.clientID) == nil }
         self.send(1, by: publisher)
         self.wait("the message arrives") { !subscriber.lastValues.isEmpty }
@@ -71,6 +66,52 @@ extension ClusterSimulation {
         self.send(1, by: publisher)
         self.runWhileSound(milliseconds: 3_000)
         self.switchOn(roles.third)
+    }
+
+    func departDuringMergeWait(_ roles: Roles) {
+        self.ledger.reportsAllAnomalies = true
+        self.stopGracefully(roles.third)
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let publisher = self.join(roles.backup, isKept: false)
+        self.isolateForAnHour(roles.owner)
+        self.wait("the copy is merged") { roles.backup.process?.session(of: subscriber.clientID) == nil }
+        self.send(1, by: publisher)
+        self.move(subscriber, to: roles.backup)
+        self.send(1, by: publisher)
+        self.runWhileSound(milliseconds: 3_000)
+        let order = self.ledger.clients[subscriber.index].received.map(\.message)
+        if order != [0, 1] { self.breaks("\(subscriber.name) receives \(order)") }
+        self.switchOn(roles.third)
+    }
+
+    func moveJobOfAdoptedCopy(_ roles: Roles) {
+        let member = self.addClient(isKept: true)
+        member.awayUntil = self.time.now + 3_600 * FaultHistory.second
+        self.wishes[member.index] = [("$share/g/s/#", .atLeastOnce)]
+        self.move(member, to: roles.owner)
+        let publisher = self.join(roles.owner, isKept: false)
+        member.drop()
+        self.runWhileSound(milliseconds: 100)
+        self.send(1, on: "s/0", by: publisher)
+        self.wait("the job is acknowledged") { !publisher.hasUnacknowledged }
+        self.isolate(roles.owner)
+        self.runWhileSound(milliseconds: 8_000)
+        let worker = self.join(roles.backup, isKept: false, subscribing: ["$share/g/s/#"])
+        self.wait("the job has moved") { !self.ledger.received(by: worker.index).isEmpty }
+        self.runWhileSound(milliseconds: 500)
+        worker.drop()
+        self.healPartition()
+        self.runWhileSound(milliseconds: 3_000)
+        self.move(member, to: roles.owner)
+    }
+
+    private func isolateForAnHour(_ node: VirtualNode) {
+        self.runWhileSound(milliseconds: 1_500)
+        self.isolate(node)
+        self.runWhileSound(milliseconds: 8_000)
+        self.time.skip(nanoseconds: 3_600 * FaultHistory.second)
+        self.runWhileSound(milliseconds: 2_000)
+        self.healPartition()
     }
 
     /// The node whose name loses a tie adopts a session, and then freezes.

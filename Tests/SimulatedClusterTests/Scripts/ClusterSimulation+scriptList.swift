@@ -201,6 +201,12 @@ extension ClusterSimulation {
         case twoProvisionalCopies
         /// A QoS 0 subscriber migrates to a node whose messages wait in the outbox.
         case migrationDuringMergeWait
+        /// A QoS 2 subscriber leaves such a node.
+        case departureDuringMergeWait
+        /// A subscriber migrates to a node that restarts twice before a QoS 2 message is retransmitted.
+        case arrivalBetweenRestarts
+        /// The adopted copy of a QoS 1 member's session gives away a QoS 2 job that the original still has.
+        case jobInBothCopies
 
         /// Whether it simulates minutes, which needs the optimized build.
         var isLong: Bool {
@@ -212,7 +218,7 @@ extension ClusterSimulation {
 
         var replicas: Int {
             switch self {
-            case .willsAfterUnreplicatedRestart, .powerLossAfterConnAck: 0
+            case .willsAfterUnreplicatedRestart, .powerLossAfterConnAck, .arrivalBetweenRestarts: 0
             case .rivalPromotions: 2
             default: 1
             }
@@ -227,7 +233,7 @@ extension ClusterSimulation {
             case .healthyPair, .willsAfterRestart, .willsAfterUnreplicatedRestart: true
             case .restartAfterAdoption, .arrivingMember, .deathAfterResumption: true
             case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies,
-                .migrationDuringMergeWait:
+                .migrationDuringMergeWait, .departureDuringMergeWait, .arrivalBetweenRestarts, .jobInBothCopies:
                 true
             case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
                 true
@@ -275,7 +281,7 @@ extension ClusterSimulation {
                 .all
             case .restartAfterAdoption, .arrivingMember, .deathAfterResumption: .all
             case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies,
-                .migrationDuringMergeWait:
+                .migrationDuringMergeWait, .departureDuringMergeWait, .arrivalBetweenRestarts, .jobInBothCopies:
                 .all
             case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
                 .all
