@@ -27,7 +27,6 @@ final class OutboxCoordinator {
     /// The member that is being added, if its sessions were adopted while it was running.
     var returningMember: NodeID?
     private var isStarted: Bool = false
-    private var hasDurablePeer: Bool = false
     /// Messages beyond `unassignedBytesMax` since the last review.
     private var unassignedLost: Int = 0
     private var lastEvent: NIODeadline = .distantPast
@@ -113,7 +112,6 @@ final class OutboxCoordinator {
     }
 
     func onReport(_ report: OutboxReport, from peer: LinkPeer) {
-        if report.isDurable { self.hasDurablePeer = true }
         // An outbox relies on message identities, even without replication.
         if report.isDurable || self.isDurable { self.failover.broker?.enableReconciliation() }
         self.members.onReport(report, from: peer)
@@ -186,8 +184,8 @@ final class OutboxCoordinator {
     /// Keeps messages for share groups whose members may be on nodes that this one cannot reach yet.
     private func keep(unassigned shares: ByteBuffer) -> Bool {
         let missed: Set<SegmentProgress.Gap>? = self.isStarted ? self.members.gaps : nil
-        // A node that has restarted without a disk gets the stored backlog for its former members.
-        guard self.isDurable || self.hasDurablePeer, missed?.isEmpty != true else { return false }
+        // Even a node that has restarted without a disk gets the backlog for its former members.
+        guard missed?.isEmpty != true else { return false }
         guard self.isDurable || self.queue.bytes < Self.unassignedBytesMax else {
             self.unassignedLost += OutboxRecords.sequenced(shares).1
             return false

@@ -242,7 +242,7 @@ extension TakeoverCore {
     }
 
     mutating func end(_ message: TakeoverMessage, to oldOwner: String, now: NIODeadline) -> Action {
-        self.endings.note(message, to: oldOwner, until: now + self.settings.giveTimeout, now: now)
+        self.endings.note(message, to: oldOwner, until: now + self.settings.confirmationTimeout, now: now)
         return .send(message, to: oldOwner)
     }
 

@@ -122,7 +122,7 @@ extension TakeoverCore {
             return []
         }
         self.departures[key]?.onCaptured()
-        self.departures[key]?.deadline = now + self.settings.giveTimeout
+        self.departures[key]?.deadline = now + self.settings.confirmationTimeout
         self.offers?.open[departure.claim.clientID]?.isSent = true
         let parts = TakeoverMessage.parts(of: image)
         return parts.enumerated().map { index, part in

@@ -35,8 +35,11 @@ package struct TakeoverCore: Sendable {
         /// How long a new owner waits for the next part of a session. The old owner may be waiting for markers
         /// meanwhile.
         package var partTimeout = TimeAmount.seconds(10)
-        /// How long an old owner waits for word of a session that it has sent, before it takes the session back.
+        /// How long the source waits for the next step of a migration before it takes the session back.
         package var giveTimeout = TimeAmount.seconds(15)
+        /// The same for the confirmation of a session that it has sent. A destination whose disk fails must have stepped
+        /// aside by then, so that the client resumes its replica instead of this older copy.
+        package var confirmationTimeout: TimeAmount = .seconds(20)
         /// Whether it then takes the session back from a node that is linked. That one may be waiting for a backup.
         package var takesBack = true
         /// How long a session refuses a straggler's messages once the straggler is linked again. After that it takes

@@ -151,6 +151,17 @@ struct TakeoverCoreTests {
         #expect(core.peers.isEmpty && core.violatedInvariant(now: later) == nil)
     }
 
+    @Test("a sent session is taken back only after a destination with a failing disk would have left")
+    func unconfirmedSession() {
+        var core = self.oldOwner()
+        _ = core.onMessage(.cut(claim: 1, oldOwner: "a", tableSequence: 0), from: "b", now: self.now)
+        let sentAt = self.now + core.settings.markerTimeout
+        #expect(core.onTime(sentAt) == [.capture(self.key)])
+        _ = core.onCaptured(self.key, ByteBuffer(string: "state"), now: sentAt)
+        #expect(!core.onTime(sentAt + .seconds(18)).contains(.takeBack(self.key)))
+        #expect(core.onTime(sentAt + core.settings.confirmationTimeout).contains(.takeBack(self.key)))
+    }
+
     @Test("no deadline stays due after a stall that outlasts both deadlines of a departure")
     func longStall() {
         var core = self.oldOwner()

@@ -156,6 +156,19 @@ extension ClusterSimulation {
         self.waitForRecovery()
     }
 
+    func sendJobsToRestartedNode(_ roles: Roles) {
+        self.join(roles.owner, subscribing: ["$share/g/s/#"]).neverReturns = true
+        self.join(roles.third, subscribing: ["$share/g/s/#"]).drop()
+        let publisher = self.join(roles.backup, isKept: false)
+        self.switchOff(roles.owner, gracefully: false)
+        self.send(3, on: "s/0", by: publisher)
+        self.runWhileSound(milliseconds: 100)
+        self.network.cut(roles.third.site, roles.owner.site)
+        self.time.plan(inMilliseconds: 700) { [unowned self] in self.network.healAll() }
+        self.switchOn(roles.owner)
+        self.runWhileSound(milliseconds: 5_000)
+    }
+
     func keepRetainedValueInQueue(_ roles: Roles) {
         let subscriber = self.join(roles.owner, subscribing: ["r/#"])
         let publisher = self.join(roles.owner, isKept: false)

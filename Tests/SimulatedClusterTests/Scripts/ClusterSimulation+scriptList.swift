@@ -207,6 +207,8 @@ extension ClusterSimulation {
         case arrivalBetweenRestarts
         /// The adopted copy of a QoS 1 member's session gives away a QoS 2 job that the original still has.
         case jobInBothCopies
+        /// A restarted node receives jobs for its former member before it knows the other members.
+        case jobsForEmptyNode
 
         /// Whether it simulates minutes, which needs the optimized build.
         var isLong: Bool {
@@ -218,7 +220,7 @@ extension ClusterSimulation {
 
         var replicas: Int {
             switch self {
-            case .willsAfterUnreplicatedRestart, .powerLossAfterConnAck, .arrivalBetweenRestarts: 0
+            case .willsAfterUnreplicatedRestart, .powerLossAfterConnAck, .arrivalBetweenRestarts, .jobsForEmptyNode: 0
             case .rivalPromotions: 2
             default: 1
             }
@@ -289,7 +291,7 @@ extension ClusterSimulation {
                 .jobsAfterMissedFailover, .jobsForUnreachableMember, .retainedValueOnlyInQueue, .rivalPromotions,
                 .restartDuringPromotion, .healAfterExpiredBacklog, .returnToFailingDisk:
                 .all
-            case .replacedWorkers, .deathDuringJobTransfer: .crashes
+            case .replacedWorkers, .deathDuringJobTransfer, .jobsForEmptyNode: .crashes
             case .presumedWills, .retainedConflict: .partitions
             case .deathDuringDeferral, .deathAfterLazyWrite: .crashes
             case .healthyPair, .subscriptionOnLossyLink, .slowSubscriber, .reconnectStorm, .willBehindReplay: .links

@@ -48,6 +48,7 @@ extension ClusterSimulation {
         case .departureDuringMergeWait: self.departDuringMergeWait(roles)
         case .arrivalBetweenRestarts: self.arriveBetweenRestarts(roles)
         case .jobInBothCopies: self.moveJobOfAdoptedCopy(roles)
+        case .jobsForEmptyNode: self.sendJobsToRestartedNode(roles)
         case .replacedWorkers: self.replaceWorkers(roles)
         case .deathDuringJobTransfer: self.dieDuringJobTransfer(roles)
         case .presumedWills: self.outlastWills(roles)
