@@ -34,6 +34,18 @@ extension OutboundLog {
         return true
     }
 
+    /// Finds an unsent QoS 2 delivery. Packet identifiers alone can repeat in a long queue.
+    func findWaiting(_ packetID: UInt16, _ id: MessageID, shares: ShareNumbers) -> CircularBuffer<Entry>.Index? {
+        self.entries.firstIndex { (entry: Entry) -> Bool in
+            guard entry.packetID == packetID, entry.state == .waiting, entry.qos == .exactlyOnce else { return false }
+            var found: MessageID?
+            self.withBytes(of: entry) { record in
+                found = MessageRecord.read(record).map { MessageID(of: $0, entry, shares: shares) }
+            }
+            return found == id
+        }
+    }
+
     /// Puts the waiting messages of another log behind the first `count` that wait here. Those that follow must not be stored
     /// yet.
     ///

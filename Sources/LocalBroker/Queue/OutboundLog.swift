@@ -235,6 +235,12 @@ struct OutboundLog: Sendable {
         }
     }
 
+    mutating func setPacketID(_ packetID: UInt16, at index: CircularBuffer<Entry>.Index) {
+        self.entries[index].packetID = packetID
+        // This change stores the whole entry, whatever its state.
+        if self.entries[index].message != 0 { self.changes.append(.received(self.entries[index])) }
+    }
+
     /// The client has completed a QoS 2 message. [MQTT-4.3.3-5]
     mutating func onComplete(_ packetID: UInt16) -> Bool {
         guard let index = self.find(packetID), self.entries[index].state == .awaitingComplete else { return false }

@@ -88,6 +88,9 @@ struct QueueMerge {
             {
                 _ = own.carriedIdentifiers.insert(entry.packetID)
             }
+            if needsRelease, hasIdentity, !isDelivered, self.renumberUnsent(id, as: entry.packetID, in: &own) {
+                needsRelease = false
+            }
             guard !isKnown, !hasIdentity || !self.history.contains(id) else { return }
             if let wanted, entry.share == 0, !Self.matches(message, wanted) { return }
             if hasIdentity, self.added.weight < TailScan.weightMax { self.added.insert(id) }
@@ -133,6 +136,17 @@ struct QueueMerge {
         own.log.staysInRange = true
         RecoveryBranch.packetIdentifierCarriedOver.mark()
         _ = own.carriedIdentifiers.insert(packetID)
+        return true
+    }
+
+    /// Gives a message that only the other copy may have sent the packet identifier that it had there.
+    private mutating func renumberUnsent(_ id: MessageID, as packetID: UInt16, in own: inout SessionState) -> Bool {
+        guard let current: UInt16 = self.queued[id], current != 0, own.ledger?.mayHaveSent(current) != true,
+            !own.carriedIdentifiers.contains(current),
+            let index: CircularBuffer<OutboundLog.Entry>.Index = own.log.findWaiting(current, id, shares: own.shares),
+            self.carry(packetID, into: &own)
+        else { return false }
+        own.log.setPacketID(packetID, at: index)
         return true
     }
 

@@ -231,7 +231,9 @@ struct WillOrdering {
 
     /// Whether a queued will is false, or was already superseded when its session was last merged. Counts it if so.
     func drops(_ id: MessageID, mergedAt epoch: UInt64) -> Bool {
-        guard self.registry.isRefuted(id) || epoch != 0 && id.isWill && self.registry.isSuperseded(id, before: epoch)
+        guard
+            self.registry.isRefuted(id)
+                || epoch != 0 && id.isWill && self.registry.isSuperseded(id.asQueued, before: epoch)
         else { return false }
         self.shard.statistics.willsSuperseded += 1
         return true
@@ -247,7 +249,7 @@ struct WillOrdering {
         guard hasWills else { return messages }
         var kept: OutboundLog = OutboundLog()
         messages.forEachWaiting { entry, record in
-            if let message = MessageRecord.read(record), self.drops(message.id, asOf: serial) { return }
+            if let message = MessageRecord.read(record), self.drops(message.id.asQueued, asOf: serial) { return }
             _ = kept.add(moved: record, entry)
         }
         return kept

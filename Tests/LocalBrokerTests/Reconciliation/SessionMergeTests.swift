@@ -140,6 +140,21 @@ struct SessionMergeTests {
         #expect(own.owedReleases.all == (isCarried ? [1] : [1, 2, 3]))
     }
 
+    @Test("a message that both copies have queued takes the identifier with which one of them has sent it")
+    func sentByOtherCopy() {
+        var own = self.subscriber(after: 5_001)
+        own.log.appendWaiting(of: self.state([1, 2], qos: .exactlyOnce).log)
+        for (index, packetID) in zip(own.log.entries.indices, [UInt16(5_000), 5_001]) {
+            own.log.entries[index].packetID = packetID
+        }
+        var other = self.state([1, 2], qos: .exactlyOnce)
+        other.log.sendNext { _, _ in true }
+        let added = own.unite(other)
+        #expect(self.sequences(added) == [])
+        #expect(self.packetIDs(own.log) == [1, 5_001])
+        #expect(own.carriedIdentifiers.all == [1] && own.owedReleases.all == [])
+    }
+
     @Test("a carried identifier survives a second merge, and one of two messages that share it is renumbered")
     func carriedTwice() {
         var sent = self.state([1], qos: .exactlyOnce)

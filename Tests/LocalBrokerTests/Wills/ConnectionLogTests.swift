@@ -87,6 +87,20 @@ struct ConnectionLogTests {
         #expect(registry.contestedClients.isEmpty)
     }
 
+    @Test("a merged queue drops a will for a later connection, but not for its own presumption")
+    func presumedElsewhere() throws {
+        let broker = try VirtualBroker(.test(), shardCount: 1)
+        let shard = broker.shards[0]
+        let will = MessageID(willOf: self.connection(1, 10))
+        var presumed = will
+        presumed.markPresumed()
+        shard.shared.wills.note([presumed.connection], nowSeconds: 0)
+        #expect(!shard.wills.drops(will, mergedAt: 20))
+        shard.shared.wills.note([self.connection(1, 14)], nowSeconds: 0)
+        #expect(shard.wills.drops(will, mergedAt: 20))
+        withExtendedLifetime(broker) {}
+    }
+
     @Test("a will keeps its identity in records and images")
     func image() throws {
         var will = try StoredWill(Will(topic: "w", payload: [1]))
