@@ -11,6 +11,8 @@ final class RosterKeeper {
     /// for as long as the outbox is smaller than `recoveredBytesMax`.
     private static let recoveredPatience: TimeAmount = .hours(24)
     private static let recoveredBytesMax: Int = 64 << 20
+    /// How long gossip may take to bring back a member that a peer is in contact with.
+    private static let returnPatience: TimeAmount = .seconds(30)
 
     private unowned let failover: FailoverCoordinator
     private var hub: LinkHub { self.failover.hub }
@@ -20,6 +22,9 @@ final class RosterKeeper {
     private var recoveredAt: [NodeID: NIODeadline] = [:]
     private var lastReport: OutboxReport?
     private var peersWithMessages: Set<String> = []
+    /// By peer, the released members that it does not report as absent. They may only have been unreachable from here, and
+    /// have received sessions since.
+    private var doubted: [String: (members: Set<String>, until: NIODeadline)] = [:]
 
     init(_ failover: FailoverCoordinator, storage: OutboxStorage) {
         self.failover = failover
@@ -50,8 +55,9 @@ final class RosterKeeper {
         let members: [SegmentProgress.Gap] = self.missing.map {
             core.isRecovered($0) ? .recoveredMember($0.name) : .member($0.name)
         }
+        let returning: [String] = self.doubted.values.flatMap(\.members).filter { self.hub.peers[$0] == nil }
         return Set(
-            members + self.hub.stalePeers.map(SegmentProgress.Gap.member)
+            members + (returning + self.hub.stalePeers).map(SegmentProgress.Gap.member)
                 + promotions.map(SegmentProgress.Gap.promotion)
         )
     }
@@ -72,12 +78,16 @@ final class RosterKeeper {
             if entry.state == .released, self.failover.absentAtReunion.contains(entry.node.name) { continue }
             self.roster.learn(entry)
         }
+        let released: [String] = self.absent.filter { $0.state == .released }.map(\.node.name)
+        let members: Set<String> = Set(released).subtracting(report.absent.map(\.node.name))
+        self.doubted[peer.name] = members.isEmpty ? nil : (members, self.hub.loop.now + Self.returnPatience)
     }
 
     /// Applies what the links and failovers have shown.
     func update() {
         let now: NIODeadline = self.hub.loop.now
         self.peersWithMessages = self.peersWithMessages.filter { self.hub.peers[$0] != nil }
+        self.doubted = self.doubted.filter { now < $0.value.until }
         // Release 0.3.0 sends no reports.
         for peer in self.hub.peers.values where peer.outgoing.feed?.version == 3 && self.failover.hasCopies(peer.name) {
             self.roster.onLinked(NodeID(name: peer.name, epoch: peer.epoch))

@@ -26,6 +26,8 @@ final class VirtualMembership {
 
     /// Interrupted paths only delay traffic: no node is declared dead because of them.
     var ignoresPartitions = false
+    /// The indexes of nodes whose news of each other is delayed.
+    var delayedNews: Set<Int> = []
 
     init(simulation: ClusterSimulation) {
         self.simulation = simulation
@@ -138,7 +140,7 @@ final class VirtualMembership {
 
     /// On the observer's loop.
     private func find(_ observer: VirtualNode, _ target: VirtualNode) {
-        guard let process = observer.process else { return }
+        guard let process = observer.process, self.delayedNews != [observer.index, target.index] else { return }
         let known = self.views[observer.index]?[target.index]
         if self.isSeen(target, by: observer), let epoch = target.process?.epoch {
             guard known != epoch, let address = try? target.linkAddress else { return }

@@ -71,6 +71,29 @@ extension ClusterSimulation {
         self.waitForRecovery()
     }
 
+    func migrateToReleasedMember(_ roles: Roles) {
+        let isolated =
+            self.nodes.first { node in self.nodes.count { self.backup(of: $0) === node } == 1 } ?? roles.backup
+        guard let released = self.nodes.first(where: { self.backup(of: $0) === isolated }),
+            let source = self.nodes.first(where: { $0 !== isolated && $0 !== released })
+        else { return self.breaks("no node holds just one replica") }
+        self.join(released, subscribing: ["t/1"])
+        let subscriber = self.join(source, subscribing: ["t/0"])
+        self.ledger.owedByAllNodes.insert(subscriber.index)
+        self.isolate(isolated)
+        self.runWhileSound(milliseconds: 8_000)
+        self.move(subscriber, to: released)
+        self.switchOff(isolated, gracefully: true)
+        self.switchOn(isolated)
+        self.fillOutbox(of: isolated)
+        self.membership.delayedNews = [isolated.index, released.index]
+        self.healPartition()
+        self.runWhileSound(milliseconds: 2_000)
+        self.membership.delayedNews = []
+        self.membership.lookAtAll()
+        self.waitForRecovery()
+    }
+
     /// The subscriber's node and its replica node lose power. A new node replicates the outbox, whose own disk is lost.
     func loseDiskWithOutbox(_ roles: Roles) {
         self.join(roles.owner, subscribing: ["t/0", "$share/g/s/#"]).drop()

@@ -209,6 +209,8 @@ extension ClusterSimulation {
         case jobInBothCopies
         /// A restarted node receives jobs for its former member before it knows the other members.
         case jobsForEmptyNode
+        /// A session migrates to a member whose sessions an isolated node has adopted, and which that node finds last.
+        case migrationToReleasedMember
 
         /// Whether it simulates minutes, which needs the optimized build.
         var isLong: Bool {
@@ -235,7 +237,8 @@ extension ClusterSimulation {
             case .healthyPair, .willsAfterRestart, .willsAfterUnreplicatedRestart: true
             case .restartAfterAdoption, .arrivingMember, .deathAfterResumption: true
             case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies,
-                .migrationDuringMergeWait, .departureDuringMergeWait, .arrivalBetweenRestarts, .jobInBothCopies:
+                .migrationDuringMergeWait, .departureDuringMergeWait, .arrivalBetweenRestarts, .jobInBothCopies,
+                .migrationToReleasedMember:
                 true
             case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
                 true
@@ -283,7 +286,8 @@ extension ClusterSimulation {
                 .all
             case .restartAfterAdoption, .arrivingMember, .deathAfterResumption: .all
             case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies,
-                .migrationDuringMergeWait, .departureDuringMergeWait, .arrivalBetweenRestarts, .jobInBothCopies:
+                .migrationDuringMergeWait, .departureDuringMergeWait, .arrivalBetweenRestarts, .jobInBothCopies,
+                .migrationToReleasedMember:
                 .all
             case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
                 .all

@@ -49,6 +49,7 @@ extension ClusterSimulation {
         case .arrivalBetweenRestarts: self.arriveBetweenRestarts(roles)
         case .jobInBothCopies: self.moveJobOfAdoptedCopy(roles)
         case .jobsForEmptyNode: self.sendJobsToRestartedNode(roles)
+        case .migrationToReleasedMember: self.migrateToReleasedMember(roles)
         case .replacedWorkers: self.replaceWorkers(roles)
         case .deathDuringJobTransfer: self.dieDuringJobTransfer(roles)
         case .presumedWills: self.outlastWills(roles)
