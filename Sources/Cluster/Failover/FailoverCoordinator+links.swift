@@ -58,11 +58,17 @@ extension FailoverCoordinator: PeerLifecycle {
         self.onProvenDead(process)
         // Sessions may have left it without this node's knowledge.
         let isOutOfTouch: Bool =
-            self.outbox?.isDurable == true && self.hub.peers.values.contains(where: \.outgoing.hasMissedHeartbeat)
+            self.outbox?.isDurable == true
+            && (self.hasSilentMembers || self.hub.peers.values.contains(where: \.outgoing.hasMissedHeartbeat))
         if !earlier.state.isHandedOver, wasUnreachable || isOutOfTouch || self.isReplaced(process) {
             self.backlogs.redirect(earlier.sender, of: process, isOrphaned: self.beginsAnew(node.name))
         }
-        guard self.beginsAnew(node.name) || self.inheritsBacklog(of: process) else { return true }
+        guard self.beginsAnew(node.name) || self.inheritsBacklog(of: process) else {
+            if isOutOfTouch, self.hasCopies(node.name), !self.isReplaced(process) {
+                self.outbox?.onRestarted(process, routes: earlier.routes)
+            }
+            return true
+        }
         self.orphan(earlier, of: node.name)
         return false
     }

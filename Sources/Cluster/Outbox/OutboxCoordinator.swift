@@ -23,6 +23,7 @@ final class OutboxCoordinator {
     private let router: OutboxRouter
     private(set) var routes: StoredRoutes
     private var lanes: [OutboxLane] = []
+    private var formerSessions: [FormerSessions] = []
     private var markers = HeldMarkers()
     /// The member that is being added, if its sessions were adopted while it was running.
     var returningMember: NodeID?
@@ -156,6 +157,26 @@ final class OutboxCoordinator {
         if areAll { self.routes.doubtAll() }
     }
 
+    /// A member has restarted while its replica may be on a node that this one cannot reach.
+    func onRestarted(_ process: NodeID, routes: [TableChange]) {
+        let routes: [TableChange] = routes.filter { !$0.isShared }
+        guard self.isStarted, !routes.isEmpty, let broker: Broker = self.failover.broker else { return }
+        let outlet: PeerOutlet = broker.attachPeer(name: StandIn.name(of: process, at: process.name))
+        let sessions = FormerSessions(
+            of: process,
+            filters: routes.map(\.filter),
+            outlet: outlet,
+            queue: self.queue,
+            gaps: self.members.gaps
+        )
+        self.formerSessions.append(sessions)
+        outlet.backing = sessions
+        outlet.isDiverted = true
+        self.queue.storage.setStoring(true, for: outlet.slot)
+        self.hub.host.setAway(outlet, true)
+        self.hub.host.replaceRoutes(routes, of: outlet)
+    }
+
     private func park(_ lane: OutboxLane) {
         lane.rewind(to: 0)
         lane.isParked = true
@@ -245,6 +266,7 @@ final class OutboxCoordinator {
         self.members.update()
         let gaps: Set<SegmentProgress.Gap> = self.members.gaps
         self.reviewLanes(isComplete: gaps.isEmpty)
+        self.reviewFormerSessions(gaps: gaps)
         self.assignSegments()
         for lane in self.lanes where lane.isActive {
             lane.gaps = gaps
@@ -277,6 +299,17 @@ final class OutboxCoordinator {
     private func sendDueMarkers() {
         guard !self.markers.isEmpty else { return }
         for send in self.markers.takeDue(isMerging: self.failover.isMerging(), now: self.hub.loop.now) { send() }
+    }
+
+    private func reviewFormerSessions(gaps: Set<SegmentProgress.Gap>) {
+        for sessions in self.formerSessions {
+            sessions.gaps = gaps
+            guard sessions.isOver(self.failover) else { continue }
+            self.queue.storage.setStoring(false, for: sessions.outlet.slot)
+            self.hub.host.detach(sessions.outlet)
+            sessions.outlet.backing = nil
+            self.formerSessions.removeAll { $0 === sessions }
+        }
     }
 
     private func reviewLanes(isComplete: Bool) {

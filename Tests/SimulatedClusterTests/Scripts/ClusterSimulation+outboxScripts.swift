@@ -94,6 +94,24 @@ extension ClusterSimulation {
         self.waitForRecovery()
     }
 
+    func restartBesideUnseenPromotion(_ roles: Roles) {
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        self.ledger.owedByAllNodes.insert(subscriber.index)
+        self.join(roles.backup, subscribing: ["t/1"])
+        let publisher = self.join(roles.third, isKept: false)
+        self.hasSilentLinks = true
+        self.membership.delayedNews = [roles.third.index, roles.backup.index]
+        self.membership.misjudge(roles.backup, by: roles.third)
+        self.runWhileSound(milliseconds: 10)
+        self.end(roles.owner, isTold: true)
+        self.runWhileSound(milliseconds: 500)
+        self.send(3, by: publisher)
+        self.switchOn(roles.owner)
+        self.wait("the messages are acknowledged") { !publisher.hasUnacknowledged }
+        self.membership.delayedNews = []
+        self.healWhilePublishing(publisher)
+    }
+
     /// The subscriber's node and its replica node lose power. A new node replicates the outbox, whose own disk is lost.
     func loseDiskWithOutbox(_ roles: Roles) {
         self.join(roles.owner, subscribing: ["t/0", "$share/g/s/#"]).drop()

@@ -211,6 +211,8 @@ extension ClusterSimulation {
         case jobsForEmptyNode
         /// A session migrates to a member whose sessions an isolated node has adopted, and which that node finds last.
         case migrationToReleasedMember
+        /// A node restarts without its sessions, whose promoted replica the publisher's node cannot reach.
+        case restartBesideUnseenPromotion
 
         /// Whether it simulates minutes, which needs the optimized build.
         var isLong: Bool {
@@ -238,7 +240,7 @@ extension ClusterSimulation {
             case .restartAfterAdoption, .arrivingMember, .deathAfterResumption: true
             case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies,
                 .migrationDuringMergeWait, .departureDuringMergeWait, .arrivalBetweenRestarts, .jobInBothCopies,
-                .migrationToReleasedMember:
+                .migrationToReleasedMember, .restartBesideUnseenPromotion:
                 true
             case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
                 true
@@ -287,7 +289,7 @@ extension ClusterSimulation {
             case .restartAfterAdoption, .arrivingMember, .deathAfterResumption: .all
             case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies,
                 .migrationDuringMergeWait, .departureDuringMergeWait, .arrivalBetweenRestarts, .jobInBothCopies,
-                .migrationToReleasedMember:
+                .migrationToReleasedMember, .restartBesideUnseenPromotion:
                 .all
             case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
                 .all

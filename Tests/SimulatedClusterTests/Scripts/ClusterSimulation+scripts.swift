@@ -50,6 +50,7 @@ extension ClusterSimulation {
         case .jobInBothCopies: self.moveJobOfAdoptedCopy(roles)
         case .jobsForEmptyNode: self.sendJobsToRestartedNode(roles)
         case .migrationToReleasedMember: self.migrateToReleasedMember(roles)
+        case .restartBesideUnseenPromotion: self.restartBesideUnseenPromotion(roles)
         case .replacedWorkers: self.replaceWorkers(roles)
         case .deathDuringJobTransfer: self.dieDuringJobTransfer(roles)
         case .presumedWills: self.outlastWills(roles)
