@@ -291,7 +291,7 @@ extension Shard {
         self.reconciler.histories.onHandOver(of: session)
         guard target != self.index else { return }
         self.journal.urgency = .immediate
-        let group = self.addGroup(parts: 2)
+        let group = self.addGroup(parts: 2, source: self.index)
         self.shared.mailboxes[target].post(.command { $0.join(group) })
         self.beginTick()
     }
@@ -302,7 +302,7 @@ extension Shard {
         guard self.journal.arriving.remove(session.slot) != nil else { return nil }
         self.beginTick()
         self.journal.urgency = .immediate
-        return target == self.index ? nil : self.addGroup(parts: 2)
+        return target == self.index ? nil : self.addGroup(parts: 2, source: self.index)
     }
 
     /// An arriving session has got messages already.
@@ -311,9 +311,9 @@ extension Shard {
         self.journal.arriving.insert(session.slot)
     }
 
-    private func addGroup(parts: Int) -> StorageGroup {
+    private func addGroup(parts: Int, source: Int? = nil) -> StorageGroup {
         self.journal.lastGroup += 1
-        let group = StorageGroup(number: self.journal.lastGroup << 6 | UInt64(self.index), parts: parts)
+        let group = StorageGroup(number: self.journal.lastGroup << 6 | UInt64(self.index), parts: parts, source: source)
         self.journal.groups.append(group)
         return group
     }

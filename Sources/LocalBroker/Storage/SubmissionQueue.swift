@@ -3,6 +3,8 @@ struct StorageGroup: Sendable, Hashable {
     var number: UInt64
     /// How many submissions belong to it.
     var parts: Int
+    /// If a session changes shards, the one that it leaves. That shard's submission must be applied first.
+    var source: Int?
 }
 
 /// How soon a submission must be written. A write always includes all earlier submissions.
@@ -68,11 +70,41 @@ struct SubmissionQueue: Sendable {
             }
             if ends == before { break }
         }
-        var released: [StorageSubmission] = []
-        for shard in self.queues.indices where ends[shard] > 0 {
-            released += self.queues[shard][..<ends[shard]]
-            self.queues[shard].removeFirst(ends[shard])
-        }
+        let released: [StorageSubmission] = Self.interleave(zip(self.queues, ends).map { $0[..<$1] })
+        for shard in self.queues.indices { self.queues[shard].removeFirst(ends[shard]) }
         return released
+    }
+
+    /// Orders the shards' submissions so that a session's changes at its new shard follow those at its old one.
+    private static func interleave(_ queues: [ArraySlice<StorageSubmission>]) -> [StorageSubmission] {
+        var queues: [ArraySlice<StorageSubmission>] = queues
+        var ordered: [StorageSubmission] = []
+        var handedOver: Set<StorageGroup> = []
+        while let first: Int = queues.firstIndex(where: { !$0.isEmpty }) {
+            let ready: Int? = queues.indices.first { (shard: Int) -> Bool in
+                queues[shard].first?.groups.allSatisfy { ($0.source ?? shard) == shard || handedOver.contains($0) }
+                    == true
+            }
+            // None is ready if shards have exchanged sessions within the same submissions.
+            let shard: Int = ready ?? queues.indices.first { Self.mayGoFirst($0, of: queues) } ?? first
+            let submission: StorageSubmission = queues[shard].removeFirst()
+            for group in submission.groups where group.source == shard { handedOver.insert(group) }
+            ordered.append(submission)
+        }
+        return ordered
+    }
+
+    /// Whether a shard's next submission deletes no delivery that another shard has yet to add.
+    private static func mayGoFirst(_ shard: Int, of queues: [ArraySlice<StorageSubmission>]) -> Bool {
+        guard let next: StorageSubmission = queues[shard].first else { return false }
+        var deleted: Set<StorageKey> = []
+        for case .delete(let key) in next.entries { deleted.insert(key) }
+        for other in queues.indices where other != shard {
+            for case .enqueue(let delivery, _) in queues[other].lazy.flatMap(\.entries)
+            where deleted.contains(.delivery(session: delivery.session, message: delivery.message)) {
+                return false
+            }
+        }
+        return true
     }
 }

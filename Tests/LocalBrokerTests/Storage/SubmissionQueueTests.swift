@@ -36,6 +36,38 @@ struct SubmissionQueueTests {
         #expect(self.numbers(queue.add(self.submission(3, group), from: 2)) == [1, 2, 3])
     }
 
+    @Test("a session's changes at its new shard follow those at its old one", arguments: [0, 1])
+    func handOver(source: Int) {
+        var queue = SubmissionQueue(shards: 2)
+        let group = StorageGroup(number: 1, parts: 2, source: source)
+        #expect(queue.add(self.submission(2, group), from: 1 - source).isEmpty)
+        #expect(queue.add(self.submission(3), from: 1 - source).isEmpty)
+        #expect(self.numbers(queue.add(self.submission(1, group), from: source)) == [1, 2, 3])
+    }
+
+    @Test("if two shards exchange sessions, a delivery is added before it is deleted", arguments: [0, 1])
+    func exchangedSessions(source: Int) {
+        var queue = SubmissionQueue(shards: 2)
+        let there = StorageGroup(number: 1, parts: 2, source: 0)
+        let back = StorageGroup(number: 2, parts: 2, source: 1)
+        var (adding, deleting) = (self.submission(1, there, back), self.submission(2, there, back))
+        let delivery = Stored.Delivery(
+            session: 1,
+            message: 7,
+            qos: 1,
+            packetID: 1,
+            isReceived: false,
+            retain: false,
+            share: 0,
+            identifier: 0,
+            size: 0
+        )
+        adding.entries = [.enqueue(delivery, record: [])]
+        deleting.entries = [.delete(.delivery(session: 1, message: 7))]
+        #expect(queue.add(deleting, from: 1 - source).isEmpty)
+        #expect(self.numbers(queue.add(adding, from: source)) == [1, 2])
+    }
+
     @Test("a shard's submissions keep their order")
     func order() {
         var queue = SubmissionQueue(shards: 2)
