@@ -50,9 +50,9 @@ struct WillOrderingTests {
             let count = try await arriving.eventLoop.submit { () -> Int in
                 arriving.value.onMarker(from: peer.slot)
                 Self.receiveWill(1, from: peer)
-                if isSupersededEarly { peer.broker.noteConnections([Self.connection(2)]) }
+                if isSupersededEarly { peer.broker.noteConnections([Self.connection(4)]) }
                 arriving.value.onMarker(from: nil)
-                peer.broker.noteConnections([Self.connection(2)])
+                peer.broker.noteConnections([Self.connection(4)])
                 guard arriving.value.add(image), arriving.value.complete() else { return 0 }
                 return arriving.value.session.state.log.waitingCount
             }.get()
