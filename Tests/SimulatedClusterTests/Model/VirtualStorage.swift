@@ -18,6 +18,8 @@ struct VirtualStorage: Storage, @unchecked Sendable {
         self.identifiers.onWrite(changes)
         try await self.wait()
         try await self.drive.write(changes, on: self.loop)
+        // The tasks of dead processes are resumed when the simulation ends, and the disk may still be being checked.
+        guard !self.loop.isDead else { throw CancellationError() }
         try await self.disk.write(changes, isDurable: isDurable)
         try await self.wait()
     }
