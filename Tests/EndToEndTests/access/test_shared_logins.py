@@ -14,11 +14,12 @@ from support.directory_support import (
     secured_cluster,
     set_password,
 )
-from support.dunlin import until
+from support.dunlin import FULL, until
 from support.node_status import wait_for_links
 from support.passwd import passwd
 
-ITERATIONS = "1000000"
+# An unoptimized build hashes much more slowly, and must stay far below the authentication timeout.
+ITERATIONS = "1000000" if FULL else "200000"
 
 
 def cpu_seconds(node):

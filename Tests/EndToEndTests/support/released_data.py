@@ -213,6 +213,7 @@ class Session(Raw):
         user: str | None = None,
         keep_alive: int = 0,
     ) -> None:
+        self._early: list[tuple[int, bytes]] = []
         super().__init__(node.mqtt)
         flags = 0x02 if clean else 0
         rest = b""
@@ -233,7 +234,15 @@ class Session(Raw):
     def subscribe(self, topic_filter: str, options: int, identifier: int = 0) -> None:
         content = encode(((SUBSCRIPTION_IDENTIFIER, identifier),)) if identifier else b""
         self.send(subscribe(topic_filter, options=options, props=content, version=self.version))
-        self.expect(SUBACK, u16(1))
+        # A broker may send matching messages before SUBACK. (MQTT 5, section 3.8.4)
+        first, body = super().packet()
+        while first is not None and first & 0xF0 == PUBLISH:
+            self._early.append((first, body))
+            first, body = super().packet()
+        assert (first, body[:2]) == (SUBACK, u16(1)), f"{first} {body.hex()}"
+
+    def packet(self, seconds: float = PATIENCE) -> tuple[int | None, bytes]:
+        return self._early.pop(0) if self._early else super().packet(seconds)
 
     def expect(self, kind: int, beginning: bytes) -> None:
         first, body = self.packet()
