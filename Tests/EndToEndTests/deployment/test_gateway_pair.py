@@ -179,7 +179,6 @@ def test_an_interruption_ends_with_the_session_present(network, pair, fault):
     print(f"\n{fault}: {seconds:.2f} s")
     if fault in ("crash", "unreachable"):
         record("gateway.reconnect_seconds", seconds)
-    owner.power_off()
 
 
 PINGREQ, PINGRESP = 0xC0, 0xD0

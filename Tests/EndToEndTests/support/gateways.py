@@ -65,7 +65,7 @@ class Service(Node):
 
     def kill(self):
         super().kill()
-        self._gateway.run("rm -r /run/dunlin")
+        self._gateway.run("rm -rf /run/dunlin")
 
 
 class Gateway(Machine):
