@@ -59,7 +59,10 @@ def connect(host, **options):
         with contextlib.suppress(OSError), host.inside():
             return Client(Pair, **options)
 
-    return until(attempt, "a client is served")
+    begun = time.monotonic()
+    client = until(attempt, "a client is served")
+    record("gateway.reconnect_seconds", time.monotonic() - begun)
+    return client
 
 
 def publish_until_lost(publisher, acknowledged):
