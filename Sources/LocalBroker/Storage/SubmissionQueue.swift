@@ -80,31 +80,49 @@ struct SubmissionQueue: Sendable {
         var queues: [ArraySlice<StorageSubmission>] = queues
         var ordered: [StorageSubmission] = []
         var handedOver: Set<StorageGroup> = []
+        var postponed: [JournalEntry] = []
         while let first: Int = queues.firstIndex(where: { !$0.isEmpty }) {
             let ready: Int? = queues.indices.first { (shard: Int) -> Bool in
                 queues[shard].first?.groups.allSatisfy { ($0.source ?? shard) == shard || handedOver.contains($0) }
                     == true
             }
             // None is ready if shards have exchanged sessions within the same submissions.
-            let shard: Int = ready ?? queues.indices.first { Self.mayGoFirst($0, of: queues) } ?? first
-            let submission: StorageSubmission = queues[shard].removeFirst()
+            let shard: Int =
+                ready ?? queues.indices.first { Self.prematureDeletions(of: $0, in: queues)?.isEmpty == true } ?? first
+            let premature: Set<StorageKey>? = ready == nil ? Self.prematureDeletions(of: shard, in: queues) : nil
+            var submission: StorageSubmission = queues[shard].removeFirst()
+            if let premature {
+                for entry in exchange(&submission.entries, with: []) {
+                    if case .delete(let key) = entry, premature.contains(key) {
+                        postponed.append(entry)
+                    } else {
+                        submission.entries.append(entry)
+                    }
+                }
+            }
             for group in submission.groups where group.source == shard { handedOver.insert(group) }
             ordered.append(submission)
         }
+        if !postponed.isEmpty { ordered[ordered.count - 1].entries += postponed }
         return ordered
     }
 
-    /// Whether a shard's next submission deletes no delivery that another shard has yet to add.
-    private static func mayGoFirst(_ shard: Int, of queues: [ArraySlice<StorageSubmission>]) -> Bool {
-        guard let next: StorageSubmission = queues[shard].first else { return false }
+    /// The deliveries that a shard's next submission deletes, and another shard has yet to add.
+    ///
+    /// - Returns: nil if the shard has no submission.
+    private static func prematureDeletions(
+        of shard: Int,
+        in queues: [ArraySlice<StorageSubmission>]
+    ) -> Set<StorageKey>? {
+        guard let next: StorageSubmission = queues[shard].first else { return nil }
         var deleted: Set<StorageKey> = []
         for case .delete(let key) in next.entries { deleted.insert(key) }
+        var added: Set<StorageKey> = []
         for other in queues.indices where other != shard {
-            for case .enqueue(let delivery, _) in queues[other].lazy.flatMap(\.entries)
-            where deleted.contains(.delivery(session: delivery.session, message: delivery.message)) {
-                return false
+            for case .enqueue(let delivery, _) in queues[other].lazy.flatMap(\.entries) {
+                added.insert(.delivery(session: delivery.session, message: delivery.message))
             }
         }
-        return true
+        return deleted.intersection(added)
     }
 }

@@ -45,14 +45,9 @@ struct SubmissionQueueTests {
         #expect(self.numbers(queue.add(self.submission(1, group), from: source)) == [1, 2, 3])
     }
 
-    @Test("if two shards exchange sessions, a delivery is added before it is deleted", arguments: [0, 1])
-    func exchangedSessions(source: Int) {
-        var queue = SubmissionQueue(shards: 2)
-        let there = StorageGroup(number: 1, parts: 2, source: 0)
-        let back = StorageGroup(number: 2, parts: 2, source: 1)
-        var (adding, deleting) = (self.submission(1, there, back), self.submission(2, there, back))
+    private func enqueue(session: UInt64) -> JournalEntry {
         let delivery = Stored.Delivery(
-            session: 1,
+            session: session,
             message: 7,
             qos: 1,
             packetID: 1,
@@ -62,7 +57,35 @@ struct SubmissionQueueTests {
             identifier: 0,
             size: 0
         )
-        adding.entries = [.enqueue(delivery, record: [])]
+        return .enqueue(delivery, record: [])
+    }
+
+    @Test("if two shards delete each other's unwritten deliveries, both are added first")
+    func crossedDeletions() {
+        var queue = SubmissionQueue(shards: 2)
+        let there = StorageGroup(number: 1, parts: 2, source: 0)
+        let back = StorageGroup(number: 2, parts: 2, source: 1)
+        var (first, second) = (self.submission(1, there, back), self.submission(2, there, back))
+        first.entries = [self.enqueue(session: 1), .delete(.delivery(session: 2, message: 7))]
+        second.entries = [self.enqueue(session: 2), .delete(.delivery(session: 1, message: 7))]
+        #expect(queue.add(first, from: 0).isEmpty)
+        let changes = queue.add(second, from: 1).flatMap(\.entries).map { entry in
+            switch entry {
+            case .enqueue(let delivery, _): "add \(delivery.session)"
+            case .delete(.delivery(let session, _)): "delete \(session)"
+            default: "\(entry)"
+            }
+        }
+        #expect(changes == ["add 1", "add 2", "delete 1", "delete 2"])
+    }
+
+    @Test("if two shards exchange sessions, a delivery is added before it is deleted", arguments: [0, 1])
+    func exchangedSessions(source: Int) {
+        var queue = SubmissionQueue(shards: 2)
+        let there = StorageGroup(number: 1, parts: 2, source: 0)
+        let back = StorageGroup(number: 2, parts: 2, source: 1)
+        var (adding, deleting) = (self.submission(1, there, back), self.submission(2, there, back))
+        adding.entries = [self.enqueue(session: 1)]
         deleting.entries = [.delete(.delivery(session: 1, message: 7))]
         #expect(queue.add(deleting, from: 1 - source).isEmpty)
         #expect(self.numbers(queue.add(adding, from: source)) == [1, 2])
