@@ -26,13 +26,29 @@ struct WillOrdering {
         let isAssigned: Bool =
             connection.connect.assignedClientID != nil && !connection.listener.configuration.usesUserNameAsClientID
         guard connection.will != nil || !isAssigned && self.hasHadPeers else { return }
-        let epoch: UInt64 = self.registry.epoch(for: AcceptedConnection(session.clientID, epoch: session.state.epoch))
+        let proposed = AcceptedConnection(session.clientID, epoch: session.state.epoch)
+        let epoch: UInt64 = self.registry.epoch(for: proposed, orAfter: self.stampOfRetainedWill(for: connection))
         self.shard.shared.observe(epoch: epoch)
         connection.epoch = epoch
         guard connection.will != nil else { return }
         connection.will?.id = MessageID(willOf: AcceptedConnection(session.clientID, epoch: epoch))
         connection.will?.stampFloor = self.shard.shared.makeStamp().rawValue
         connection.will?.keepAliveSeconds = connection.connect.keepAlive
+    }
+
+    /// While a member is absent, the timestamp of a will that is retained on the connection's will topic; otherwise 0.
+    ///
+    /// A restart empties the registry, and the member may return with an older will from a clock that was ahead.
+    private func stampOfRetainedWill(for connection: Connection) -> UInt64 {
+        // The pointer does not leave the closure.
+        guard self.shard.shared.reconciliation.retainsHistory.load(ordering: .relaxed),
+            let topic: [UInt8] = connection.will?.topic,
+            let entry: RetainedEntry = topic.withUnsafeBytes({ self.shard.shared.retained.entry(topic: $0) }),
+            !entry.isTombstone
+        else { return 0 }
+        // In the store, a publication time marks a will.
+        let isWill: Bool = entry.withRecord { MessageRecord.read($0).flatMap(PublicationTime.of) != nil }
+        return isWill ? entry.stamp.rawValue : 0
     }
 
     /// Calls `body` once the client's earlier wills have been delivered on this node. If the connection is still open

@@ -69,8 +69,10 @@ final class WillRegistry: Sendable {
     // MARK: Connections
 
     /// The epoch for a new connection. It leaves room for the last will's presumed and renewed identities.
-    func epoch(for proposed: AcceptedConnection) -> UInt64 {
-        let latest: UInt64 = self.state.withLock { $0.log[proposed.client]?.epoch ?? 0 }
+    ///
+    /// - Parameter earlier: a timestamp that precedes the connection, in case the registry does not know the client.
+    func epoch(for proposed: AcceptedConnection, orAfter earlier: @autoclosure () -> UInt64 = 0) -> UInt64 {
+        let latest: UInt64 = self.state.withLock { $0.log[proposed.client]?.epoch } ?? earlier()
         return max(proposed.epoch, min(latest, UInt64.max - 3) + 3)
     }
 

@@ -118,6 +118,35 @@ struct WillOrderingTests {
         }.get()
     }
 
+    @Test(
+        "while a member is absent, a connection supersedes its client's wills from a clock that was ahead",
+        arguments: [false, true]
+    )
+    func epochAfterRestart(isMemberAbsent: Bool) async throws {
+        try await TestBroker.run { broker in
+            let peer = try await broker.attachPeer("b")
+            try await peer.broker.linkLoop.submit {
+                peer.broker.enableWillOrdering()
+                peer.broker.setClusterCondition(
+                    isHealthy: true,
+                    hasUnreachableMembers: false,
+                    retainsHistory: isMemberAbsent
+                )
+            }.get()
+            let ahead = HybridTimestamp(milliseconds: BrokerShared.wallClock() + 200 * 86_400_000).rawValue
+            try await peer.publish("t", "online", stamp: ahead)
+            try await peer.broker.linkLoop.submit { () throws -> Void in
+                var will = try StoredWill(Will(topic: "t", payload: Array("offline".utf8), retain: true))
+                will.id = MessageID(willOf: AcceptedConnection(ClientID(text: "a"), epoch: ahead))
+                will.stampFloor = 10
+                peer.broker.linkShard.publish(will, of: nil)
+            }.get()
+            _ = try await broker.connect("a", will: Will(topic: "t", payload: Array("offline".utf8), retain: true))
+            let older = MessageID(willOf: AcceptedConnection(ClientID(text: "a"), epoch: ahead - 3))
+            #expect(peer.broker.shared.wills.isSuperseded(older, asOf: .max) == isMemberAbsent)
+        }
+    }
+
     private static func entry(at peer: TestPeer) -> RetainedEntry? {
         let topic: [UInt8] = Array("t".utf8)
         return topic.withUnsafeBytes { peer.broker.shared.retained.entry(topic: $0) }
