@@ -240,10 +240,12 @@ extension Connection {
             if entry.qos == .exactlyOnce, mayHaveBeenSent { self.freePacketID(entry.packetID) }
             return false
         }
+        var job: MessageID?
+        if entry.share != 0, self.shard.checksCompletedJobs(at: entry.qos), message.id.isPresent, let session {
+            job = MessageID(of: message, entry, shares: session.state.shares)
+        }
         // Only a delivery at QoS 2 must be finished once it has begun.
-        if entry.share != 0, self.shard.checksCompletedJobs(at: entry.qos), !isDuplicate || entry.qos != .exactlyOnce,
-            message.id.isPresent, let session,
-            self.shard.shared.completedJobs.contains(MessageID(of: message, entry, shares: session.state.shares))
+        if let job, !isDuplicate || entry.qos != .exactlyOnce, self.shard.shared.completedJobs.contains(job, for: self)
         {
             return false
         }
@@ -270,6 +272,7 @@ extension Connection {
             return false
         }
         if message.id.isPresumed { self.shard.wills.onDelivered(presumed: message.id) }
+        if let job, entry.qos == .exactlyOnce { self.shard.shared.completedJobs.onSent(job, by: self) }
         if isCarried { _ = self.session?.state.carriedIdentifiers.remove(entry.packetID) }
         if message.stamp != 0, entry.share == 0, let session {
             self.shard.retainedCatchUp.onSent(message, to: session.clientID, hasLedger: session.state.ledger != nil)

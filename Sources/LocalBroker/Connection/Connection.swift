@@ -65,6 +65,8 @@ final class Connection: ChannelInboundHandler {
     var releasedUnknown = PacketIDSet()
     /// Jobs that count as in flight without having been sent, and when they are queued again.
     var withheldJobs: [WithheldJob] = []
+    /// `CompletedJobs` may list jobs as in flight on this connection.
+    var hasSentExactlyOnceJob: Bool = false
     @exclusivity(unchecked) var acknowledgements = PendingAcknowledgements()
     @exclusivity(unchecked) var releases = PendingReleases()
     /// Nil unless some of the client's messages wait for the end of a fault.
@@ -323,6 +325,7 @@ final class Connection: ChannelInboundHandler {
         self.noteDisconnected()
         self.endSuspension()
         self.session = nil
+        self.shard.shared.completedJobs.onClosing(self)
         self.shard.noteOpenReceipts(of: session, self.openReceipts)
         self.shard.wills.onClosing(self, of: session)
         if let will = self.will.take(), will.delaySeconds == 0 || !continues { self.shard.publish(will, of: session) }
@@ -404,6 +407,7 @@ final class Connection: ChannelInboundHandler {
         self.login.take()?.cancel()
         self.clientAccess?.exchange?.cancel()
         _ = self.outbound.take()
+        self.shard.shared.completedJobs.onClosing(self)
         if let session = self.session { self.shard.noteOpenReceipts(of: session, self.openReceipts) }
         self.acknowledgements.removeAll()
         self.releases = PendingReleases()

@@ -6,6 +6,8 @@ import Synchronization
 ///
 /// If a node fails while it passes a job on, both its replica and the next node have the job. Nodes therefore exchange
 /// these lists during an outage, and do not begin the delivery of a job that is listed.
+///
+/// Within this node, a job also counts while it is in flight on an open connection. It cannot move until that closes.
 final class CompletedJobs: Sendable {
     private struct State {
         /// Of this node's members, oldest first.
@@ -15,6 +17,8 @@ final class CompletedJobs: Sendable {
         /// Of all nodes. The newer set replaces the older one when it is full.
         var newer: Set<UInt64> = []
         var older: Set<UInt64> = []
+        /// The connections that have sent jobs and await their PUBRECs.
+        var inFlight: [UInt64: ObjectIdentifier] = [:]
 
         mutating func insert(_ job: UInt64) {
             self.newer.insert(job)
@@ -26,10 +30,27 @@ final class CompletedJobs: Sendable {
 
     private let state: Mutex<State> = Mutex(State())
 
+    /// Whether a member has received the job, or another connection is delivering it.
+    ///
     /// - Parameter job: a delivery's identity, which includes its group.
-    func contains(_ job: MessageID) -> Bool {
-        let hash: UInt64 = Self.hash(job)
-        return self.state.withLock { $0.newer.contains(hash) || $0.older.contains(hash) }
+    func contains(_ job: MessageID, for connection: Connection) -> Bool {
+        let (hash, asker): (UInt64, ObjectIdentifier) = (Self.hash(job), ObjectIdentifier(connection))
+        return self.state.withLock {
+            $0.newer.contains(hash) || $0.older.contains(hash) || $0.inFlight[hash, default: asker] != asker
+        }
+    }
+
+    func onSent(_ job: MessageID, by connection: Connection) {
+        let (hash, sender): (UInt64, ObjectIdentifier) = (Self.hash(job), ObjectIdentifier(connection))
+        connection.hasSentExactlyOnceJob = true
+        self.state.withLock { $0.inFlight[hash] = sender }
+    }
+
+    /// Call this before the connection's session can give its jobs to other members.
+    func onClosing(_ connection: Connection) {
+        guard connection.hasSentExactlyOnceJob else { return }
+        let sender = ObjectIdentifier(connection)
+        self.state.withLock { state in state.inFlight = state.inFlight.filter { $0.value != sender } }
     }
 
     func insert(_ job: MessageID) {
@@ -38,6 +59,7 @@ final class CompletedJobs: Sendable {
             if state.own.count == Self.ownMax { state.own.removeFirst() }
             state.own.append(hash)
             state.serial += 1
+            state.inFlight[hash] = nil
             state.insert(hash)
         }
     }

@@ -123,6 +123,7 @@ struct TestPeer: Sendable {
         stamp: UInt64 = 0,
         groups: [String] = [],
         hops: UInt8 = 1,
+        job: MessageID = .absent,
         origin: MessageOrigin? = nil,
         stored: @escaping @Sendable () -> Void = {}
     ) async throws -> (count: Int, areStored: Bool) {
@@ -138,7 +139,7 @@ struct TestPeer: Sendable {
                     groups: groups,
                     hops: hops
                 )
-                record.append(to: &buffer)
+                record.append(to: &buffer, id: job)
                 return buffer.withUnsafeReadableBytes { self.broker.publishFromPeer(self.slot, $0, stored: stored) }
             }
             var bytes = ByteBuffer()
@@ -161,7 +162,7 @@ struct TestPeer: Sendable {
 
 extension TestPeer.Record {
     /// As a record that is for share groups.
-    fileprivate func append(to buffer: inout ByteBuffer) {
+    fileprivate func append(to buffer: inout ByteBuffer, id: MessageID = .absent) {
         var names = ByteBuffer()
         NamedGroups.begin(key: 7, hops: self.hops, in: &names)
         for group in self.groups { NamedGroups.add(octets(group), to: &names) }
@@ -169,6 +170,7 @@ extension TestPeer.Record {
             withMessage(topic: self.topic, payload: self.payload, qos: self.qos) { message in
                 var message = message
                 message.groups = names
+                message.id = id
                 MessageRecord.appendWithLength(message, qos: self.qos, to: &buffer)
             }
         }

@@ -110,6 +110,32 @@ struct SharePeerTests {
         }
     }
 
+    @Test("a second copy of a QoS 2 job is dropped only while the first is in flight", arguments: [false, true])
+    func secondCopy(isFirstClosed: Bool) async throws {
+        try await TestBroker.run { broker in
+            let peer = try await broker.attachPeer("b")
+            func send(_ job: UInt64) async throws {
+                let id = MessageID(stream: 1, sequence: job)
+                try await peer.publish("t", "\(job)", qos: .exactlyOnce, groups: [self.group], job: id)
+            }
+            let first = try await broker.connect("first")
+            try await first.subscribe(Subscription(filter: self.group, maximumQoS: .exactlyOnce))
+            try await send(1)
+            #expect(try await first.nextMessage().text == "1")
+            if isFirstClosed {
+                try await first.disconnect()
+                #expect(try await eventually { broker.sessionCount == 0 })
+            } else {
+                _ = try await first.unsubscribe(self.group)
+            }
+            let second = try await broker.connect("second")
+            try await second.subscribe(Subscription(filter: self.group, maximumQoS: .exactlyOnce))
+            try await send(1)
+            try await send(2)
+            #expect(try await second.nextMessage().text == (isFirstClosed ? "1" : "2"))
+        }
+    }
+
     @Test("a group whose members have just gone is the node's to serve elsewhere, a bounded number of times")
     func passedOn() async throws {
         try await TestBroker.run { broker in
