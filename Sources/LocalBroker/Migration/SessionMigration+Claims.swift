@@ -249,6 +249,9 @@ extension SessionMigration {
     /// Merges the same client's state from another node into a session.
     private func unite(_ state: SessionState, into session: Session, tail: NumberRuns = NumberRuns()) {
         self.shard.reconciler.histories.willMerge(state, into: session)
+        if let source: UInt64 = state.ledger?.homes.last?.node, source != state.former?.node {
+            session.state.noteRunning(process: source)
+        }
         let missing: OutboundLog = session.state.unite(state, tail: tail, isBridge: session.isBridge)
         let messages: OutboundLog = self.shard.wills.withoutSuperseded(missing)
         self.shard.retainedCatchUp.onMerged(messages, into: session)

@@ -107,7 +107,7 @@ extension Broker {
             self.linkShard.storeInBackground(deletion)
         }
         guard self.shared.reconciliation.isEnabled.load(ordering: .relaxed) else { return }
-        for mailbox in self.shared.mailboxes { mailbox.post(.command { $0.reconciler.cancelWills(from: bootEpoch) }) }
+        for mailbox in self.shared.mailboxes { mailbox.post(.command { $0.reconciler.onReturned(bootEpoch) }) }
     }
 
     private func reviewProvisionalSessions(after change: (inout OriginalSessions) -> Bool) {

@@ -87,6 +87,7 @@ final class SessionReconciler {
         guard self.isEnabled else { return }
         let home: SessionHome = self.home(session.state.storedNumber)
         session.state.updateLedger { $0.addHome(home) }
+        if self.shard.shared.configuration.standsIn == nil { session.state.noteRunning(process: home.node) }
     }
 
     /// Restores `mayHaveDuplicates`, which does not migrate with a session, for a queue that already relies on it.
@@ -228,8 +229,10 @@ final class SessionReconciler {
         session.endDue = self.shard.now + ProvisionalSession.extensionTime
     }
 
-    func cancelWills(from node: UInt64) {
-        for session in self.shard.sessions.values where session.state.provisional?.original.node == node {
+    func onReturned(_ node: UInt64) {
+        for session in self.shard.sessions.values {
+            session.state.noteRunning(process: node)
+            guard session.state.provisional?.original.node == node else { continue }
             session.delayedWill = nil
             self.shard.forgetWill(of: session)
         }

@@ -6,6 +6,27 @@ import Synchronization
 
 /// Scripts in which a node returns after its sessions were adopted while it was running.
 extension ClusterSimulation {
+    func dieAfterFalsePromotion(_ roles: Roles) {
+        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
+        let publisher = self.join(roles.owner)
+        self.runWhileSound(milliseconds: 1_500)
+        self.isolate(roles.owner)
+        self.runWhileSound(milliseconds: 8_000)
+        self.move(subscriber, to: roles.third)
+        self.healPartition()
+        self.waitForRecovery()
+        self.runWhileSound(milliseconds: 3_000)
+        self.network.cut(roles.owner.site, roles.third.site)
+        let number = self.ledger.messages.count
+        self.send(1, by: publisher)
+        self.runWhileSound(milliseconds: 300)
+        self.end(roles.owner, isTold: true)
+        self.network.healAll()
+        self.runWhileSound(milliseconds: 5_000)
+        self.move(publisher, to: roles.backup)
+        self.wait("the retransmission arrives") { self.ledger.received(by: subscriber.index).contains(number) }
+    }
+
     func publishWillAfterFalseOne(_ roles: Roles) {
         self.ledger.reportsAllAnomalies = true
         let watchers = [roles.third, roles.owner].map { self.join($0, subscribing: ["\(Self.willTopic)#"]) }

@@ -207,6 +207,8 @@ extension ClusterSimulation {
         case arrivalBetweenRestarts
         /// The adopted copy of a QoS 1 member's session gives away a QoS 2 job that the original still has.
         case jobInBothCopies
+        /// A node that was wrongly declared dead later dies, before a subscriber that has left it has a QoS 2 message.
+        case deathAfterFalsePromotion
         /// A restarted node receives jobs for its former member before it knows the other members.
         case jobsForEmptyNode
         /// A session migrates to a member whose sessions an isolated node has adopted, and which that node finds last.
@@ -240,7 +242,7 @@ extension ClusterSimulation {
             case .restartAfterAdoption, .arrivingMember, .deathAfterResumption: true
             case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies,
                 .migrationDuringMergeWait, .departureDuringMergeWait, .arrivalBetweenRestarts, .jobInBothCopies,
-                .migrationToReleasedMember, .restartBesideUnseenPromotion:
+                .migrationToReleasedMember, .restartBesideUnseenPromotion, .deathAfterFalsePromotion:
                 true
             case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
                 true
@@ -289,7 +291,7 @@ extension ClusterSimulation {
             case .restartAfterAdoption, .arrivingMember, .deathAfterResumption: .all
             case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies,
                 .migrationDuringMergeWait, .departureDuringMergeWait, .arrivalBetweenRestarts, .jobInBothCopies,
-                .migrationToReleasedMember, .restartBesideUnseenPromotion:
+                .migrationToReleasedMember, .restartBesideUnseenPromotion, .deathAfterFalsePromotion:
                 .all
             case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
                 .all

@@ -48,6 +48,7 @@ extension ClusterSimulation {
         case .departureDuringMergeWait: self.departDuringMergeWait(roles)
         case .arrivalBetweenRestarts: self.arriveBetweenRestarts(roles)
         case .jobInBothCopies: self.moveJobOfAdoptedCopy(roles)
+        case .deathAfterFalsePromotion: self.dieAfterFalsePromotion(roles)
         case .jobsForEmptyNode: self.sendJobsToRestartedNode(roles)
         case .migrationToReleasedMember: self.migrateToReleasedMember(roles)
         case .restartBesideUnseenPromotion: self.restartBesideUnseenPromotion(roles)
