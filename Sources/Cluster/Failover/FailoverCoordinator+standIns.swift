@@ -233,7 +233,10 @@ extension FailoverCoordinator {
         self.hub.forget(peer)
         RecoveryBranch.primaryRestartsBeforePromotionIsKnown.mark()
         self.hub.gone[owner.name]?.epoch = owner.epoch
+        let controls: [ByteBuffer] = self.hub.gone[owner.name]?.sender?.lastingControls ?? []
         self.hub.memberAlive(name: owner.name, epoch: peer.epoch, address: peer.outgoing.address)
+        // The new process may have asked for a marker over its own link. Without it, it ignores this node's messages.
+        for body in controls { self.hub.send(control: body, to: owner.name, isLasting: true) }
     }
 
     /// A node has begun anew, without what was kept for its last process. A stand-in may need that.

@@ -170,6 +170,11 @@ package struct LinkSender: Sendable {
         self.append(RecordBatch(control: body, isLasting: isLasting))
     }
 
+    /// The unsent control messages that remain valid if the peer is declared dead.
+    package var lastingControls: [ByteBuffer] {
+        self.unsent.filter { $0.content.isControl && $0.content.isLasting }.map(\.content.records)
+    }
+
     private mutating func append(_ content: RecordBatch) {
         if !content.isControl { self.bytes += content.records.readableBytes }
         self.messages += content.count

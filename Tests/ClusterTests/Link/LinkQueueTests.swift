@@ -334,6 +334,7 @@ struct LinkQueueTests {
         _ = sender.next()
         sender.onPeerAway()
         sender.enqueue(control: ByteBuffer(string: "said meanwhile"), isLasting: true)
+        #expect(sender.lastingControls.map { String(buffer: $0) } == ["lasting", "said meanwhile"])
         #expect(try sender.onConnected(peerSequence: 0) == 1)
         var said: [ByteBuffer] = []
         while let batch = sender.next() { said.append(batch.records) }
