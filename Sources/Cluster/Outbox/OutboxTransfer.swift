@@ -47,7 +47,10 @@ final class OutboxTransfer {
                 guard var records, let outbox: OutboxCoordinator = host.value.outbox else { return }
                 let shift: Int64 = Int64(clamping: host.value.hub.host.clocks.steady) - Int64(clamping: now)
                 MessageRecord.shiftExpiry(in: &records, by: shift)
-                outbox.queue.append(records, SegmentProgress(label: label))
+                var progress = SegmentProgress(label: label)
+                // The host may still route these jobs to the promoted replica, which would return them without end.
+                if progress.hasOnlyUnassignedJobs { progress.postpone(during: outbox.members.gaps) }
+                outbox.queue.append(records, progress)
                 outbox.whenStored { isStored.value.store(true, ordering: .releasing) }
             }
         }

@@ -49,6 +49,13 @@ package struct SegmentProgress: Hashable, Sendable {
         self.isQueued && isMemberLinked || !self.isRedirecting && self.missed?.isSubset(of: gaps) != true
     }
 
+    package var hasOnlyUnassignedJobs: Bool { self.reassignsShares && self.member == NodeID(name: "", epoch: 0) }
+
+    /// Makes the segment wait until one of these gaps has closed, if there are any.
+    package mutating func postpone(during gaps: Set<Gap>) {
+        if !gaps.isEmpty { self.missed = gaps }
+    }
+
     /// Adds further messages if they need the same treatment.
     package mutating func extend(by other: SegmentProgress) -> Bool {
         var extended: SegmentProgress = self

@@ -29,6 +29,17 @@ struct OutboxCoreTests {
         }
     }
 
+    @Test("jobs that a promoted replica could not assign wait for its end, and never count as finished")
+    func unassignedJobs() {
+        var progress = SegmentProgress(label: "reassign 0 ")
+        #expect(progress.hasOnlyUnassignedJobs && !SegmentProgress(label: "reassign 0 b").hasOnlyUnassignedJobs)
+        progress.postpone(during: [])
+        #expect(!progress.isFinished && progress.isDue(isMemberLinked: false, gaps: []))
+        progress.postpone(during: [.promotion(self.member), .member("c")])
+        #expect(!progress.isDue(isMemberLinked: false, gaps: [.promotion(self.member), .member("c")]))
+        #expect(progress.isDue(isMemberLinked: false, gaps: [.member("c")]))
+    }
+
     @Test("labels keep what remains to be done")
     func labels() {
         var progress = SegmentProgress(for: self.member, .sent(through: 5), missed: [])
