@@ -39,12 +39,14 @@ package struct BackupChoice: Sendable {
     package static let avoidTime = TimeAmount.seconds(30)
     /// How soon a member is asked again if it has refused before receiving anything.
     private static let retryTime: TimeAmount = .seconds(2)
+    /// How many times longer than a wasted transfer the following pause may be.
+    private static let pausePerTransferTime: Int64 = 10
     /// How long after a refusal the next one counts as a repetition.
     private static let repetitionTime: TimeAmount = .minutes(5)
 
     private struct Refusal: Sendable {
         var until: NIODeadline
-        /// The pause after the next wasted transfer.
+        /// The longest pause after the next wasted transfer.
         var backoff: TimeAmount = .seconds(1)
     }
 
@@ -85,8 +87,11 @@ package struct BackupChoice: Sendable {
         case .refused(.unwilling): self.refusing[name] = Refusal(until: now + Self.avoidTime)
         case .refused(let reason) where !reason.canBeFilled:
             var refusal: Refusal = self.refusing[name] ?? Refusal(until: now)
-            refusal.until = now + (hadData ? refusal.backoff : Self.retryTime)
-            if hadData { refusal.backoff = min(refusal.backoff * 2, Self.avoidTime) }
+            // A quick transfer wastes little, and a long pause would leave a pair without its replica after a repair.
+            let justified: TimeAmount = max(Self.retryTime, (now - refusal.until) * Self.pausePerTransferTime)
+            let pause: TimeAmount = hadData ? min(refusal.backoff, justified) : Self.retryTime
+            refusal.until = now + pause
+            if hadData { refusal.backoff = min(pause * 2, Self.avoidTime) }
             self.refusing[name] = refusal
             self.silent[name] = now
         case .refused, .missingBatch, .dismissed: break

@@ -96,14 +96,18 @@ struct BackupChoiceTests {
     }
 
     @Test(
-        "a member that refuses is asked again soon, and less often if transfers are wasted",
-        arguments: [false, true]
+        "a member that refuses is asked again soon, and less often if long transfers are wasted",
+        arguments: [
+            (false, 5_000, [2, 2, 2]), (true, 5_000, [1, 2, 4, 8, 16, 30, 30]), (true, 500, [1, 2, 4, 5, 5]),
+            (true, 10, [1, 2, 2]),
+        ] as [(Bool, Int64, [Int64])]
     )
-    func refusing(hadData: Bool) {
+    func refusing(hadData: Bool, transferMilliseconds: Int64, pauses: [Int64]) {
         var choice = BackupChoice(owner: Member(name: "a"), count: 1)
         var now = Self.start
         choice.onMembers([Member(name: "b")], now: now)
-        for seconds: Int64 in hadData ? [1, 2, 4, 8, 16, 30, 30] : [2, 2, 2] {
+        for seconds in pauses {
+            now = now + .milliseconds(transferMilliseconds)
             choice.onGivenUp("b", .refused(.diskShort), hadData: hadData, now: now)
             now = now + .seconds(seconds)
             choice.onTime(now - .milliseconds(1))
