@@ -1,3 +1,5 @@
+import Protocol
+
 /// The deliveries that a client has acknowledged, and the progress of storing them.
 ///
 /// An acknowledgement stays true at every node, so histories merge by union, and forgetting any part of one can only
@@ -151,6 +153,20 @@ extension SessionState {
 }
 
 extension Session {
+    /// Whether a peer has lowered this message to QoS 0 because it does not know yet that a recovered session is here.
+    /// It has then also routed the message to the original session, at the subscription's QoS.
+    ///
+    /// - Parameter message: one with an identity, which QoS 0 publications lack.
+    func expectsFromMerge(_ message: MessageView) -> Bool {
+        guard message.qos == .atMostOnce, message.stamp == 0, !message.id.isWill, self.state.ledger?.isRestored == true
+        else { return false }
+        return self.state.subscriptions.contains { (filter: FilterKey, held: HeldSubscription) -> Bool in
+            // The pointer does not leave the closure.
+            held.options.qos > 0 && !filter.isShared
+                && filter.bytes.withUnsafeBytes { TopicFilter.matches(filter: $0, topic: message.topic) }
+        }
+    }
+
     /// Whether the client has this message from its queue. A peer's backlog can have the same message at QoS 0, if it was
     /// collected for other subscribers before the session came here.
     @inline(never)

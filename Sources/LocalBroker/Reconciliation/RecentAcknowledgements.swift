@@ -82,6 +82,9 @@ extension Shard {
         // The client may not have received it, so it must not suppress a delivery at a higher QoS.
         let id = MessageID(stream: message.id.stream | 1 << 63, sequence: message.id.sequence)
         guard !session.hasBeenSent(message.id), !session.hasBeenSent(id) else { return false }
+        if self.shared.reconciliation.isRecording.load(ordering: .relaxed), session.expectsFromMerge(message) {
+            return false
+        }
         if self.shared.reconciliation.delaysForMerges.load(ordering: .relaxed) {
             session.lastAcknowledgement = self.recentAcknowledgements.append(id, after: session.lastAcknowledgement)
         }
