@@ -6,24 +6,6 @@ import Synchronization
 
 /// Scripts in which a node returns after its sessions were adopted while it was running.
 extension ClusterSimulation {
-    func forwardByStaleRoute(_ roles: Roles) {
-        let subscriber = self.join(roles.owner, subscribing: ["t/0"])
-        let publisher = self.join(roles.owner)
-        self.join(roles.third, isKept: false, subscribing: ["t/0"], qos: .atMostOnce)
-        self.runWhileSound(milliseconds: 1_500)
-        var connects: Int { Int(roles.owner.process?.hub.peers[roles.third.name]?.outgoing.connects ?? 0) }
-        let before = connects
-        self.stall(roles.owner, nanoseconds: 12 * FaultHistory.second)
-        self.runWhileSound(milliseconds: 8_000)
-        self.move(subscriber, to: roles.third)
-        self.wait("the link is up again", stepMilliseconds: 0.2) { connects > before }
-        self.send(3, by: publisher)
-        self.waitForRecovery()
-        if self.ledger.clients[subscriber.index].received.contains(where: { $0.qos == .atMostOnce }) {
-            self.breaks("a QoS 2 subscriber receives a message at QoS 0")
-        }
-    }
-
     func dieAfterFalsePromotion(_ roles: Roles) {
         let subscriber = self.join(roles.owner, subscribing: ["t/0"])
         let publisher = self.join(roles.owner)

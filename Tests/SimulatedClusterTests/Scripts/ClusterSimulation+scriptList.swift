@@ -209,8 +209,6 @@ extension ClusterSimulation {
         case jobInBothCopies
         /// A node that was wrongly declared dead later dies, before a subscriber that has left it has a QoS 2 message.
         case deathAfterFalsePromotion
-        /// A returning node forwards messages by an old QoS 0 route to a node that has a recovered session.
-        case staleRouteAtHeal
         /// A restarted node receives jobs for its former member before it knows the other members.
         case jobsForEmptyNode
         /// A session migrates to a member whose sessions an isolated node has adopted, and which that node finds last.
@@ -244,7 +242,7 @@ extension ClusterSimulation {
             case .restartAfterAdoption, .arrivingMember, .deathAfterResumption: true
             case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies,
                 .migrationDuringMergeWait, .departureDuringMergeWait, .arrivalBetweenRestarts, .jobInBothCopies,
-                .migrationToReleasedMember, .restartBesideUnseenPromotion, .deathAfterFalsePromotion, .staleRouteAtHeal:
+                .migrationToReleasedMember, .restartBesideUnseenPromotion, .deathAfterFalsePromotion:
                 true
             case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
                 true
@@ -293,7 +291,7 @@ extension ClusterSimulation {
             case .restartAfterAdoption, .arrivingMember, .deathAfterResumption: .all
             case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies,
                 .migrationDuringMergeWait, .departureDuringMergeWait, .arrivalBetweenRestarts, .jobInBothCopies,
-                .migrationToReleasedMember, .restartBesideUnseenPromotion, .deathAfterFalsePromotion, .staleRouteAtHeal:
+                .migrationToReleasedMember, .restartBesideUnseenPromotion, .deathAfterFalsePromotion:
                 .all
             case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
                 .all

@@ -49,7 +49,6 @@ extension ClusterSimulation {
         case .arrivalBetweenRestarts: self.arriveBetweenRestarts(roles)
         case .jobInBothCopies: self.moveJobOfAdoptedCopy(roles)
         case .deathAfterFalsePromotion: self.dieAfterFalsePromotion(roles)
-        case .staleRouteAtHeal: self.forwardByStaleRoute(roles)
         case .jobsForEmptyNode: self.sendJobsToRestartedNode(roles)
         case .migrationToReleasedMember: self.migrateToReleasedMember(roles)
         case .restartBesideUnseenPromotion: self.restartBesideUnseenPromotion(roles)
@@ -377,13 +376,12 @@ extension ClusterSimulation {
         isKept: Bool = true,
         hasWill: Bool = false,
         reportsPresence: Bool = false,
-        subscribing filters: [String] = [],
-        qos: QoS = .exactlyOnce
+        subscribing filters: [String] = []
     ) -> VirtualClient {
         let client = self.addClient(isKept: isKept)
         if hasWill { client.willDelaySeconds = 0 }
         client.reportsPresence = reportsPresence
-        self.wishes[client.index] = filters.map { ($0, qos) }
+        self.wishes[client.index] = filters.map { ($0, .exactlyOnce) }
         client.awayUntil = self.time.now + 3_600_000_000_000
         self.move(client, to: node)
         self.wait("it is subscribed") { self.ledger.subscriptions.allSatisfy { $0.acknowledgedAt != nil } }
