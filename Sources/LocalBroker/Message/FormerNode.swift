@@ -40,11 +40,3 @@ struct FormerNode: Hashable, Sendable {
         self.messages = []
     }
 }
-
-extension SessionState {
-    /// This process is running, although the session may have been recovered from its replica. If it fails later, the
-    /// messages in its next replica are not in this session.
-    mutating func noteRunning(process bootEpoch: UInt64) {
-        if self.former?.node == bootEpoch { self.former = nil }
-    }
-}

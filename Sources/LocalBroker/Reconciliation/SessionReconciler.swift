@@ -298,3 +298,11 @@ extension OutboundLog {
         self.entries.first.map { $0.message <= number } ?? (self.tail.count > 0 && self.tail.after < number)
     }
 }
+
+extension SessionState {
+    /// This process is running, although the session may have been recovered from its replica. If it fails later, the
+    /// messages in its next replica are not in this session.
+    mutating func noteRunning(process bootEpoch: UInt64) {
+        if self.former?.node == bootEpoch { self.former = nil }
+    }
+}
