@@ -5,17 +5,6 @@ import Testing
 struct CheckerTests {
     private static let second = FaultHistory.second
 
-    @Test("a late return counts as an overlap only if both nodes failed at once", arguments: [0, 1] as [UInt64])
-    func returnAfterTwoExits(secondsApart: UInt64) {
-        var windows = FaultWindows()
-        let fault = windows.open(.replicatedExit, at: 0)
-        windows.close(fault, at: 0)
-        windows.close(windows.open(.exit, at: secondsApart * Self.second), at: 2 * Self.second)
-        windows.open(.replicatedExit, at: 100 * Self.second, continuing: fault)
-        #expect(!windows.onlyCountsAnomalies(from: 50 * Self.second, to: 60 * Self.second))
-        #expect(windows.onlyCountsAnomalies(from: 50 * Self.second, to: 101 * Self.second) == (secondsApart == 0))
-    }
-
     /// A cluster that is never started. Client 0 subscribes at node 0, and client 1 has published two messages at node 1.
     private func simulation(hasReplicas: Bool = true, qos: QoS = .exactlyOnce) throws -> ClusterSimulation {
         let script: ClusterSimulation.Script = hasReplicas ? .lostBatch : .willsAfterUnreplicatedRestart

@@ -29,7 +29,6 @@ extension ClusterSimulation {
         self.wait("the outboxes are empty", stepMilliseconds: 100) {
             self.nodes.allSatisfy { $0.process?.failover.outbox?.queue.segments.isEmpty == true }
         }
-        self.awaitRetainedRepair()
         guard self.broken == nil else { return }
         self.judgeConnections()
         self.checkLosses()

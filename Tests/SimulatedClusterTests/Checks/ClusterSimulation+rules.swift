@@ -74,7 +74,7 @@ extension ClusterSimulation {
     }
 
     /// A value that only a queue has kept is restored seconds after its delivery, and then spreads by anti-entropy.
-    func awaitRetainedRepair() {
+    private func awaitRetainedRepair() {
         guard !self.ledger.deaths.isEmpty else { return }
         self.wait("the retained stores converge") {
             let digests = self.living.compactMap { $0.process?.broker.retained.digests(nowMilliseconds: 0) }

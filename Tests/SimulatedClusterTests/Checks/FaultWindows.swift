@@ -44,13 +44,8 @@ struct FaultWindows {
     /// Whether an unexplained anomaly in this period is counted instead of failing the run.
     func onlyCountsAnomalies(from start: UInt64, to end: UInt64) -> Bool {
         self.overlapping(from: start, to: end).contains { window in
-            window.lacksDisk || self.endedWithAnother(self.all[window.fault])
+            window.lacksDisk
                 || self.overlapping(from: window.start, to: min(window.end, end)).contains { $0.fault != window.fault }
         }
-    }
-
-    /// If two nodes fail at once, the return of each is a recovery from overlapping faults, however late it comes.
-    private func endedWithAnother(_ first: Window) -> Bool {
-        first.kind == .replicatedExit && self.all.contains { $0.kind == .exit && $0.start == first.start }
     }
 }
