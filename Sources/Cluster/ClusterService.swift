@@ -389,6 +389,7 @@ final class RouteObserver: BrokerObserver {
         /// To be called when this node's table has all changes before.
         var noted: [@Sendable () -> Void] = []
         var hasPressureChanged: Bool = false
+        var recoveredValues: [[UInt8]] = []
         var isArmed = false
         var nextPass: NIODeadline = .uptimeNanoseconds(0) + RouteObserver.distance
     }
@@ -408,6 +409,10 @@ final class RouteObserver: BrokerObserver {
 
     func pressureChanged() {
         self.add { $0.hasPressureChanged = true }
+    }
+
+    func retainedValueRecovered(_ record: [UInt8]) {
+        self.add { $0.recoveredValues.append(record) }
     }
 
     func whenPeersKnow(isPersistent: Bool, _ done: @escaping @Sendable (Bool) -> Void) {
@@ -447,6 +452,9 @@ final class RouteObserver: BrokerObserver {
         if !taken.changes.isEmpty { hub.ownTableChanged(taken.changes.map(TableChange.init)) }
         for (isPersistent, done) in taken.waiting { hub.subscriptionBarrier.wait(isPersistent: isPersistent, done) }
         if taken.hasPressureChanged { hub.ownPressureChanged() }
+        for record in taken.recoveredValues {
+            for peer in hub.peers.values { peer.outgoing.send(retained: record) }
+        }
         for done in taken.noted { done() }
     }
 }

@@ -334,6 +334,7 @@ final class RetainedCatchUp {
             self.update(name, winner: topic.winner) { $0.unstored = [] }
             RecoveryBranch.retainedValueRecoveredFromQueue.mark()
             _ = topic.unstored.withUnsafeBytes { self.shard.storeFromPeer($0) }
+            shared.observer.withLock { $0 }?.retainedValueRecovered(topic.unstored)
         }
         return true
     }

@@ -115,6 +115,8 @@ struct LocalMessagesTests {
 
         func pressureChanged() {}
 
+        func retainedValueRecovered(_ record: [UInt8]) {}
+
         func whenPeersKnow(isPersistent: Bool, _ completion: @escaping @Sendable (Bool) -> Void) {
             let done: @Sendable () -> Void = { completion(true) }
             self.waiting.withLock { $0.append(done) }

@@ -167,6 +167,8 @@ struct PeerTests {
 
         func pressureChanged() {}
 
+        func retainedValueRecovered(_ record: [UInt8]) {}
+
         func whenPeersKnow(isPersistent: Bool, _ completion: @escaping @Sendable (Bool) -> Void) {
             let done: @Sendable () -> Void = { completion(true) }
             self.waiting.withLock { $0.append(done) }

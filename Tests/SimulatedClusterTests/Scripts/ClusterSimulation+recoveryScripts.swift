@@ -186,7 +186,12 @@ extension ClusterSimulation {
         self.hasSilentLinks = true
         self.runWhileSound(milliseconds: 6_000)
         self.move(subscriber, to: roles.backup)
-        self.runWhileSound(milliseconds: 8_000)
+        for _ in 0..<80 {
+            self.runWhileSound(milliseconds: 100)
+            self.wait("the recovered value is on all nodes", milliseconds: 500) {
+                Set(self.living.compactMap { $0.process?.broker.retained.digests(nowMilliseconds: 0) }).count == 1
+            }
+        }
     }
 
     func promoteTwice(_ roles: Roles) {

@@ -185,13 +185,27 @@ final class LinkFeed {
         guard let part = self.retained?.next(bytesMax: Self.frameBytes, recordBytesMax: self.recordBytesMax) else {
             return false
         }
+        try self.send(part)
+        if part.isLast { self.retained = nil }
+        return true
+    }
+
+    /// Sends one retained value at once.
+    func send(retained record: [UInt8]) throws(LinkError) {
+        guard record.count <= self.recordBytesMax else { return }
+        var part = RetainedPart(count: 1, records: ByteBuffer(), isLast: false)
+        part.records.writeLinkInteger(UInt64(record.count))
+        part.records.writeBytes(record)
+        try self.send(part)
+        try self.output.flush()
+    }
+
+    private func send(_ part: RetainedPart) throws(LinkError) {
         // Another shard may have accepted a client and retained its message just before the part was read.
         try self.connections.send(before: .messages)
         let batch = RecordBatch(count: part.count, sequenced: 0, records: part.records)
         try self.output.send(.retainedRecords(batch, isLast: part.isLast))
         self.retainedSent += UInt64(part.count)
-        if part.isLast { self.retained = nil }
-        return true
     }
 
     /// Says what was sent so far, and shows the peer that this node is alive.

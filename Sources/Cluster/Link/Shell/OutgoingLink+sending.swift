@@ -74,6 +74,15 @@ extension OutgoingLink {
         }
     }
 
+    /// Sends a retained value that the peer has not asked for. If the link is down, the next comparison finds it.
+    func send(retained record: [UInt8]) {
+        do throws(LinkError) {
+            try self.feed?.send(retained: record)
+        } catch {
+            self.fail(error)
+        }
+    }
+
     /// Tells the broker which messages the peer has, and whether to hold publishers back.
     func reportProgress() {
         if self.sender.finished > self.takenBefore, !self.hub.withheldAcknowledgements.contains(self.name) {
