@@ -28,6 +28,7 @@ extension Shard {
     func beginSubscribing(_ session: Session, count: Int, identifier: UInt32) -> SubscriptionChange {
         let change = self.takeChange()
         change.isOwed = session.state.storedNumber != 0 && !self.shared.retained.isEmpty
+        change.takenCount = self.shared.takenMessages.withLock(\.count)
         change.route = Route(
             subscriber: session.subscriberID,
             options: Self.options(ofEachRouteOf: session),
@@ -76,7 +77,10 @@ extension Shard {
         let held = HeldSubscription(options: route.options, identifier: route.subscriptionIdentifier)
         let previous: HeldSubscription? = session.state.subscriptions.updateValue(held, forKey: FilterKey(filter))
         let isNew: Bool = previous == nil
-        if isNew { session.state.filterBytes += filter.count }
+        if isNew {
+            session.state.filterBytes += filter.count
+            session.state.subscriptionStarts.add(filter, after: change.takenCount)
+        }
         // A shared subscription gets no retained messages. (MQTT 5, section 4.8.2)
         let wantsRetained = !isShared && request.retainHandling.sends(isNew: isNew)
         let isOwed = wantsRetained && change.isOwed && Self.isOwed(to: filter)
@@ -165,6 +169,7 @@ extension Shard {
         let isKnown = session.state.subscriptions.removeValue(forKey: FilterKey(filter)) != nil
         if isKnown {
             session.state.filterBytes -= filter.count
+            session.state.subscriptionStarts.remove(filter)
             change.operations.append(.unsubscribe(filter: filter, session.subscriberID))
             self.forgetSubscription(filter, of: session)
             self.noteUnsubscribed(session, filter)
@@ -219,21 +224,14 @@ extension Shard {
     /// Applies route changes of a session if nothing must be waited for. If it returns false, `apply` must follow.
     @inline(__always)
     func applyAtOnce(_ operations: [RouteOperation], of session: Session) -> Bool {
-        session.state.storedNumber == 0 && self.changeRoutesAtOnce(operations, of: session)
+        session.state.storedNumber == 0 && self.changeRoutesAtOnce(operations)
     }
 
-    private func changeRoutesAtOnce(_ operations: [RouteOperation], of session: Session) -> Bool {
+    private func changeRoutesAtOnce(_ operations: [RouteOperation]) -> Bool {
         guard !operations.isEmpty else { return true }
         // Not while earlier changes wait, so that answers keep their order.
-        guard self.awaitedRouteChanges == 0, self.shared.peerCount.load(ordering: .relaxed) == 0,
-            self.shared.routes.applyAtOnce(operations)
-        else { return false }
-        if Self.hasSubscribed(operations) { session.lacksEarlier(self.shared) }
-        return true
-    }
-
-    private static func hasSubscribed(_ operations: [RouteOperation]) -> Bool {
-        operations.contains { if case .subscribe = $0 { true } else { false } }
+        return self.awaitedRouteChanges == 0 && self.shared.peerCount.load(ordering: .relaxed) == 0
+            && self.shared.routes.applyAtOnce(operations)
     }
 
     /// Applies route changes of a session. Continues on this loop when they are stored and all shards see them, and if asked
@@ -250,11 +248,10 @@ extension Shard {
     ) {
         // Also if nothing changes, since the packet before may have made that change.
         let promise = session.state.storedNumber == 0 ? nil : self.awaitStorage(for: connection)
-        if self.changeRoutesAtOnce(operations, of: session) {
+        if self.changeRoutesAtOnce(operations) {
             visibility?.onPublished()
             return self.goOn(after: promise, for: connection, body)
         }
-        let hasSubscribed = Self.hasSubscribed(operations)
         let isPersistent: Bool = operations.contains {
             if case .subscribe(_, let route) = $0 { route.options.isKept && route.options.qos > 0 } else { false }
         }
@@ -269,7 +266,6 @@ extension Shard {
                     let (session, connection, promise, body) = bound.value
                     shard.awaitedRouteChanges -= 1
                     if isPersistent, !isConfirmed { shard.note(.subscribeTime, shard.metadata(of: session)) }
-                    if hasSubscribed { session.lacksEarlier(shard.shared) }
                     shard.goOn(after: promise, for: connection, body)
                 }
             )

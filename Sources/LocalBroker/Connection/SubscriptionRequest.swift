@@ -79,6 +79,8 @@ final class SubscriptionChange {
     var isOwed = false
     /// Exceptions to `isOwed`: operations that repeat a subscription which matches no retained message.
     var unstoredReplays: Set<Int> = []
+    /// `TakenMessages.count` when the change began.
+    var takenCount: UInt64 = 0
 
     func clear() {
         self.reasons.removeAll(keepingCapacity: true)

@@ -79,13 +79,20 @@ extension Delivery {
             return false
         }
         if let former = session.state.former, former.node == earlier.node { return earlier.isCopied }
-        return earlier.takenAs > session.state.takenBefore
+        return session.state.subscriptionStarts.precede(
+            message: earlier.takenAs,
+            matching: session.state.subscriptions.keys.lazy.filter { (filter: FilterKey) -> Bool in
+                // The pointer does not leave the closure.
+                !filter.isShared
+                    && filter.bytes.withUnsafeBytes { TopicFilter.matches(filter: $0, topic: message.topic) }
+            }
+        )
     }
 }
 
 extension Session {
-    /// It has come here or subscribed to something. So it may lack messages that peers have sent to this node so far.
+    /// The session is new on this node, so it may lack any message that peers have sent so far.
     func lacksEarlier(_ shared: BrokerShared) {
-        self.state.takenBefore = shared.takenMessages.withLock(\.count)
+        self.state.subscriptionStarts.restart(after: shared.takenMessages.withLock(\.count))
     }
 }

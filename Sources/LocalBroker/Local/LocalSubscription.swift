@@ -85,12 +85,10 @@ extension Shard {
             return .subscribe(filter: filter, route)
         }
         let shared = self.shared
-        let bound = NIOLoopBound(session, eventLoop: self.eventLoop)
-        let mailbox = shared.mailboxes[self.index]
+        session.lacksEarlier(shared)
         shared.routes.apply(
             operations,
             published: {
-                mailbox.post(.command { bound.value.lacksEarlier($0.shared) })
                 guard shared.peerCount.load(ordering: .relaxed) > 0, let observer = shared.observer.withLock({ $0 })
                 else { return feed.opened.end() }
                 observer.whenPeersKnow(isPersistent: false) { _ in feed.opened.end() }

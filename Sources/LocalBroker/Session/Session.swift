@@ -50,9 +50,8 @@ struct SessionState: Sendable {
     var lastDeferred: UInt64 = 0
     /// Nil unless the session's node has died.
     var former: FormerNode?
-    /// The session may lack messages that peers have sent to this node before: it was not here then, or had not subscribed
-    /// to them. A number of `TakenMessages`; `.max` until the session is here.
-    var takenBefore = UInt64.max
+    /// Valid only on this node.
+    var subscriptionStarts = SubscriptionStarts()
     /// Orders the client's connections over all nodes: each has a higher epoch.
     var epoch: UInt64 = 0
     /// What is due for it. Set only if it moves while its client is away.

@@ -178,6 +178,22 @@ struct MessageOriginTests {
         }
     }
 
+    @Test("a later subscription does not repeat a message that the session has had", arguments: ["t", "#", "other"])
+    func subscribesAgain(filter: String) async throws {
+        try await TestBroker.run { broker in
+            let dead = try await broker.attachPeer("a")
+            let other = try await broker.attachPeer("b")
+            let client = try await broker.connect("s")
+            try await client.subscribe("t", .exactlyOnce)
+            try await dead.publish("t", "1", qos: .exactlyOnce, origin: self.first())
+            #expect(try await String(buffer: client.nextMessage().payload) == "1")
+            try await client.subscribe(filter, .exactlyOnce)
+            try await other.publish("t", "1", qos: .exactlyOnce, origin: self.again())
+            try await other.publish("t", "2", qos: .exactlyOnce, origin: self.again(packetID: 6))
+            #expect(try await String(buffer: client.nextMessage().payload) == "2")
+        }
+    }
+
     @Test("who subscribes between the two gets the message that is sent again", arguments: [false, true])
     func newcomer(isApplication: Bool) async throws {
         try await TestBroker.run { broker in

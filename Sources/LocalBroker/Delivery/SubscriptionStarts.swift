@@ -1,0 +1,34 @@
+/// Since when a session's subscriptions have received the QoS 2 messages of peers, as numbers of `TakenMessages`.
+///
+/// A publisher's retransmission is a duplicate only for subscriptions that existed when the first copy arrived.
+struct SubscriptionStarts: Sendable {
+    /// Applies to all filters that are not in `later`; `.max` until the session arrives or subscribes.
+    private var first: UInt64 = .max
+    private var later: [FilterKey: UInt64] = [:]
+
+    /// The session may lack any of the first `count` messages, whatever it has subscribed to.
+    mutating func restart(after count: UInt64) {
+        self.first = count
+        self.later = [:]
+    }
+
+    /// Call this before the new route can match a message.
+    @inline(__always)
+    mutating func add(_ filter: [UInt8], after count: UInt64) {
+        if self.first == .max {
+            self.first = count
+        } else if count > self.first {
+            self.later[FilterKey(filter)] = count
+        }
+    }
+
+    @inline(__always)
+    mutating func remove(_ filter: [UInt8]) {
+        if !self.later.isEmpty { self.later[FilterKey(filter)] = nil }
+    }
+
+    /// - Parameter matching: the session's filters that match the message.
+    func precede(message number: UInt64, matching: some Sequence<FilterKey>) -> Bool {
+        number > self.first && (self.later.isEmpty || matching.contains { number > self.later[$0] ?? 0 })
+    }
+}
