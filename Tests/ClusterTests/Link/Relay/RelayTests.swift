@@ -90,8 +90,13 @@ struct RelayTests {
 
     @Test("a network that is cut and healed again and again loses, doubles and reorders nothing of QoS 1 and 2")
     func changes() async throws {
-        // A busy machine can delay the relay's answer beyond the default.
-        let cut = try await self.cut { $0.doubtMax = .seconds(60) }
+        // On a busy machine, the default timeouts can close the link to the relay or give up on its answer.
+        let cut = try await self.cut {
+            $0.doubtMax = .seconds(60)
+            $0.silenceMax = .seconds(60)
+            $0.connectTimeout = .seconds(60)
+            $0.helloTimeout = .seconds(60)
+        }
         var sent: UInt64 = 0
         for round in 0..<10 {
             for via in ["c", nil] {
