@@ -105,7 +105,8 @@ extension Broker {
             unconfirmedDowntime: lastContact == nil ? self.shared.downtime.unconfirmedMilliseconds : 0,
             hasDisk: self.shared.storage?.space != nil,
             bridges: self.shared.bridges,
-            access: OfflineAccess(self.shared.access, isPromoted: true, lastContact: lastContact)
+            access: OfflineAccess(self.shared.access, isPromoted: true, lastContact: lastContact),
+            host: self.shared.mailboxes[Shard.linkShard]
         )
         return configuration
     }
@@ -133,4 +134,6 @@ struct StandInSettings: Sendable {
     var bridges: BridgeRegistry?
     /// Nil if the host has no users.
     var access: OfflineAccess?
+    /// A shard of the broker that adopts the sessions.
+    var host: ShardMailbox
 }

@@ -204,17 +204,30 @@ final class SessionReconciler {
 
     /// A stored session has ended, so provisional copies of it must end too.
     func onEnded(_ session: Session, storedAs number: UInt64) {
-        let ownNumber: UInt64? = session.state.provisional == nil ? number : nil
-        let client: ClientID = session.clientID
-        for row in self.shard.shared.absence.endedSessions.withLock({ $0.add(client, storedAs: ownNumber) }) {
-            self.shard.store(row)
-        }
+        self.logEnd(of: session.clientID, storedAs: session.state.provisional == nil ? number : nil)
         let home: SessionHome = self.home(number)
         guard home.node != 0, session.state.provisional == nil else { return }
         let earlier: [SessionHome] = session.state.ledger?.homes ?? []
         self.shared.originals.withLock { originals in
             originals.onEnded(home)
             for home in earlier { originals.onEnded(home) }
+        }
+    }
+
+    /// A client has discarded its stored session. A promoted replica is gone before its primary returns, so its host
+    /// records the end as it would after the adoption.
+    func onCleanStart(of client: ClientID) {
+        self.shard.shared.configuration.standsIn?.host.post(
+            .command { host in
+                host.beginTick()
+                host.reconciler.logEnd(of: client, storedAs: nil)
+            }
+        )
+    }
+
+    private func logEnd(of client: ClientID, storedAs number: UInt64?) {
+        for row in self.shard.shared.absence.endedSessions.withLock({ $0.add(client, storedAs: number) }) {
+            self.shard.store(row)
         }
     }
 

@@ -314,6 +314,8 @@ extension Shard {
             // These have moved with the session.
             movedThrough = copied.lastMessage(of: session.clientID)
             session.state.log.forgetShares(through: movedThrough)
+        } else if isStoredEnd, request.discards, !request.isTransfer {
+            self.reconciler.onCleanStart(of: session.clientID)
         }
         if ends { self.noteEnded(session, request.discards ? .cleanStart : .disconnected) }
         if ends, !LeftoverJobs(shard: self).areLeft(by: session) { self.forgetStored(session) }

@@ -66,6 +66,36 @@ extension ClusterSimulation {
         self.switchOn(roles.third)
     }
 
+    func cleanStartBeforeAdoption(_ roles: Roles) {
+        self.stopGracefully(roles.third)
+        self.waitForReplicas()
+        self.join(roles.owner, subscribing: ["\(Self.willTopic)#"])
+        let device = self.addClient(isKept: true)
+        device.neverReturns = true
+        self.move(device, to: roles.owner)
+        self.runWhileSound(milliseconds: 1_500)
+        self.end(roles.owner, isTold: false)
+        // Its CONNECT waits for the promotion.
+        let namesake = self.addClient(name: device.name)
+        namesake.neverReturns = true
+        self.move(namesake, to: roles.backup)
+        namesake.drop()
+        self.runWhileSound(milliseconds: 8_000)
+        self.end(roles.backup, isTold: true)
+        self.startAndWait(roles.backup)
+        // A node that finds its successor while it starts discards all of its sessions anyway.
+        self.isolate(roles.owner)
+        self.switchOn(roles.owner)
+        self.runWhileSound(milliseconds: 3_000)
+        self.healPartition()
+        self.wait("the nodes are linked") { roles.owner.process?.hub.peers[roles.backup.name]?.incoming != nil }
+        self.runWhileSound(milliseconds: 5_000)
+        if self.living.contains(where: { $0.process?.session(of: device.clientID) != nil }) {
+            self.breaks("a discarded session has returned with its node")
+        }
+        self.switchOn(roles.third)
+    }
+
     func migrateDuringMergeWait(_ roles: Roles) {
         self.ledger.reportsAllAnomalies = true
         self.stopGracefully(roles.third)

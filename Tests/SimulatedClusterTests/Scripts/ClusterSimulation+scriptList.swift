@@ -197,6 +197,8 @@ extension ClusterSimulation {
         case willAfterFalseWill
         /// The copy of a session ends during a network partition, and the original continues.
         case returnAfterEndedCopy
+        /// A client discards its session while that is still in a promoted replica.
+        case cleanStartBeforeAdoption
         /// An adopted session is adopted again while its node is frozen.
         case twoProvisionalCopies
         /// A QoS 0 subscriber migrates to a node whose messages wait in the outbox.
@@ -242,7 +244,8 @@ extension ClusterSimulation {
             case .restartAfterAdoption, .arrivingMember, .deathAfterResumption: true
             case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies,
                 .migrationDuringMergeWait, .departureDuringMergeWait, .arrivalBetweenRestarts, .jobInBothCopies,
-                .migrationToReleasedMember, .restartBesideUnseenPromotion, .deathAfterFalsePromotion:
+                .migrationToReleasedMember, .restartBesideUnseenPromotion, .deathAfterFalsePromotion,
+                .cleanStartBeforeAdoption:
                 true
             case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
                 true
@@ -291,7 +294,8 @@ extension ClusterSimulation {
             case .restartAfterAdoption, .arrivingMember, .deathAfterResumption: .all
             case .departingMember, .willAfterFalseWill, .returnAfterEndedCopy, .twoProvisionalCopies,
                 .migrationDuringMergeWait, .departureDuringMergeWait, .arrivalBetweenRestarts, .jobInBothCopies,
-                .migrationToReleasedMember, .restartBesideUnseenPromotion, .deathAfterFalsePromotion:
+                .migrationToReleasedMember, .restartBesideUnseenPromotion, .deathAfterFalsePromotion,
+                .cleanStartBeforeAdoption:
                 .all
             case .powerLossAfterConnAck, .willOnUnconfirmedLink, .willFromOldReplica, .jobsForFinishedPromotion:
                 .all

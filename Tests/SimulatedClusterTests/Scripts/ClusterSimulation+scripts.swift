@@ -42,6 +42,7 @@ extension ClusterSimulation {
         case .arrivingMember: self.dieWithArrivingMember(roles)
         case .departingMember: self.dieWithDepartingMember(roles)
         case .willAfterFalseWill: self.publishWillAfterFalseOne(roles)
+        case .cleanStartBeforeAdoption: self.cleanStartBeforeAdoption(roles)
         case .returnAfterEndedCopy: self.returnAfterEndedCopy(roles)
         case .twoProvisionalCopies: self.mergeTwoProvisionalCopies()
         case .migrationDuringMergeWait: self.migrateDuringMergeWait(roles)
