@@ -234,6 +234,9 @@ def test_failover_needs_no_space_for_a_second_copy(cluster, tmp_path, sessions):
             fill(primary, f"deep{number}", count)
         wait_for_copies([primary, survivor])
         primary.kill()
+        # Each session has its own deadline, because the time for all of them depends on the machine's load.
+        for number in range(sessions):
+            until(lambda n=number: status(survivor)["broker"]["clients_disconnected"] > n, "another session is adopted")
         wait_for_sessions([survivor], sessions)
         for number in range(sessions):
             drain(survivor, f"deep{number}", count)
