@@ -49,7 +49,7 @@ extension Broker {
 
     /// Stops a promoted replica and frees its memory. Nothing may use it afterwards.
     package func stopAndRelease() async {
-        // The shard leaves its event loop's thread only once that thread has ended.
+        // @unchecked Sendable is safe because the shard is used only after its event loop's thread has ended.
         struct StoppedShard: @unchecked Sendable {
             let shard: Shard
         }

@@ -91,7 +91,7 @@ extension Delivery {
 }
 
 extension Session {
-    /// The session is new on this node, so it may lack any message that peers have sent so far.
+    /// Records that the session may lack any message that peers have sent to this node so far.
     func lacksEarlier(_ shared: BrokerShared) {
         self.state.subscriptionStarts.restart(after: shared.takenMessages.withLock(\.count))
     }

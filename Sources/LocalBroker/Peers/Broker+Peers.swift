@@ -9,7 +9,7 @@ package protocol BrokerObserver: Sendable {
     func routesChanged(_ changes: [RouteChange])
     /// `Broker.pressuredFilters` has changed. Called on any loop.
     func pressureChanged()
-    /// The retained store has adopted this message record from a queue, so no peer has it. Called on any loop.
+    /// This retained message was recovered from a queue, and peers may lack it. Called on any loop.
     func retainedValueRecovered(_ record: [UInt8])
 
     /// Calls `done` once, on any loop, when the peers know of all changes told before, or after a bounded time.
