@@ -4,12 +4,20 @@ import NIOCore
 ///
 /// A page is timed from its request until it is stored and replicated, so the size adapts to the slowest of the link,
 /// the disk and the replica's link. Any time beyond the fastest page's counts as queueing delay.
+///
+/// Delay that persists with the smallest pages is caused by other work, and does not count. Otherwise a busy disk would
+/// keep the pages so small that a growing queue is never transferred.
 struct PageWindow: Sendable {
     private static let lowDelay: TimeAmount = .milliseconds(200)
     private static let highDelay: TimeAmount = .milliseconds(400)
+    private static let sampleCount: Int = 16
 
     private let settings: PagingSettings
     private var fastest: TimeAmount?
+    /// How long a page takes because of other work.
+    private var background: TimeAmount = .zero
+    private var smallestTimes: [TimeAmount] = []
+    private var recentTimes: [TimeAmount] = []
     private(set) var pageBytes: Int
 
     init(_ settings: PagingSettings) {
@@ -21,12 +29,25 @@ struct PageWindow: Sendable {
     mutating func onStored(bytes: Int, requested: Int, after time: TimeAmount) {
         // An empty page needs no write, and would make every other page look slow.
         let isFull: Bool = bytes >= requested / 2
-        if isFull { self.fastest = min(self.fastest ?? time, time) }
-        let delay: TimeAmount = time - (self.fastest ?? time)
+        if isFull { self.record(time, isSmallest: requested <= self.settings.pageBytesMin) }
+        let delay: TimeAmount = time - max(self.fastest ?? time, self.background)
         if delay > Self.highDelay {
             self.pageBytes = max(self.settings.pageBytesMin, min(self.pageBytes, requested / 2))
         } else if delay < Self.lowDelay, isFull, requested == self.pageBytes {
             self.pageBytes = min(self.settings.pageBytesMax, requested + requested / 4)
+        }
+    }
+
+    private mutating func record(_ time: TimeAmount, isSmallest: Bool) {
+        self.fastest = min(self.fastest ?? time, time)
+        self.recentTimes.append(time)
+        if self.recentTimes.count == Self.sampleCount {
+            self.background = min(self.background, exchange(&self.recentTimes, with: []).max() ?? time)
+        }
+        if isSmallest { self.smallestTimes.append(time) }
+        if self.smallestTimes.count == Self.sampleCount {
+            // One stall delays all pages in flight, so that many are ignored.
+            self.background = exchange(&self.smallestTimes, with: []).sorted(by: >)[PagePuller.pullsPerSourceMax]
         }
     }
 }

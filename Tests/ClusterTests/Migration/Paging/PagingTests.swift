@@ -1,4 +1,5 @@
 import NIOCore
+import TestSupport
 import Testing
 
 @testable import DunlinClusterCore
@@ -117,6 +118,38 @@ struct PagingTests {
             window.onStored(bytes: bytes, requested: bytes, after: .milliseconds(Int64(milliseconds + 20)))
         }
         #expect((200...800).contains(milliseconds))
+    }
+
+    /// Stores 300 pages with four in flight, and returns the mean size of the last 100.
+    private func meanPageBytes(_ window: inout PageWindow, bytesPerMillisecond: Int, otherWork: () -> Int) -> Int {
+        var sizes = [Int](repeating: window.pageBytes, count: 4)
+        for page in 0..<300 {
+            let queued: Int = sizes[max(0, page - 3)...page].reduce(0, +)
+            let time = TimeAmount.milliseconds(Int64(queued / bytesPerMillisecond + otherWork()))
+            window.onStored(bytes: sizes[page], requested: sizes[page], after: time)
+            sizes.append(window.pageBytes)
+        }
+        return sizes.suffix(100).reduce(0, +) / 100
+    }
+
+    @Test("delay from other work does not keep the pages small", arguments: [700...700, 400...1_000, 3_000...3_500])
+    func busyDisk(milliseconds: ClosedRange<Int>) {
+        var random = SplitMix64(seed: 1)
+        var window = PageWindow(PagingSettings())
+        window.onStored(bytes: 8_192, requested: 8_192, after: .milliseconds(10))
+        let bytes = self.meanPageBytes(&window, bytesPerMillisecond: 1_000) {
+            Int.random(in: milliseconds, using: &random)
+        }
+        #expect(bytes > 16_000)
+        // The other work ends, and the pages do not take up all of its time.
+        #expect(self.meanPageBytes(&window, bytesPerMillisecond: 1_000) { 10 } < 400_000)
+    }
+
+    @Test("pages stay small if the link itself causes the delay", arguments: [1, 4, 8])
+    func slowLink(bytesPerMillisecond: Int) {
+        var window = PageWindow(PagingSettings())
+        window.onStored(bytes: 2_048, requested: 2_048, after: .milliseconds(Int64(2_048 / bytesPerMillisecond)))
+        #expect(self.meanPageBytes(&window, bytesPerMillisecond: bytesPerMillisecond) { 20 } < 4_096)
     }
 
     @Test("a slow transfer completes, and asks for the state only when all pages are stored")
