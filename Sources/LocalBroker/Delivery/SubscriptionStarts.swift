@@ -22,6 +22,11 @@ struct SubscriptionStarts: Sendable {
         }
     }
 
+    /// Adds a filter of another copy of the session, which has received its messages until now.
+    mutating func add(_ filter: FilterKey, of other: SubscriptionStarts) {
+        self.add(filter.bytes, after: other.later[filter] ?? other.first)
+    }
+
     @inline(__always)
     mutating func remove(_ filter: [UInt8]) {
         if !self.later.isEmpty { self.later[FilterKey(filter)] = nil }

@@ -68,6 +68,7 @@ extension SessionMigration {
         }
         session.phase = .departing
         let from: SubscriberID = session.subscriberID
+        if arrived.first?.isWhole == false { session.lacksEarlier(self.shard.shared) }
         // An earlier one of them may have brought the same subscription.
         var known: Set<FilterKey> = reply.states.reduce(into: claim.filters) { $0.formUnion($1.subscriptions.keys) }
         let lineage: [SessionHome] = claim.lineage + reply.states.flatMap { $0.ledger?.homes ?? [] }

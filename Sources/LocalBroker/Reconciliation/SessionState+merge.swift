@@ -68,6 +68,7 @@ extension SessionState {
     private mutating func addSubscriptions(of other: SessionState) {
         for (filter, held) in other.subscriptions where self.subscriptions[filter] == nil {
             self.subscriptions[filter] = held
+            self.subscriptionStarts.add(filter, of: other.subscriptionStarts)
             self.filterBytes += filter.bytes.count
             self.retained += other.retained.filter { $0.filter == filter.bytes }
         }

@@ -40,6 +40,22 @@ struct SessionMergeTests {
 
     // MARK: Merging
 
+    @Test("a merged subscription has had only the QoS 2 messages since its copy arrived")
+    func subscriptionStarts() {
+        let held = HeldSubscription(options: SubscriptionOptions(qos: 2), identifier: 0)
+        let added = FilterKey(Array("b".utf8))
+        var own = SessionState()
+        own.subscriptions[self.filter] = held
+        own.subscriptionStarts.restart(after: 2)
+        var other = own
+        other.subscriptions[added] = held
+        other.subscriptionStarts.restart(after: 5)
+        _ = own.unite(other)
+        #expect(own.subscriptionStarts.precede(message: 5, matching: [self.filter]))
+        #expect(!own.subscriptionStarts.precede(message: 5, matching: [added]))
+        #expect(own.subscriptionStarts.precede(message: 6, matching: [added]))
+    }
+
     @Test("a queue that is restored wholly in the tail may have been sent, despite a gap in its identifiers")
     func restoredTail() {
         var log = OutboundLog()
