@@ -318,3 +318,24 @@ let package = Package(
         ),
     ]
 )
+
+/// The Swift targets of this package that a target names as dependencies.
+@MainActor func swiftDependencies(of target: Target) -> [Target] {
+    target.dependencies.compactMap { dependency in
+        guard case .byNameItem(let name, _) = dependency else { return nil }
+        return package.targets.first { $0.name == name && $0.swiftSettings != nil }
+    }
+}
+
+// SwiftPM recompiles a module only if a direct dependency changes, but compiled code also relies on the memory layout of
+// types from indirect ones. They are made direct here, because an incremental build could otherwise crash at run time.
+for target in package.targets {
+    var pending: [Target] = swiftDependencies(of: target)
+    var known = Set(pending.map(\.name))
+    while let next: Target = pending.popLast() {
+        for indirect in swiftDependencies(of: next) where known.insert(indirect.name).inserted {
+            target.dependencies.append(.byName(name: indirect.name))
+            pending.append(indirect)
+        }
+    }
+}
