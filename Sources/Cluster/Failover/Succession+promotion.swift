@@ -7,6 +7,9 @@ import Support
 
 /// The life of a promoted replica: it is started, hands over its sessions, and is stopped.
 extension Succession {
+    /// The write may be waiting for an absent replica node, or for the disk space that the promoted replica occupies.
+    private static let recordTimeMax: TimeAmount = .seconds(2)
+
     func open(_ owner: NodeID, isOwnerDead: Bool) {
         let opened = Opened(clients: self.keeper.clients(of: owner.name), isOwnerDead: isOwnerDead)
         self.opened[owner] = opened
@@ -136,7 +139,7 @@ extension Succession {
         // Peers must switch to a returning primary at once. After a completed failover, messages in flight go first.
         if !isDone { self.announceEnd(of: notice.node, isDone: false) }
         let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
-        let deletes = !self.isStopping
+        let deletes: Bool = !self.isStopping && !isDone
         let copy: StoredCopy? = isDone ? nil : self.opened[notice.owner]?.copy
         self.opened[notice.owner]?.ending = Task(executorPreference: self.maker.executor) {
             let stored: UInt64 = await standIn.stop()
@@ -145,10 +148,29 @@ extension Succession {
             if deletes, unfinished == nil { standIn.deleteStorage() }
             bound.eventLoop.execute {
                 bound.value.unsafeMessages += stored
-                if isDone { bound.value.announceEnd(of: notice.node, isDone: true) }
+                guard !isDone else { return bound.value.complete(standIn) }
                 bound.value.promoteDetached(unfinished, of: notice.owner)
             }
         }
+    }
+
+    /// Records a completed failover, and then deletes its replica. If a crash left neither, the primary could return with
+    /// sessions that have ended since.
+    private func complete(_ standIn: StandIn) {
+        let owner: NodeID = standIn.notice.owner
+        self.announceEnd(of: standIn.notice.node, isDone: true)
+        var isDeleting: Bool = false
+        let delete: () -> Void = { [weak self] in
+            guard let self, !self.isStopping, !exchange(&isDeleting, with: true) else { return }
+            let bound = NIOLoopBound(self, eventLoop: self.hub.loop)
+            self.opened[owner]?.ending = Task(executorPreference: self.maker.executor) {
+                standIn.deleteStorage()
+                bound.eventLoop.execute { bound.value.onClosed(owner) }
+            }
+        }
+        guard !self.isStopping, let broker: Broker = self.failover.broker else { return delete() }
+        OutboxStorage(of: broker).afterWrite(delete)
+        self.hub.loop.assumeIsolated().scheduleTask(in: Self.recordTimeMax, delete)
     }
 
     /// Recovers the messages of a replica that an earlier process had promoted, although the sessions are elsewhere now.

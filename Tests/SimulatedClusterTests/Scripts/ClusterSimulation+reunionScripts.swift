@@ -80,7 +80,9 @@ extension ClusterSimulation {
         namesake.neverReturns = true
         self.move(namesake, to: roles.backup)
         namesake.drop()
-        self.runWhileSound(milliseconds: 8_000)
+        self.wait("the promoted replica is deleted", stepMilliseconds: 0.1) {
+            roles.backup.process?.failover.succession?.hasSessionsToAdopt == false
+        }
         self.end(roles.backup, isTold: true)
         self.startAndWait(roles.backup)
         // A node that finds its successor while it starts discards all of its sessions anyway.
