@@ -20,6 +20,10 @@ final class BlockReader: Sendable {
 
     private init(descriptor: CInt) {
         self.descriptor = descriptor
+        #if os(Linux)
+        // Read-ahead would cache the file in large units, which every later append would dirty in full.
+        _ = posix_fadvise(descriptor, 0, 0, POSIX_FADV_RANDOM)
+        #endif
     }
 
     deinit {
