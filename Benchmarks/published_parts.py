@@ -78,7 +78,7 @@ def writes(setup: Setup) -> Raw:
         run = production.measure(options, production.Scenario(nodes, "20", delay), variant)
         return {"nodes": nodes, "delay_ms": delay, "write_delay_ms": write_delay, "run": run}
 
-    cases = [(nodes, *delays) for nodes in (1, 2) for delays in ((5, 0), (50, 0), (50, 1000))]
+    cases = [(nodes, *delays) for nodes in (1, 2) for delays in ((5, 0), (50, 0), (50, 250))]
     compare.make_mqload(False)
     # The kernel counts writes per process and the load is light, so the cases can run concurrently.
     with ThreadPoolExecutor(len(cases)) as pool:
