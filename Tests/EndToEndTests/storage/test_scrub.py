@@ -57,8 +57,15 @@ def test_decay_is_found_and_healed_while_both_copies_exist(cluster, tmp_path, pl
         send(primary, "flow", range(count), qos=1, size=SIZE)
         wait_for_replica_writes(primary, replica)
         assert card.rot(b"data/flow123 ")
+
+        def is_found():
+            if place == "log":
+                # The log is compared with the cache, from which some hosts drop idle pages within seconds.
+                (card.path / "data/dunlin.changes").read_bytes()
+            return ("was corrupt" if place == "database" else "is corrupt") in decaying.log()
+
         # The second scrub follows two minutes after the first.
-        decaying.wait_for_log("was corrupt" if place == "database" else "is corrupt", seconds=120 + PATIENCE)
+        until(is_found, "the decay is reported", seconds=120 + PATIENCE)
         if place == "database":
             # It has restarted on other ports.
             partner.wait_for_log("replica promoted")
