@@ -46,7 +46,7 @@ struct PageWindow: Sendable {
         }
         if isSmallest { self.smallestTimes.append(time) }
         if self.smallestTimes.count == Self.sampleCount {
-            // One stall delays all pages in flight, so that many are ignored.
+            // Skip the slowest samples, because a single stall delays every page in flight.
             self.background = exchange(&self.smallestTimes, with: []).sorted(by: >)[PagePuller.pullsPerSourceMax]
         }
     }
