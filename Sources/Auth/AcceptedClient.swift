@@ -1,23 +1,22 @@
-/// What an authenticator knows of a client that it accepts.
+/// The identity and permissions of a client that an authenticator accepts.
 public struct AcceptedClient: Sendable {
-    /// The user name that the client has from now on; nil for none.
+    /// The client's authenticated user name, or `nil` for an anonymous client.
     public var userName: String?
-    /// Seconds since the Unix epoch at which the client is disconnected; nil for never.
+    /// The time at which the client is disconnected, in seconds since the Unix epoch, or `nil` for no expiry.
     public var expiresAt: UInt64?
-    /// What the client may publish and subscribe to; nil if only the rules decide that.
+    /// The topics that the client may use, or `nil` to leave that to the ACL.
     public var grant: TopicGrant?
-    /// Anything that the application wants to find again when it hears of the client: it is kept with the connection, as
-    /// `ClientInfo.attachment`.
+    /// An application-defined value, which hooks and events receive as `ClientInfo.attachment`.
     public var attachment: (any Sendable)?
 
-    /// A client of that user.
+    /// Creates an accepted client.
     public init(userName: String?, expiresAt: UInt64? = nil, grant: TopicGrant? = nil) {
         self.userName = userName
         self.expiresAt = expiresAt
         self.grant = grant
     }
 
-    /// A client of that user, with something that is kept for the application.
+    /// Creates an accepted client with an application-defined attachment.
     public init(
         userName: String?,
         expiresAt: UInt64? = nil,

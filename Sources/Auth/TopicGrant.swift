@@ -1,17 +1,17 @@
-/// Rights that come with a client's credentials, as the claims of a token do.
+/// Topic permissions that come with a client's credentials, such as the claims of a token.
 ///
-/// `%c` and `%u` in a filter stand for the client's identifier and user name.
+/// In a filter, `%c` is replaced by the client identifier and `%u` by the user name.
 public struct TopicGrant: Sendable, Hashable {
-    /// Filters of the topics that may be published to.
+    /// Filters for the topics that the client may publish to.
     public var publish: [String]
-    /// Filters that may be subscribed to, with all that they cover.
+    /// The filters that the client may subscribe to. Each also permits narrower filters.
     public var subscribe: [String]
     /// If set, these rules come first, and the ACL file and roles decide on what they do not match.
     package var ordered: [OrderedRule]?
     /// Whether a topic service decides on what `ordered` does not match. Without any such source, it is denied.
     package var defersToService: Bool = false
 
-    /// Rights to these filters.
+    /// Creates a grant for the given filters.
     public init(publish: [String] = [], subscribe: [String] = []) {
         self.publish = publish
         self.subscribe = subscribe

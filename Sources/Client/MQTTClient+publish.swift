@@ -2,20 +2,24 @@ import NIOCore
 public import Protocol
 import Synchronization
 
-/// What the server said of a message.
+/// The server's acknowledgement of a published message.
 public struct PublishResult: Sendable, Hashable {
-    /// Success, or `noMatchingSubscribers`.
+    /// The reason code: `success` or `noMatchingSubscribers`.
     public var reason: ReasonCode
-    /// What came with the answer. (MQTT 5)
+    /// The properties of the acknowledgement. MQTT 5 only.
     public var properties: Properties
 }
 
 extension MQTTClient {
     /// Publishes a message.
     ///
-    /// At QoS 0 it returns when the message is on its way, and waits while too many are. At QoS 1 and 2 it returns when the server
-    /// has the message, over however many connections. Cancelling takes back a message that was not sent yet; else it only ends
-    /// the waiting.
+    /// At QoS 0, this method returns once the message is queued. At QoS 1 and 2, it returns when the server
+    /// acknowledges the message, even if that takes several connections. By default, it waits while the queue is full.
+    ///
+    /// Cancelling the task withdraws a message that has not been sent. A message in flight may still be delivered.
+    ///
+    /// - Throws: ``MQTTError`` if the message is invalid, is refused or expires, or if the client stops. At QoS 0, it
+    ///   also throws while disconnected, unless ``OfflineQueue/keepsQoS0`` is set.
     @discardableResult
     public func publish(_ message: Message) async throws(MQTTError) -> PublishResult {
         let outgoing = try await self.prepare(message)
@@ -38,8 +42,12 @@ extension MQTTClient {
         return try Self.result(outcome, message.topic)
     }
 
-    /// Leaves a message in the client's queue, and returns when it is there: at once in memory, later on disk. Nobody hears what
-    /// becomes of it.
+    /// Adds a message to the outgoing queue without waiting for the server.
+    ///
+    /// If the queue has a directory, this method returns once the message is on disk. The result of the delivery is not
+    /// reported.
+    ///
+    /// - Throws: ``MQTTError`` if the message is invalid or cannot be queued.
     public func enqueue(_ message: Message) async throws(MQTTError) {
         let outgoing = try await self.prepare(message)
         try self.post(outgoing)
@@ -82,10 +90,10 @@ extension MQTTClient {
         guard self.mailbox.post(.send(message)) else { throw .ended }
     }
 
-    /// Publishes many messages in their order, and keeps as many on their way as the server takes.
+    /// Publishes a sequence of messages in order, with as many in flight as the server allows.
     ///
-    /// - Returns: how many the server has.
-    /// - Throws: the error of the first one that failed. Those behind it may have been sent already.
+    /// - Returns: The number of messages published.
+    /// - Throws: The error of the first message that failed. Later messages may already have been sent.
     @discardableResult
     public func publish<Messages: AsyncSequence>(
         contentsOf messages: Messages
@@ -100,7 +108,10 @@ extension MQTTClient {
         return count
     }
 
-    /// The same for messages that are there already, which takes a third of the time.
+    /// Publishes an array of messages in order, which is faster than publishing an asynchronous sequence.
+    ///
+    /// - Returns: The number of messages published.
+    /// - Throws: The error of the first message that failed. Later messages may already have been sent.
     @discardableResult
     public func publish(contentsOf messages: [Message]) async throws(MQTTError) -> Int {
         let receipt = BulkReceipt()

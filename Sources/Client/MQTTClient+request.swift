@@ -3,9 +3,11 @@ public import Protocol
 import Synchronization
 
 extension MQTTClient {
-    /// Sends a request, and waits for the answer. MQTT 5 only.
+    /// Publishes a request and waits for its response. MQTT 5 only.
     ///
-    /// Response topic and correlation data are added by themselves. One subscription serves all requests of the client.
+    /// The client sets the response topic and correlation data. All of its requests share one subscription.
+    ///
+    /// - Throws: ``MQTTError`` if publishing fails, the topic has no subscribers, or the response times out.
     public func request(_ message: Message, timeout: Duration = .seconds(10)) async throws(MQTTError) -> Message {
         let answer = self.eventLoop.makePromise(of: Message.self)
         let deadline = self.eventLoop.scheduleTask(in: TimeAmount(timeout)) {
@@ -35,9 +37,9 @@ extension MQTTClient {
         }
     }
 
-    /// Answers requests until the task is cancelled or the client ends. MQTT 5 only.
+    /// Responds to requests until the task is cancelled or the client stops. MQTT 5 only.
     ///
-    /// A request that makes the body throw stays unanswered, and is sent again after a break.
+    /// If `body` throws, this method rethrows the error and leaves the request unacknowledged.
     public func respond(to subscription: Subscription, _ body: (Message) async throws -> Message) async throws {
         try await self.subscribe(to: subscription) { requests in
             for try await request in requests {

@@ -3,7 +3,7 @@ public import Protocol
 import Synchronization
 
 extension MQTTClient {
-    /// Subscribes, runs the body with what comes, and ends the subscription when the body is done.
+    /// Subscribes to topic filters, passes their messages to a closure, and unsubscribes when the closure returns.
     ///
     /// ```swift
     /// try await client.subscribe(to: Subscription(filter: "orders/press-4", maximumQoS: .exactlyOnce)) { orders in
@@ -11,8 +11,10 @@ extension MQTTClient {
     /// }
     /// ```
     ///
-    /// A message is acknowledged when the loop comes for the next one. If the body throws, the last one stays with the server and is
-    /// sent again.
+    /// By default, a message is acknowledged when the loop requests the next one. If `body` throws, the subscription
+    /// remains on the server and the current message stays unacknowledged, so that it can be redelivered.
+    ///
+    /// - Throws: ``MQTTError`` if a filter is invalid or refused, or any error that `body` throws.
     @discardableResult
     public func subscribe<Result>(
         to subscriptions: Subscription...,
@@ -22,7 +24,7 @@ extension MQTTClient {
         try await self.subscribe(to: subscriptions, options: options, body)
     }
 
-    /// As above, with any number of filters.
+    /// Subscribes to an array of topic filters for the duration of a closure, like the variadic overload.
     @discardableResult
     public func subscribe<Result>(
         to subscriptions: [Subscription],
@@ -51,7 +53,9 @@ extension MQTTClient {
         }
     }
 
-    /// Ends subscriptions that the session has from an earlier process. Those of this one end with their body.
+    /// Removes subscriptions that an earlier process left in the session.
+    ///
+    /// Subscriptions made by this client end when their closure returns.
     public func unsubscribe(from filters: [String]) {
         _ = self.mailbox.post(
             .call { shell in

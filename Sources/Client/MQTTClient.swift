@@ -5,10 +5,13 @@ import Protocol
 public import ServiceLifecycle
 import Synchronization
 
-/// One MQTT session, kept up across connections and servers. Messages can be published and read from any task, connected or not.
+/// An MQTT client that maintains one session across connections and servers.
+///
+/// You can publish and subscribe from any task, whether or not the client is connected.
 ///
 /// ```swift
-/// let configuration = MQTTClientConfiguration(servers: ["mqtts://gateway-1", "mqtts://gateway-2"], clientID: "press-4")
+/// let servers: [ServerAddress] = ["mqtts://gateway-1", "mqtts://gateway-2"]
+/// let configuration = MQTTClientConfiguration(servers: servers, clientID: "press-4")
 /// try await MQTTClient.withClient(configuration) { client in
 ///     try await client.publish(Message("plant/press-4", "on", qos: .atLeastOnce))
 /// }
@@ -26,7 +29,7 @@ public final class MQTTClient: Service, Sendable {
     /// The number of the last subscription's reader.
     let lastReader = Atomic(0)
 
-    /// A client that does nothing before `run`.
+    /// Creates a client. It does not connect until you call `run()`.
     public init(_ configuration: MQTTClientConfiguration) {
         self.configuration = configuration
         self.eventLoop = MultiThreadedEventLoopGroup.singleton.any()
@@ -45,7 +48,9 @@ public final class MQTTClient: Service, Sendable {
         self.mailbox.setOnWake { [shell = self.shell] in shell.value.onWake() }
     }
 
-    /// Runs a client beside the body, and says goodbye when the body is done.
+    /// Runs a client for the duration of a closure, then disconnects gracefully.
+    ///
+    /// - Throws: The ``MQTTError`` that stopped the client, or otherwise any error that `body` throws.
     @discardableResult
     public static func withClient<Result: Sendable>(
         _ configuration: MQTTClientConfiguration,
@@ -66,17 +71,17 @@ public final class MQTTClient: Service, Sendable {
         }
     }
 
-    /// Whether there is a connection now.
+    /// Whether the client is currently connected.
     public var isConnected: Bool { self.stateFeed.state == .connected }
 
-    /// Says goodbye to the server. `run` returns then.
+    /// Sends DISCONNECT and stops the client, which causes `run()` to return.
     ///
-    /// - Parameter publishesWill: whether the server is to publish the will all the same. (MQTT 5)
+    /// - Parameter publishesWill: Whether to ask the server to publish the will anyway. MQTT 5 only.
     public func end(publishesWill: Bool = false) {
         _ = self.mailbox.post(.call { $0.end(publishesWill: publishesWill) })
     }
 
-    /// What the session brings and nobody here has subscribed to, as after a restart.
+    /// Messages that match no active subscription, such as those of a session resumed after a restart.
     public var unclaimed: MQTTMessages {
         self.unclaimedFeed.setRead()
         return MQTTMessages(feed: self.unclaimedFeed)
@@ -84,9 +89,10 @@ public final class MQTTClient: Service, Sendable {
 
     // MARK: Running
 
-    /// Connects, and connects again, until the client is told to end or its task is cancelled.
+    /// Connects and keeps reconnecting until the client is stopped or the task is cancelled. Call it only once.
     ///
-    /// - Throws: what no further attempt can change.
+    /// - Throws: ``MQTTError`` if the configuration is invalid, a server's refusal is fatal, or ``Reconnect`` allows no
+    ///   further attempt.
     public func run() async throws(MQTTError) {
         guard !self.hasRun.exchange(true, ordering: .relaxed) else {
             throw MQTTError(.ended, "a client can be run only once; create a new client")

@@ -1,8 +1,8 @@
 public import Protocol
 
-/// Why a client cannot do what it was asked to, or why it has ended.
+/// An error that fails an operation or stops the client.
 public struct MQTTError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// The kinds of errors. There may be more in later releases.
+    /// The kind of error. Later releases may add codes.
     public struct Code: Hashable, Sendable {
         private let name: String
 
@@ -10,28 +10,29 @@ public struct MQTTError: Error, Hashable, Sendable, CustomStringConvertible {
             self.name = name
         }
 
-        /// A setting is wrong, or contradicts another one.
+        /// A setting is invalid or conflicts with another one.
         public static let invalidConfiguration = Code("invalidConfiguration")
-        /// A message, a topic filter or the like cannot be sent as it is. Trying again does not help.
+        /// A message, topic filter or other argument is invalid. Retrying does not help.
         public static let invalidRequest = Code("invalidRequest")
-        /// The server refuses; `reason` says why.
+        /// The server refused the operation. The error's `reason` has the reason code.
         public static let refused = Code("refused")
-        /// There is no connection, and what was asked for does not wait for one.
+        /// The client is disconnected, and the operation does not wait for a connection.
         public static let notConnected = Code("notConnected")
-        /// Too many messages wait already.
+        /// The outgoing queue is full.
         public static let queueFull = Code("queueFull")
-        /// The message has expired before the server had it.
+        /// The message expired before the server received it.
         public static let expired = Code("expired")
-        /// No answer came in time.
+        /// The response did not arrive in time.
         public static let timeout = Code("timeout")
-        /// The task was cancelled, or the client has ended.
+        /// The task was cancelled, or the client has stopped.
         public static let ended = Code("ended")
     }
 
+    /// The kind of error.
     public let code: Code
-    /// What the server said; nil if it said nothing.
+    /// The MQTT reason code, if there is one.
     public let reason: ReasonCode?
-    /// A sentence that says what is wrong and, where that is known, what to do.
+    /// A description of the problem and, if known, its remedy.
     public let description: String
 
     init(_ code: Code, _ description: String, reason: ReasonCode? = nil) {

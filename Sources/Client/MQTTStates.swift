@@ -1,15 +1,18 @@
 import Synchronization
 
-/// How a client gets on with its servers.
+/// The connection state of a client.
 public enum MQTTState: Hashable, Sendable {
+    /// The client is trying to connect.
     case connecting
+    /// A server has accepted the connection.
     case connected
-    /// Between two rounds of attempts.
+    /// The client is waiting before its next round of connection attempts.
     case waiting
+    /// The client has stopped and will not reconnect.
     case ended
 }
 
-/// What happens to a client's connection, from the present state on. Ends with the client.
+/// A client's current connection state, followed by its changes. The sequence ends when the client stops.
 public struct MQTTStates: AsyncSequence, Sendable {
     public typealias Element = MQTTState
     public typealias Failure = Never
@@ -20,7 +23,8 @@ public struct MQTTStates: AsyncSequence, Sendable {
         fileprivate let feed: StateFeed
         fileprivate var last: MQTTState?
 
-        /// The next state; a reader that is slow finds only the latest. Nil after the end, or if the task is cancelled.
+        /// Returns the next state, or `nil` if the sequence has ended or the task is cancelled. A slow consumer gets
+        /// only the latest state.
         public mutating func next() async -> MQTTState? {
             guard self.last != .ended else { return nil }
             self.last = await self.feed.next(after: self.last)
@@ -78,12 +82,12 @@ final class StateFeed: Sendable {
 }
 
 extension MQTTClient {
-    /// How the connection gets on, from now on.
+    /// The current connection state, followed by its changes.
     public var states: MQTTStates { MQTTStates(feed: self.stateFeed) }
 
-    /// Returns when the client is connected.
+    /// Waits until the client is connected.
     ///
-    /// - Throws: an error if it has ended, or the task is cancelled.
+    /// - Throws: ``MQTTError`` if the client stops or the task is cancelled.
     public func waitForConnection() async throws(MQTTError) {
         for await state in self.states where state == .connected { return }
         throw Task.isCancelled ? .cancelled : .ended

@@ -1,18 +1,18 @@
 import Synchronization
 
-/// What a client has done since it began.
+/// A client's traffic counters and queue sizes.
 public struct MQTTStatistics: Hashable, Sendable {
-    /// How often a server has accepted it.
+    /// The number of connections that a server has accepted.
     public var connections = 0
-    /// Each time that a message was sent, also again after a break.
+    /// The number of messages sent, including retransmissions.
     public var messagesSent: UInt64 = 0
-    /// As the server has sent them, also again.
+    /// The number of messages received, including redeliveries.
     public var messagesReceived: UInt64 = 0
     public var bytesSent: UInt64 = 0
     public var bytesReceived: UInt64 = 0
-    /// How many messages wait for the server.
+    /// The number of queued outgoing messages.
     public var messagesWaiting = 0
-    /// How many are on their way and not acknowledged.
+    /// The number of messages sent but not yet acknowledged.
     public var messagesInFlight = 0
 }
 
@@ -28,6 +28,6 @@ final class StatisticsBox: Sendable {
 }
 
 extension MQTTClient {
-    /// Figures of this client, for monitoring.
+    /// A snapshot of the client's statistics.
     public var statistics: MQTTStatistics { self.statisticsBox.value }
 }

@@ -16,7 +16,7 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// Answers by HTTP how a node is: to Prometheus, to probes and to scripts.
+/// An HTTP server for a node's web console, API, health checks and Prometheus metrics.
 ///
 /// ```swift
 /// let node = try await ClusterNode.start(ClusterNodeConfiguration())
@@ -47,7 +47,7 @@ public final class Console: Service {
     private let watch = LoopWatch()
     private let startedAt = Date()
 
-    /// - Parameter node: whose state is shown. Without one the probes answer that it is starting; see `attach`.
+    /// Creates a console for a node. Without a node, health checks report `starting` until you call `attach(_:)`.
     public init(_ node: ClusterNode? = nil, configuration: ConsoleConfiguration = ConsoleConfiguration()) {
         self.configuration = configuration
         var access = ConsoleAccess(anonymous: { configuration.anonymousPolicy(for: node?.broker) })
@@ -58,10 +58,10 @@ public final class Console: Service {
         if let node { self.logins.attach(node) }
     }
 
-    /// The address and port; nil while it is not open.
+    /// The listening address, or `nil` if the console is not running.
     public var address: SocketAddress? { self.state.withLock { $0.server?.address } }
 
-    /// Shows this node from now on.
+    /// Sets the node that the console serves.
     public func attach(_ node: ClusterNode) {
         let configuration: ConsoleConfiguration = self.configuration
         // The node's access rules must be in force before a request can reach it.
@@ -92,9 +92,9 @@ public final class Console: Service {
         address.withIPBytes { AddressScope($0) } == .loopback ? nil : address.port
     }
 
-    /// Opens the port.
+    /// Starts listening.
     ///
-    /// - Throws: `ConsoleError`, which says what to do.
+    /// - Throws: `ConsoleError` if the address or a configured file cannot be used.
     public func start() async throws {
         guard self.address == nil else { return }
         try self.check()
@@ -168,7 +168,7 @@ public final class Console: Service {
         throw ConsoleError.cannotListen(host, port, reason)
     }
 
-    /// Answers until the service group shuts down.
+    /// Serves requests until the service group shuts down.
     public func run() async throws {
         try await self.start()
         if let node = self.state.withLock(\.node) { self.attach(node) }
@@ -490,9 +490,9 @@ public final class Console: Service {
     }
 }
 
-/// Why a console cannot be opened.
+/// An error that prevents a console from starting.
 public struct ConsoleError: Error, CustomStringConvertible, Sendable {
-    /// A sentence that says what to do.
+    /// A description of the problem and its remedy.
     public let description: String
 
     init(_ description: String) {

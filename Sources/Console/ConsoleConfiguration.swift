@@ -1,31 +1,38 @@
 public import LocalBroker
 public import Logging
 
-/// Where a node answers by HTTP, and whom.
+/// The listener and access settings of a `Console`.
 public struct ConsoleConfiguration: Sendable {
-    /// The address to listen on. On others than loopback nobody gets more than the probes without a token.
+    /// The address to listen on. Defaults to 127.0.0.1. See `anonymous` for access from other hosts.
     public var host = "127.0.0.1"
-    /// The port; 0 takes a free one.
+    /// The port to listen on. Defaults to 7948; 0 selects a free port.
     public var port = 7948
-    /// The certificate with its chain and its key, in PEM, for requests by HTTPS at the same port. Both are read again when they
-    /// change. With them, direct HTTP requests from other hosts are redirected to HTTPS.
+    /// A PEM file with the certificate and its chain, which enables HTTPS on the same port.
+    ///
+    /// Direct HTTP requests from other hosts are then redirected to HTTPS. The file is reloaded when it changes.
     public var certificateFile: String?
+    /// A PEM file with the certificate's private key. It is reloaded when it changes.
     public var privateKeyFile: String?
     /// CA certificates in PEM that supply intermediates that `certificateFile` lacks.
     public var authorityFile: String?
-    /// The lowest TLS version that HTTPS clients may use.
+    /// The minimum TLS version for HTTPS clients. Defaults to TLS 1.2.
     public var minimumTLSVersion: BrokerConfiguration.Listener.TLSOptions.Version = .v12
-    /// Who needs no token. Unless this is set, everyone needs one if the broker restricts MQTT clients on its own host.
+    /// The HTTP clients that need no credentials. Defaults to `.loopback`.
+    ///
+    /// Unless you assign this property, all clients need credentials if the broker restricts local MQTT clients.
     public var anonymous = Anonymous.loopback {
         didSet { self.isAnonymousSet = true }
     }
     private var isAnonymousSet: Bool = false
-    /// A file with lines of a permission, such as `metrics`, `view` or `operate`, a space and a token. It is read again when it changes.
+    /// A file of API tokens, which is reloaded when it changes.
+    ///
+    /// Each line has a permission, such as `metrics`, `view` or `operate`, then a space and a token.
     public var tokenFile: String?
-    /// The file with the passwords of who may log in by name, as for MQTT clients. It is read again when it changes.
+    /// The password file for logins, in the same format as for MQTT clients. It is reloaded when it changes.
     public var passwordFile: String?
-    /// Users of that file or of the directory who have the `operate` permission, and those who have `view`.
+    /// The users in the password file or directory who have the `operate` permission.
     public var users: [String] = []
+    /// The users in the password file or directory who have the `view` permission.
     public var viewers: [String] = []
     public var logger = Logger(label: "dunlin.console")
 
@@ -37,12 +44,13 @@ public struct ConsoleConfiguration: Sendable {
         return .nobody
     }
 
-    /// Who needs no token to see everything.
+    /// The HTTP clients that are allowed without credentials.
     public enum Anonymous: String, Sendable, CaseIterable {
-        /// Programs on this host.
+        /// Clients on this host.
         case loopback
-        /// The same, and hosts with private addresses.
+        /// Clients on this host or at private addresses.
         case `private`
+        /// All clients must authenticate.
         case nobody
     }
 }

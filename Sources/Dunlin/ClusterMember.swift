@@ -4,25 +4,24 @@ import Gossip
 public struct ClusterMember: Sendable, Hashable {
     public enum State: String, Sendable, CaseIterable {
         case alive
-        /// It does not answer; others are being asked.
+        /// The member is unresponsive, but has not been declared dead.
         case suspect
-        /// It was declared dead.
+        /// The member was declared dead.
         case dead
-        /// It said that it stops.
+        /// The member left gracefully.
         case left
     }
 
     public var name: String
-    /// Its address for gossip.
+    /// The member's gossip address.
     public var host: String
     public var port: Int
     public var state: State
-    /// Whether it is the node that was asked.
+    /// Whether the member is the local node.
     public var isLocal: Bool
-    /// What it tells of itself: `role`, which is `dunlin` for a node of this kind, `version`, and the port of each listener by its
-    /// name.
+    /// The member's advertised tags: `role` (`dunlin` for a broker), `version`, and each listener's port by name.
     public var tags: [String: String]
-    /// Nil for the node itself, and until the first measurement.
+    /// The round-trip time in microseconds, or `nil` for the local node and before the first measurement.
     public var roundTripMicroseconds: Int64?
 }
 
@@ -44,9 +43,9 @@ extension ClusterMember {
     }
 }
 
-/// A change among the members.
+/// A change in cluster membership.
 public struct ClusterMemberEvent: Sendable, Hashable {
-    /// The kinds of changes. There may be more in later releases.
+    /// The kind of change. Later releases may add kinds.
     public struct Kind: Sendable, Hashable, CustomStringConvertible {
         public let description: String
 
@@ -54,17 +53,17 @@ public struct ClusterMemberEvent: Sendable, Hashable {
             self.description = description
         }
 
-        /// A member is there that was unknown, dead or gone.
+        /// A new member joined, or one that had failed or left returned.
         public static let joined = Kind("joined")
-        /// Its tags have changed, or a suspicion was wrong.
+        /// The member's tags changed, or it is no longer suspected.
         public static let updated = Kind("updated")
-        /// It does not answer.
+        /// The member is unresponsive.
         public static let suspected = Kind("suspected")
-        /// It was declared dead.
+        /// The member was declared dead.
         public static let failed = Kind("failed")
-        /// It has left in order.
+        /// The member left gracefully.
         public static let left = Kind("left")
-        /// It has started anew before it was declared dead.
+        /// The member restarted before it was declared dead.
         public static let restarted = Kind("restarted")
     }
 
@@ -86,13 +85,15 @@ public struct ClusterMemberEvent: Sendable, Hashable {
 }
 
 extension ClusterNode {
-    /// The members of the cluster, this node first, then by name; also those that are dead or have left, for a while. Empty
-    /// for a node that is alone.
+    /// Returns the cluster's members: this node first, then the others by name.
+    ///
+    /// The list includes members that recently failed or left. It is empty if gossip is disabled.
     public func members() async -> [ClusterMember] {
         await self.ring?.members().map(ClusterMember.init) ?? []
     }
 
-    /// Changes among the members from now on. Ends when the node has stopped. Of more than 10,000 that wait for a slow reader the
-    /// oldest are lost.
+    /// Returns future membership changes, until the node stops.
+    ///
+    /// Up to 10,000 unread events are buffered. Beyond that, the oldest are dropped.
     public func memberEvents() -> some AsyncSequence<ClusterMemberEvent, Never> & Sendable { self.memberFeed.events() }
 }

@@ -11,20 +11,20 @@ import Glibc
 import Darwin
 #endif
 
-/// How a node is, with its part of the cluster.
+/// The status of a node and its cluster links.
 ///
-/// Encoded as JSON it is what `node status --json` prints, with everything that a field here leaves out.
+/// Its JSON encoding is the output of `node status --json`, which has more fields than this type exposes.
 public struct ClusterNodeStatus: Sendable, Encodable {
     package let answer: StatusQuestion.Answer
 
     /// A link to another node.
     public struct Link: Sendable, Hashable {
-        /// The other node.
+        /// The peer's name.
         public var name: String
         public var isConnected: Bool
-        /// Whether this node knows all that clients of the other one have subscribed to.
+        /// Whether this node's replica of the peer's subscriptions is in sync.
         public var isInStep: Bool
-        /// Why there is no connection, or no direct one; nil if there is.
+        /// The reason that the link is down or relayed, or `nil` if it is connected directly.
         public var reason: String?
         public var roundTripMilliseconds: Double?
         public var queuedMessages: Int
@@ -32,9 +32,9 @@ public struct ClusterNodeStatus: Sendable, Encodable {
 
     public var name: String { self.answer.node.name }
     public var uptimeSeconds: Int { self.answer.node.uptimeSeconds }
-    /// The links to all other nodes, by their names. Empty for a node that is alone.
+    /// The links to all peers, by name. A standalone node has none.
     public var links: [Link] { self.answer.links?.peers.map(Link.init) ?? [] }
-    /// Why clients should not be sent to this node, as a load balancer has to know; empty if it is ready.
+    /// The reasons that the node is not ready for clients. The array is empty if it is ready.
     public var obstacles: [String] { Readiness.obstacles(self.answer) }
 
     public func encode(to encoder: any Encoder) throws { try self.answer.encode(to: encoder) }
@@ -58,7 +58,7 @@ extension ClusterNode {
     /// Whether a mismatched key or certificate excludes the node from its cluster.
     package func isRejected() async -> Bool { await StatusCollector.isRejected(ring: self.ring, cluster: self.cluster) }
 
-    /// Address and port of each open listener by its name, with those for other nodes as `gossip` and `link`.
+    /// The address and port of each open listener by name, including `gossip` and `link`.
     public var addresses: [String: String] {
         let names = Set(self.configuration.broker.listeners.map(\.name))
         var addresses: [String: String] = [:]
@@ -77,9 +77,9 @@ extension ClusterNode {
         self.answerOtherNodes()
     }
 
-    /// How the node is.
+    /// Returns the node's current status.
     ///
-    /// - Throws: an error if the node has stopped.
+    /// - Throws: An error if the node has stopped.
     public func status() async throws -> ClusterNodeStatus {
         ClusterNodeStatus(answer: try await self.statusCollector.answer())
     }

@@ -15,10 +15,10 @@ import Glibc
 import Darwin
 #endif
 
-/// A member of a cluster: its broker, its links and its gossip, started in this order and stopped in the opposite one.
+/// A cluster member, which runs a broker, cluster links and gossip.
 ///
-/// It touches nothing of the process: signals, standard output and the logging system are the application's.
-/// `prepareProcess` does what the command `node` does for speed and for many connections.
+/// These start in that order and stop in reverse. The node leaves signals, standard output and the logging system to
+/// your application. Call `prepareProcess(shards:)` to tune the process as the `node` command does.
 public final class ClusterNode: Service {
     /// The node's own broker. To stop it, stop the node.
     public let broker: Broker
@@ -95,10 +95,11 @@ public final class ClusterNode: Service {
 
     // MARK: Starting
 
-    /// Starts a node, and returns when it serves clients, in step with the others. If no other node answers it goes on alone after
-    /// two seconds, and looks for them all the while.
+    /// Starts a node, and returns once it has synchronized with its peers and accepts clients.
     ///
-    /// - Throws: `BrokerError` or `ClusterNodeError`, which say what to do; then nothing stays open.
+    /// If no peer responds within two seconds, the node starts alone and keeps trying to join.
+    ///
+    /// - Throws: `BrokerError` or ``ClusterNodeError`` if the node cannot start. All its resources are then released.
     public static func start(_ configuration: ClusterNodeConfiguration) async throws -> ClusterNode {
         let node = try await Self.open(configuration)
         if await node.serve() { return node }
@@ -192,8 +193,9 @@ public final class ClusterNode: Service {
         return "\(host)-\(bind)"
     }
 
-    /// Raises the process's limit of open files, and suits the allocator to a broker. Call it before anything else, and only if
-    /// the broker is what the process is there for.
+    /// Raises the process's open file limit and tunes the memory allocator for a broker.
+    ///
+    /// Call this method first, and only in a process whose main purpose is to run the broker.
     public static func prepareProcess(shards: Int? = nil) {
         FileDescriptors.raiseLimit()
         ProcessMemory.tuneAllocator(shards: shards)
@@ -238,11 +240,12 @@ public final class ClusterNode: Service {
         package init() {}
     }
 
-    /// Waits until the service group shuts down, sends the clients to other nodes, and stops. If its task is cancelled it waits for
-    /// no client.
+    /// Runs until the service group shuts down, then redirects clients to other nodes and stops.
     ///
-    /// - Throws: `ClusterNodeError` if the node cannot go on: another one has its name, or its data directory is failing,
-    ///   corrupt or retired.
+    /// If the task is cancelled, the node stops without waiting for clients.
+    ///
+    /// - Throws: ``ClusterNodeError`` if another node has this node's name, or its data directory is failing, corrupt
+    ///   or retired.
     public func run() async throws { try await self.run(Conduct()) }
 
     /// The same for a node that may not serve clients yet.
@@ -273,8 +276,9 @@ public final class ClusterNode: Service {
         if let error = self.fate.error { throw error }
     }
 
-    /// Closes the connections of all clients, leaves the cluster and frees everything. Returns when that is done, also if called
-    /// again.
+    /// Closes all client connections, leaves the cluster and releases all resources.
+    ///
+    /// You can call this method more than once. Every call returns when the node has stopped.
     public func stop() async {
         // The task is not the caller's, whose end must not keep the node from leaving in order.
         let task = self.state.withLock { state in

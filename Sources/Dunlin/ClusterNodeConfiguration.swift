@@ -2,99 +2,106 @@ public import DunlinBridgeCore
 public import LocalBroker
 public import Logging
 
-/// The settings of a node. Each has a default that works, and is the flag of `node` with that meaning.
+/// The configuration of a ``ClusterNode``. Its properties correspond to the flags of the `node` command.
 public struct ClusterNodeConfiguration: Sendable {
-    /// The node's own broker: its listeners, who may connect, what is stored.
+    /// The configuration of the node's broker, including listeners, authentication and storage.
     public var broker = BrokerConfiguration()
-    /// The node's name, unique in the cluster: up to 128 printable ASCII characters without spaces. Nil for the one in the data
-    /// directory, else the host's.
+    /// The node's name, unique in the cluster: up to 128 printable ASCII characters without spaces.
+    ///
+    /// Defaults to `nil`: the name stored in the data directory, or otherwise one based on the host name.
     public var name: String?
-    /// Nodes of the cluster, as `host` or `host:port`: the port is that of gossip. The same list on all nodes.
+    /// The gossip addresses of the nodes to join, as `host` or `host:port`. Use the same list on every node.
     public var join: [String]
-    /// The address for gossip and links; nil for all of this host.
+    /// The address to listen on for gossip and cluster links. Defaults to `nil`: all addresses.
     public var bindHost: String?
-    /// The address, and gossip port where it differs, that other nodes reach this one at, as `host` or `host:port`. Nil to find
-    /// it out.
+    /// The gossip address that peers use to reach this node, as `host` or `host:port`. Detected by default.
     public var advertise: String?
-    /// The port for gossip, by UDP and TCP; 0 takes a free one. Nil for a node that is alone.
+    /// The UDP and TCP port for gossip. Defaults to 7946; 0 selects a free port, and `nil` makes the node standalone.
     public var gossipPort: Int? = 7946
-    /// The port for links to other nodes; 0 takes a free one. Nil for a node without links, which exchanges no messages.
+    /// The TCP port for cluster links. Defaults to 7947; 0 selects a free port. With `nil`, the node exchanges no
+    /// messages with other nodes.
     public var linkPort: Int? = 7947
 
-    /// A file with keys that protect gossip and links, base64, one a line: the first encrypts, all decrypt. The same on all nodes.
+    /// A file of keys that encrypt gossip and cluster links. Use the same keys on every node.
+    ///
+    /// Each line has one key in base64. The first key encrypts, and all of them can decrypt.
     public var clusterKeyFile: String?
-    /// A secret from which the cluster key is derived, instead of `clusterKeyFile`: one line of at least 16 bytes, the same
-    /// on all nodes. Use random text, because recorded gossip permits offline guessing.
+    /// A secret from which the cluster key is derived, instead of `clusterKeyFile`: one line of at least 16 bytes, the
+    /// same on all nodes. Use random text, because recorded gossip permits offline guessing.
     public var clusterSecret: String? {
         get { self.secret?.text }
         set { self.secret = newValue.map { ClusterSecret($0) } }
     }
     var secret: ClusterSecret?
-    /// Certificates for links, in place of keys.
+    /// The certificates that secure cluster links instead of the cluster key. Defaults to `nil`.
     public var linkCertificates: LinkCertificates?
-    /// Keeps gossip apart from other clusters': up to 255 bytes, the same on all nodes.
+    /// A label of up to 255 bytes that separates this cluster's gossip from others. It must match on every node.
     public var gossipLabel: String?
-    /// How fast gossip probes and gives up on nodes.
+    /// The timing profile for failure detection. Defaults to `.lan`.
     public var gossipPace = GossipPace.lan
-    /// The largest UDP payload that gossip sends, in bytes; less for tunnels.
+    /// The maximum UDP payload for gossip, in bytes. Defaults to 1,400. Lower it for tunnels.
     public var gossipPacketBytes = 1400
-    /// Whether gossip is sent compressed where that makes it smaller.
+    /// Whether outgoing gossip is compressed when that makes it smaller. Defaults to `false`.
     public var compressesGossip = false
-    /// The zstd level of the links, 1 to 19; nil to send uncompressed.
+    /// The zstd level for cluster links, from 1 to 19. Defaults to 1; `nil` disables compression.
     public var linkCompression: Int? = 1
-    /// Over how many seconds `run` sends the clients to other nodes before it ends.
+    /// The period over which a stopping node redirects its clients, in seconds. Defaults to 3.
     public var drainSeconds = 3
-    /// How many seconds before that the console's `/readyz` says that the node goes, while it still takes clients.
+    /// How long a stopping node returns 503 from `/readyz` while still accepting clients, in seconds. Defaults to 0.
     public var drainNoticeSeconds = 0
 
-    /// How many other nodes have a copy of this node's sessions: 0 to 3. Nil for one if this node and another one have data
-    /// directories, else none.
+    /// The number of other nodes that replicate this node's sessions, from 0 to 3.
+    ///
+    /// Defaults to `nil`: one if this node and a peer have data directories, and otherwise none.
     public var replicas: Int?
-    /// What the node does while no other one has a whole copy.
+    /// The behavior while no replica is in sync. Defaults to `.degrade`.
     public var withoutReplica = WithoutReplica.degrade
-    /// Where the node is, such as a building or a power supply: up to 64 printable ASCII characters without spaces. Copies go to
-    /// other places first.
+    /// The node's failure domain, such as a building or power supply. Replicas go to other zones where possible.
+    ///
+    /// The name can have up to 64 printable ASCII characters, without spaces.
     public var zone: String?
 
     /// Connections to other brokers. Give all nodes of a cluster the same bridges; one node runs each of them.
     public var bridges: [BridgeConfiguration] = []
 
-    /// The logs of the node, of its links and of gossip. That of the broker is `broker.logger`.
+    /// The logger for the node itself. The broker uses `broker.logger`.
     public var logger = Logger(label: "dunlin")
+    /// The logger for cluster links.
     public var linkLogger = Logger(label: "dunlin.cluster")
+    /// The logger for gossip.
     public var gossipLogger = Logger(label: "dunlin.gossip")
 
-    /// A node of the cluster that these nodes are in; without any, the first one of a cluster.
+    /// Creates a configuration that joins the given nodes. With an empty list, the node starts a new cluster.
     public init(join: [String] = []) {
         self.join = join
     }
 
-    /// How fast gossip probes and gives up on nodes.
+    /// A timing profile for failure detection.
     public enum GossipPace: String, Sendable, CaseIterable {
-        /// For nodes of one site.
+        /// For nodes at one site.
         case lan
-        /// For nodes that are far from each other.
+        /// For nodes at distant sites.
         case wan
-        /// For nodes of one host, as in tests.
+        /// For nodes on one host, as in tests.
         case local
     }
 
-    /// What a node does with what it must acknowledge while no other node has a whole copy.
+    /// How a node handles messages for persistent sessions while no replica is in sync.
     public enum WithoutReplica: String, Sendable, CaseIterable {
-        /// It acknowledges what it alone has, logs that and counts it.
+        /// Acknowledge messages that exist only on this node, and count them.
         case degrade
-        /// It acknowledges nothing until another node has it.
+        /// Delay acknowledgements until a replica is in sync.
         case wait
-        /// It tells clients after a moment that they are refused.
+        /// Refuse MQTT 5 messages with 0x97 after one second. MQTT 3 messages are delayed.
         case reject
     }
 
-    /// The files for links that are secured by certificates, in PEM.
+    /// The PEM files that secure cluster links with certificates.
     public struct LinkCertificates: Sendable, Hashable {
         /// The node's certificate and its chain.
         public var certificateFile: String
         public var privateKeyFile: String
-        /// The authorities that sign the certificates of all nodes.
+        /// The CA certificates for verifying other nodes.
         public var authorityFile: String
 
         public init(certificateFile: String, privateKeyFile: String, authorityFile: String) {

@@ -1,9 +1,9 @@
 import Cluster
 import Gossip
 
-/// Why a node did not start, or had to stop. An error of its broker is a `BrokerError`.
+/// An error that prevents a node from starting or forces it to stop. Its broker throws `BrokerError` instead.
 public struct ClusterNodeError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// The kinds of errors. There may be more in later releases.
+    /// The kind of error. Later releases may add codes.
     public struct Code: Hashable, Sendable {
         private let name: String
 
@@ -11,15 +11,15 @@ public struct ClusterNodeError: Error, Hashable, Sendable, CustomStringConvertib
             self.name = name
         }
 
-        /// A setting is wrong, or contradicts another one.
+        /// A setting is invalid or conflicts with another one.
         public static let invalidConfiguration = Code("invalidConfiguration")
-        /// An address for gossip or links cannot be listened on.
+        /// The node cannot bind its gossip or link address.
         public static let cannotListen = Code("cannotListen")
         /// A file with keys or certificates cannot be used.
         public static let cannotSecure = Code("cannotSecure")
         /// The stored sessions cannot be loaded.
         public static let cannotLoadSessions = Code("cannotLoadSessions")
-        /// The cluster has a live node of this name already. Also ends a node that runs.
+        /// Another live node has the same name. This error can also stop a running node.
         public static let nameTaken = Code("nameTaken")
         /// The disk of the data directory is failing, and the node has stopped so that its replica takes over.
         public static let storageFailing = Code("storageFailing")
@@ -30,7 +30,7 @@ public struct ClusterNodeError: Error, Hashable, Sendable, CustomStringConvertib
     }
 
     public let code: Code
-    /// A sentence that says what is wrong and what to do.
+    /// A description of the problem and its remedy.
     public let description: String
 
     init(_ code: Code, _ description: String) {

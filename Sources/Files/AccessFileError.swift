@@ -1,8 +1,8 @@
-/// What is wrong with a file that a setting names, such as one of passwords, rules or keys.
+/// An error in a configured file, such as a password, ACL or key file.
 public struct AccessFileError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// The line, counted from 1; nil if the file as a whole is wrong.
+    /// The line number, starting at 1, or `nil` if the error concerns the whole file.
     public var line: Int?
-    /// What is wrong. Never contains a secret.
+    /// A description of the problem. It never contains a secret.
     public var reason: String
 
     package init(line: Int? = nil, _ reason: String) {
@@ -10,7 +10,7 @@ public struct AccessFileError: Error, Hashable, Sendable, CustomStringConvertibl
         self.reason = reason
     }
 
-    /// A sentence that says what is wrong and where.
+    /// A description of the problem and its location.
     public var description: String {
         if let line { "line \(line): \(self.reason)" } else { self.reason }
     }

@@ -1,31 +1,30 @@
-/// Where a broker stores what must outlive its process. There are `SQLiteStorage` and `MemoryStorage`; an application
-/// may bring its own.
+/// A store for a broker's persistent state. Use `SQLiteStorage`, `MemoryStorage` or your own implementation.
 ///
-/// The broker calls it from one task, one call at a time. All changes name single values by their keys; no table is
-/// ever rewritten. All tables are read before clients are served; later deliveries and messages that are not kept in
-/// memory, and all again and again to fill and compare copies at other nodes.
+/// The broker makes one call at a time, from one task. It changes values by key and never rewrites a table. It reads
+/// all tables at startup, and again to fill and verify replicas. It reads deliveries and messages that are not in
+/// memory on demand.
 ///
-/// `StorageRules.check` tests a storage against all that the broker relies on.
+/// Test your implementation with `StorageRules.check`.
 public protocol Storage: Sendable {
-    /// Carries out all changes, or throws and carries out none. Each key occurs once.
+    /// Applies all changes atomically, or throws and applies none. Each key occurs once.
     ///
-    /// After a failure the broker calls again, with the same changes and further ones. It acknowledges messages to
-    /// clients only after this has returned.
+    /// After a failure, the broker retries with the same changes and any new ones. It acknowledges messages only after
+    /// this method returns.
     ///
-    /// - Parameter isDurable: whether these and all earlier changes must survive a loss of power when this returns.
-    ///   Otherwise it is enough that they survive the end of the process.
+    /// - Parameter isDurable: Whether these and all earlier changes must survive a power failure once this method
+    ///   returns. Otherwise, they need only survive the exit of the process.
     func write(_ changes: [StorageChange], isDurable: Bool) async throws
 
-    /// Up to `limit` values of a table after a key, whether that has a value or not. None if there are no more.
+    /// Returns up to `limit` values that follow a key, which need not exist. An empty array marks the end.
     ///
-    /// They come in the order of their keys: by session if they have one, then by number, or by the bytes of the filter.
-    /// Settings and retained messages may have any order that is always the same.
+    /// Values must be in key order: by session, if any, then by number or by the bytes of the filter. Settings and
+    /// retained messages can use any stable order.
     func read(_ table: StorageTable, after key: StorageKey?, limit: Int) async throws -> [StoredValue]
 
-    /// Messages by their numbers, in any order. Each number is given once. Missing messages are left out.
+    /// Returns the messages with the given distinct numbers, in any order. Missing messages are omitted.
     func messages(_ numbers: [UInt64]) async throws -> [Stored.Message]
 
-    /// Ends the use of the storage, even if this throws.
+    /// Closes the storage. The broker does not use it again, even if this method throws.
     func close() async throws
 }
 
@@ -41,19 +40,19 @@ public enum StorageChange: Sendable, Equatable {
     case deleteRetained(topic: [UInt8], stamp: UInt64)
 }
 
-/// When stored data must be on the disk.
+/// When writes are flushed to disk.
 public enum StorageSync: Sendable, Equatable {
-    /// Before anything is acknowledged. Even a loss of power loses nothing acknowledged.
+    /// Before each acknowledgement, so that acknowledged messages survive a power failure.
     case always
-    /// At most so many milliseconds after the acknowledgement. The end of the process loses nothing.
+    /// Within this many milliseconds of the acknowledgement. A process crash loses nothing, but a power failure can.
     case interval(milliseconds: Int)
-    /// When the operating system decides. The end of the process loses nothing.
+    /// When the operating system decides. A process crash loses nothing, but a power failure can.
     case os
 }
 
-/// Why storing or opening has failed.
+/// An error in opening or writing to a storage.
 public enum StorageError: Error, Equatable, CustomStringConvertible {
-    /// The disk is full or read-only. A broker starts all the same, and stores its changes as soon as it can.
+    /// The disk is full or read-only. The broker starts anyway, and stores its changes as soon as it can.
     case full(reason: String)
     case failed(reason: String)
     case inUse(path: String)
@@ -61,7 +60,7 @@ public enum StorageError: Error, Equatable, CustomStringConvertible {
     /// The database was written by a later release.
     case newerFormat(path: String, found: Int, known: Int)
 
-    /// A sentence that says what is wrong and what to do.
+    /// A description of the problem and its remedy.
     public var description: String {
         switch self {
         case .full(let reason): "cannot write to storage: \(reason)"

@@ -1,6 +1,6 @@
-/// What a broker stores: each value is a row of a table.
+/// A row in one of the broker's storage tables.
 ///
-/// Times are milliseconds since the Unix epoch, by the broker's own clock, which nobody sets.
+/// Times are milliseconds since the Unix epoch by the broker's own clock, which ignores changes to the system clock.
 public enum StoredValue: Sendable, Equatable {
     case setting(Stored.Setting)
     case session(Stored.Session)
@@ -26,7 +26,7 @@ public enum StoredValue: Sendable, Equatable {
     }
 }
 
-/// Names one value.
+/// The key of a stored value.
 public enum StorageKey: Sendable, Hashable {
     case setting(String)
     case session(UInt64)
@@ -79,7 +79,7 @@ public enum StorageKey: Sendable, Hashable {
     }
 }
 
-/// The kinds of values, in an order in which none comes before what it refers to.
+/// The storage tables, ordered so that each follows the tables that it refers to.
 public enum StorageTable: Sendable, CaseIterable {
     case settings
     case sessions
@@ -91,9 +91,9 @@ public enum StorageTable: Sendable, CaseIterable {
     case retained
 }
 
-/// The values of each table.
+/// A namespace for the row types of the storage tables.
 public enum Stored {
-    /// Something about the broker itself.
+    /// A named item of the broker's own metadata.
     public struct Setting: Sendable, Equatable {
         public var name: String
         public var value: String
@@ -104,13 +104,13 @@ public enum Stored {
         }
     }
 
-    /// A session that outlives its client's connection.
+    /// A persistent session.
     public struct Session: Sendable, Equatable {
-        /// Never reused for another session.
+        /// The session's number, which is never reused.
         public var number: UInt64
         public var clientID: String
         public var userName: String?
-        /// How many seconds it outlives its connection; `UInt32.max` for ever.
+        /// The session expiry interval in seconds, or `UInt32.max` for no expiry.
         public var expirySeconds: UInt32
         /// When its client was disconnected; 0 while it is connected.
         public var disconnectedAt: UInt64
@@ -141,8 +141,8 @@ public enum Stored {
         public var identifier: UInt32
         /// The number by which deliveries name this shared subscription; 0 for an ordinary one.
         public var share: UInt16
-        /// How far retained messages have been sent for it: the next topic, in the store's order. Empty for none yet,
-        /// nil if none are left to send.
+        /// The topic at which delivery of retained messages resumes, in the store's order. It is empty before the first
+        /// message, and `nil` after the last.
         public var retainedFrom: [UInt8]?
 
         public init(
@@ -162,7 +162,7 @@ public enum Stored {
         }
     }
 
-    /// A message that is on its way to one or more sessions.
+    /// A message that is queued for one or more sessions.
     public struct Message: Sendable, Equatable {
         public var number: UInt64
         /// Topic, properties, payload and expiry, in the form of `docs/internals/link-protocol.md`.
@@ -174,8 +174,7 @@ public enum Stored {
         }
     }
 
-    /// A message to be delivered to a session, and how far that is. A session gets its messages in the order of their
-    /// numbers.
+    /// The state of a message's delivery to one session. A session receives messages in the order of their numbers.
     public struct Delivery: Sendable, Equatable {
         public var session: UInt64
         public var message: UInt64
@@ -228,7 +227,7 @@ public enum Stored {
     public struct Will: Sendable, Equatable {
         /// The session's number; a number of its own if the session ends with the connection.
         public var session: UInt64
-        /// As `Message.record`.
+        /// The will message, in the format of `Stored.Message.record`.
         public var record: [UInt8]
         /// Seconds from its publication until it expires; nil for never.
         public var expirySeconds: UInt32?
@@ -247,9 +246,9 @@ public enum Stored {
 
     /// The retained message of a topic, or the tombstone of one.
     public struct Retained: Sendable, Equatable {
-        /// UTF-8.
+        /// The topic name in UTF-8.
         public var topic: [UInt8]
-        /// As `Message.record`; empty if the topic was cleared.
+        /// The message in the format of `Stored.Message.record`. It is empty if the topic was cleared.
         public var record: [UInt8]
         /// Orders the values of a topic.
         public var stamp: UInt64

@@ -1,11 +1,11 @@
 public import DunlinFiles
 import Support
 
-/// A password file as text and as users: one `user:hash` a line, empty lines, and comments that begin with `#`.
+/// A parsed password file, which contains `user:hash` lines, blank lines and comments that begin with `#`.
 ///
-/// A user name is everything before the first colon. It is compared by bytes; a name with blanks at its ends is also
-/// found without them. A user whose hash is unusable cannot log in; all others can. Changing a user leaves all other
-/// lines as they are.
+/// A user name is everything before the first colon, and is compared byte by byte. A name with surrounding whitespace
+/// also matches without it. An unusable hash prevents only that user from logging in. Changing a user preserves all
+/// other lines.
 public struct PasswordFile: Sendable, CustomStringConvertible {
     /// A user who cannot log in.
     struct LockedOut: Hashable, Sendable {
@@ -36,9 +36,9 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
     /// An empty file.
     public init() {}
 
-    /// Reads the text of a file.
+    /// Parses the contents of a password file.
     ///
-    /// - Throws: `AccessFileError` with the number of the first line that is no user's, or of one who was there before.
+    /// - Throws: `AccessFileError` with the number of the first line that is malformed or repeats a user.
     public init(_ text: String) throws(AccessFileError) {
         let rows: FileLines = FileLines(text)
         var position: Int = 0
@@ -102,7 +102,7 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
         }.joined()
     }
 
-    /// The users, in the order of the file, also those who cannot log in.
+    /// The user names in file order, including those with an unusable hash.
     public var users: [String] {
         self.lines.compactMap { line in
             switch line {
@@ -112,16 +112,15 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
         }
     }
 
-    /// A user's hash; nil if there is no such user, or none that can be used.
+    /// Returns a user's hash, or `nil` if the user does not exist or the hash is unusable.
     public func hash(of user: String) -> PasswordHash? {
         guard let place = self.places[UserName(user)], case .user(_, let hash) = self.lines[place] else { return nil }
         return hash
     }
 
-    /// The file with a new user at its end, or with another hash for one that it has.
+    /// Returns a copy with the user's hash replaced, or with the user appended.
     ///
-    /// - Throws: `AccessFileError` if the name cannot stand in a file: it is empty, has a colon or a control character,
-    ///   or begins with `#`.
+    /// - Throws: `AccessFileError` if the name is empty, contains a colon or control character, or begins with `#`.
     public func setting(user: String, hash: PasswordHash) throws(AccessFileError) -> PasswordFile {
         try Self.check(user: user)
         var file = self
@@ -136,7 +135,7 @@ public struct PasswordFile: Sendable, CustomStringConvertible {
         return file
     }
 
-    /// The file without a user; nil if there is no such user.
+    /// Returns a copy without the user, or `nil` if the user does not exist.
     public func removing(user: String) -> PasswordFile? {
         guard let place = self.places[UserName(user)] else { return nil }
         var file = self

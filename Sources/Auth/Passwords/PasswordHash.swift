@@ -2,22 +2,21 @@ import Crypto
 public import DunlinFiles
 import Support
 
-/// What is kept of a password: enough to recognise it, too little to find it out.
+/// A salted password hash.
 ///
-/// The form is a SCRAM verifier (RFC 5803, as PostgreSQL writes it), which serves a password that is sent as well as one
-/// that is proved by SCRAM-SHA-256:
+/// The format is a SCRAM verifier (RFC 5803, as in PostgreSQL), which supports both plain passwords and SCRAM-SHA-256:
 ///
 ///     SCRAM-SHA-256$<iterations>:<salt>$<StoredKey>:<ServerKey>
 ///
-/// Salt and keys are base64. Mosquitto's forms are read too; their users cannot use SCRAM:
+/// The salt and keys are in base64. Mosquitto's formats are also accepted, but do not support SCRAM:
 ///
 ///     $7$<iterations>$<salt>$<PBKDF2 with SHA-512>
 ///     $6$<salt>$<SHA-512 of password and salt>
 public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
-    /// The default number of PBKDF2 rounds: the least that the library takes for safe. A client that uses SCRAM must do
-    /// as many itself.
+    /// The default number of PBKDF2 iterations, 210,000. A SCRAM client must compute the same number to log in.
     public static let defaultIterations = 210_000
-    /// Accepted numbers of rounds: fewer protect nothing (RFC 7677), more would let a file stall the broker.
+    /// The accepted numbers of iterations, 4,096 to 10,000,000. Fewer are insecure (RFC 7677), and more could stall the
+    /// broker.
     public static let iterationsRange = 4096...10_000_000
     static let mosquittoIterationsRange = 1...10_000_000
 
@@ -31,14 +30,14 @@ public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
     package let form: Form
     private let text: String
 
-    /// The text as it stands in a password file.
+    /// The hash as it appears in a password file.
     public var description: String { self.text }
 
     /// Hashes a password with a new random salt.
     ///
-    /// Takes a good part of a second: do not call it on an event loop. `hash(_:iterations:)` does not hold the thread.
+    /// This method is deliberately slow and blocks its thread. On an event loop, use `hash(_:iterations:)` instead.
     ///
-    /// - Parameter iterations: rounds of PBKDF2, clamped to 4096…10,000,000.
+    /// - Parameter iterations: The number of PBKDF2 iterations, clamped to `iterationsRange`.
     public static func make(password: String, iterations: Int = Self.defaultIterations) -> PasswordHash {
         Self.make(password: Array(password.utf8), salt: Self.randomSalt(), iterations: iterations)
     }
@@ -62,9 +61,9 @@ public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
         self.text = text
     }
 
-    /// Reads one of these forms.
+    /// Parses a hash in one of the supported formats.
     ///
-    /// - Throws: `AccessFileError` that says what is wrong with it.
+    /// - Throws: `AccessFileError` if the hash is malformed or unsupported.
     public init(_ text: String) throws(AccessFileError) {
         let prefix = "SCRAM-SHA-256$"
         if text.hasPrefix(prefix) {
@@ -104,7 +103,9 @@ public struct PasswordHash: Hashable, Sendable, CustomStringConvertible {
         "PBKDF2$",
     ]
 
-    /// Whether this is the password. Takes as long as `make`, whatever the result. `verify(_:)` does not hold the thread.
+    /// Returns whether a password matches the hash.
+    ///
+    /// This method blocks for as long as hashing takes, whatever the result. `verify(_:)` does not block.
     public func matches(password: [UInt8]) -> Bool {
         switch self.form {
         case .scram(let verifier):

@@ -1,22 +1,24 @@
-/// How JSON Web Tokens (RFC 7519) are checked. At least one file is needed.
+/// The settings for verifying JSON Web Tokens (RFC 7519). A secret file or a key file is required.
 public struct JWTConfiguration: Sendable {
-    /// A file whose content, without line ends at its end, is a secret: at least 32 bytes for HS256, 48 for HS384
-    /// too, 64 for HS512 too.
+    /// A file that contains the HMAC secret. Trailing newlines are ignored.
+    ///
+    /// The secret needs at least 32 bytes for HS256, 48 for HS384 and 64 for HS512.
     public var secretFile: String?
-    /// Files with public keys: PEM (RSA for RS256 to PS512, P-256, P-384 and P-521 for ES256 to ES512, Ed25519 for
-    /// EdDSA), or JSON Web Key Sets; also a list of their keys, or one of them.
+    /// Files of public keys, each in PEM, or as a JSON Web Key, an array of keys or a key set.
+    ///
+    /// Keys can be RSA (RS256 to PS512), P-256, P-384 or P-521 (ES256 to ES512), or Ed25519 (EdDSA).
     public var keyFiles: [String] = []
-    /// The claim that names the user.
+    /// The claim that contains the user name. Defaults to `sub`.
     public var userClaim = "sub"
-    /// What the claim `aud` must contain, or `client_id` in a token without `aud`; nil if it does not matter.
+    /// The value required in the `aud` claim, or in `client_id` if there is no `aud`. By default, any is accepted.
     public var audience: String?
-    /// What the claim `iss` must be; nil if it does not matter.
+    /// The required value of the `iss` claim. By default, any is accepted.
     public var issuer: String?
     /// Provides more public keys, and makes files optional. Requires `audience`.
     package var keySource: (any JWTKeySource)?
     /// The interval between fetches from `keySource`.
     package var keyRefreshSeconds: Int = 300
 
-    /// No files, and the defaults.
+    /// Creates a configuration with no keys.
     public init() {}
 }

@@ -36,9 +36,9 @@ public struct BridgeConfiguration: Hashable, Sendable {
     public var incoming: [BridgeRule] = []
     /// Rules for both directions, written like outgoing rules.
     public var both: [BridgeRule] = []
-    /// Whether outgoing messages are raised to their rule's QoS. If false, that QoS is a maximum.
+    /// Whether outgoing messages are raised to their rule's QoS. Defaults to `true`. Otherwise that QoS is a maximum.
     public var upgradesQoS: Bool = true
-    /// Whether outgoing messages keep their retain flag.
+    /// Whether outgoing messages keep their retain flag. Defaults to `true`.
     public var forwardsRetain: Bool = true
 
     public var userName: String?
@@ -61,16 +61,20 @@ public struct BridgeConfiguration: Hashable, Sendable {
     /// A file that contains the proxy's password. It is read before each connection attempt.
     public var proxyPasswordFile: String?
 
+    /// The MQTT version used with the remote broker. Defaults to `.automatic`.
     public var version: Version = .automatic
-    /// Whether MQTT 3 connections first try the bridge bit, which prevents echoes and preserves retain flags.
+    /// Whether MQTT 3 connections first try the bridge bit, which prevents echoes and preserves retain flags. Defaults
+    /// to `true`.
     public var triesBridgeProtocol: Bool = true
+    /// The keep alive of the remote connection, in seconds. Defaults to 60.
     public var keepAliveSeconds: Int = 60
-    /// How long the remote broker keeps the session; 0 for a clean session.
+    /// How long the remote broker keeps the session, in seconds; 0 for a clean session. Defaults to seven days.
     public var sessionExpirySeconds: Int = 604_800
 
     /// The size of the queue; nil for 1 GiB, or 64 MiB without a data directory. With 0, nothing is queued while the
     /// bridge is disconnected.
     public var queueBytes: Int?
+    /// Which messages are dropped when the queue is full. Defaults to `.dropOldest`.
     public var queueFull: QueueFull = .dropOldest
     /// How long after its publication a queued message expires; nil for no limit.
     public var queueAgeSeconds: Int?
@@ -80,9 +84,9 @@ public struct BridgeConfiguration: Hashable, Sendable {
     public var maximumPacketSize: Int?
     /// The number of outgoing messages per second; nil for no limit.
     public var messageRate: Int?
-    /// The longest pause between connection attempts.
+    /// The maximum delay between connection attempts, in seconds. Defaults to 60.
     public var maximumRetrySeconds: Int = 60
-    /// How long the bridge waits for an acknowledgement before it reconnects.
+    /// How long the bridge waits for an acknowledgement before it reconnects, in seconds. Defaults to 60.
     public var acknowledgementTimeoutSeconds: Int = 60
 
     /// A remote topic with a retained `1` while the bridge is connected, and `0` otherwise.
@@ -91,7 +95,7 @@ public struct BridgeConfiguration: Hashable, Sendable {
     public var localStateTopic: String?
     /// The remote topic for the cluster's health, a retained JSON message that bypasses the queue; nil for none.
     public var healthTopic: String?
-    /// Nil to recognize the service by its host name.
+    /// The cloud service whose limits apply. Defaults to `nil`, which detects it from the host name.
     public var service: Service?
     /// The source IP address of connections; nil for any.
     public var bindAddress: String?

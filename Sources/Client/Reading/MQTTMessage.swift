@@ -1,10 +1,10 @@
 public import Protocol
 
-/// A message that has come, with the answer that the server is owed.
+/// A received message that can be acknowledged.
 @dynamicMemberLookup
 public struct MQTTMessage: Sendable {
     public let message: Message
-    /// The server had lost the session before this message came: there may be some that will never come.
+    /// Whether the server lost the session before this message, so that earlier messages may be missing.
     public let followsGap: Bool
     /// Nil at QoS 0.
     private let owed: (arrival: Arrival, client: Mailbox)?
@@ -20,12 +20,12 @@ public struct MQTTMessage: Sendable {
 
     public subscript<Value>(dynamicMember member: KeyPath<Message, Value>) -> Value { self.message[keyPath: member] }
 
-    /// Tells the server that the message is done. Only for readers that acknowledge by hand; QoS 0 needs none.
+    /// Acknowledges the message. This is required only with manual acknowledgement, at QoS 1 and 2.
     ///
-    /// Answers leave in the order in which the messages came, so one that is missing holds up those behind it.
+    /// Acknowledgements are sent in message order, so a missing one delays all later ones.
     ///
-    /// - Parameter reason: MQTT 5 servers can be told that the message is refused.
-    /// - Returns: false if the connection it came on is gone: the server sends the message again.
+    /// - Parameter reason: The reason code for an MQTT 5 server. An error code refuses the message.
+    /// - Returns: `false` if the message's connection has closed, in which case a resumed session redelivers it.
     @discardableResult
     public func acknowledge(_ reason: ReasonCode = .success) async -> Bool {
         guard let (arrival, client) = self.owed else { return true }

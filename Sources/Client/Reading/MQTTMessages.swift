@@ -1,13 +1,13 @@
-/// The messages of a subscription, in the order in which they come.
+/// The messages of a subscription, in order of arrival.
 ///
-/// Ends when the client has ended; throws if that was because of an error.
+/// The sequence ends when the client stops, and throws if an error stopped it.
 public struct MQTTMessages: AsyncSequence, Sendable {
     public typealias Element = MQTTMessage
     public typealias Failure = MQTTError
 
     let feed: MessageFeed
 
-    /// How many QoS 0 messages were lost, as the reader was too slow.
+    /// The number of QoS 0 messages dropped because the buffer was full.
     public var missed: Int { self.feed.missed }
 
     public struct AsyncIterator: AsyncIteratorProtocol {
@@ -25,10 +25,10 @@ public struct MQTTMessages: AsyncSequence, Sendable {
         /// The next message if it was taken from the feed already. Spares the call to `next`, which asks for the task's executor.
         package mutating func nextReady() -> MQTTMessage? { self.ready.popFirst(self.feed.client) }
 
-        /// The next message; nil after the last one, or if the task is cancelled.
+        /// Returns the next message, or `nil` if the sequence has ended or the task is cancelled.
         public mutating func next() async throws(MQTTError) -> MQTTMessage? { try await self.next(isolation: nil) }
 
-        /// The same. It stays where the caller runs.
+        /// Returns the next message without leaving the caller's actor, or `nil` at the end.
         public mutating func next(isolation actor: isolated (any Actor)?) async throws(MQTTError) -> MQTTMessage? {
             // A call to an `async` function elsewhere costs more than all else.
             while true {

@@ -1,21 +1,22 @@
-/// How the messages of a subscription are read.
+/// Options for receiving the messages of a subscription.
 public struct ReadingOptions: Hashable, Sendable {
-    /// When the server is told that a message is done. Until then it sends the message again after a break.
+    /// When a message is acknowledged. The server redelivers unacknowledged messages when the session resumes.
     public enum Acknowledging: Hashable, Sendable {
-        /// When the loop comes for the next one, or the body has returned.
+        /// When the loop requests the next message, or the subscription's closure returns.
         case afterProcessing
         /// When the application calls `acknowledge`.
         case manual
-        /// As soon as it has come.
+        /// As soon as the message arrives.
         case onArrival
     }
 
+    /// When messages are acknowledged. Defaults to `.afterProcessing`.
     public var acknowledging: Acknowledging
-    /// Whether the server goes on collecting messages when the body has returned, for the next time.
+    /// Whether the subscription remains on the server after its closure returns. Defaults to `false`.
     public var keeps: Bool
-    /// Whether one filter that the server refuses makes the subscription fail. Otherwise it fails if all are refused.
+    /// Whether subscribing fails if the server refuses any filter, rather than all of them. Defaults to `true`.
     public var needsAll: Bool
-    /// How many QoS 0 messages may wait for the reader. Beyond that the oldest are lost, and counted.
+    /// The maximum number of unread QoS 0 messages. Defaults to 10,000. At the limit, the oldest are dropped.
     public var bufferCount: Int
     /// For a program that only reads: what does not fit is left with the server, which hears nothing of the client meanwhile.
     package var holdsConnection = false

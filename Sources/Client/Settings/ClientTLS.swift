@@ -3,35 +3,37 @@ import NIOCore
 import NIOSSL
 import Support
 
-/// How a client of `mqtts://` and `wss://` proves who the server is, and who it is itself.
+/// The TLS settings for `mqtts://` and `wss://` connections.
 public struct ClientTLS: Hashable, Sendable {
-    /// Which certificates of servers are taken.
+    /// How the server's certificate is verified.
     public enum Verification: Hashable, Sendable {
-        /// Those that a trusted authority has given to the host.
+        /// Verify the certificate chain and the host name.
         case full
-        /// Those of a trusted authority, for whatever host.
+        /// Verify the certificate chain, but not the host name.
         case anyHost
-        /// All: the connection is secret, but may be with anybody.
+        /// Accept any certificate. The connection is encrypted, but the server can be impersonated.
         case none
     }
 
-    /// The lowest version that is spoken.
+    /// A version of TLS.
     public enum Version: Hashable, Sendable {
         case v12
         case v13
     }
 
-    /// A PEM file with the authorities that are trusted, or a directory of such files as `c_rehash` makes it; nil for those of the
-    /// system.
+    /// A PEM file or `c_rehash` directory of trusted CA certificates. Defaults to `nil`: the system's CAs.
     public var trustFile: String?
-    /// The client's own certificate with its chain, and its key, as PEM files.
+    /// A PEM file with the client certificate and its chain.
     public var certificateFile: String?
+    /// A PEM file with the client certificate's private key.
     public var privateKeyFile: String?
-    /// The name that the certificate must have; nil for the host of the address.
+    /// The name that the server's certificate must contain. Defaults to `nil`: the host of the server's address.
     public var serverName: String?
-    /// Protocols for ALPN, which some servers need to tell MQTT on port 443.
+    /// The protocols offered through ALPN, which some servers require on port 443. Empty by default.
     public var applicationProtocols: [String] = []
+    /// How the server's certificate is verified. Defaults to `.full`.
     public var verification = Verification.full
+    /// The minimum TLS version. Defaults to TLS 1.2.
     public var minimumVersion = Version.v12
 
     public init() {}

@@ -1,9 +1,9 @@
 public import Logging
 public import Protocol
 
-/// Everything a client can be told.
+/// The configuration of an ``MQTTClient``.
 public struct MQTTClientConfiguration: Sendable {
-    /// Which version of MQTT is spoken.
+    /// The MQTT version to use.
     public enum Version: Hashable, Sendable {
         /// MQTT 3.1, for old servers.
         case v31
@@ -11,49 +11,55 @@ public struct MQTTClientConfiguration: Sendable {
         case v311
         /// MQTT 5.0.
         case v5
-        /// MQTT 5.0, or 3.1.1 with a server that does not know it.
+        /// MQTT 5.0, falling back to 3.1.1 if the server does not support it.
         case newest
     }
 
     /// How long the server keeps the session after a connection has ended.
     public enum SessionLife: Hashable, Sendable {
-        /// Each connection begins a new one.
+        /// The session ends with the connection.
         case connection
-        /// Subscriptions and messages wait so long for the client. MQTT 3.1.1 cannot say how long.
+        /// The session persists for this many seconds. With MQTT 3, the server decides how long.
         case kept(seconds: UInt32)
     }
 
-    /// Any of them will do: they are members of one cluster, or the session is not kept.
+    /// The servers to connect to. A session can resume at another server only if they belong to one cluster.
     public var servers: [ServerAddress]
-    /// Who the client is. If it is empty the server chooses a name, and the session ends with the connection.
+    /// The client identifier. If it is empty, the server assigns one. Persistent sessions and MQTT 3.1 require it.
     public var clientID: String
+    /// The MQTT version. Defaults to `.newest`.
     public var version = Version.newest
+    /// The lifetime of the session. Defaults to `.connection`.
     public var session = SessionLife.connection
-    /// Whether the client's first connection ends an earlier session that was kept.
+    /// Whether the first connection discards an existing persistent session. Defaults to `false`.
     public var startsNewSession = false
+    /// The credentials to authenticate with. Defaults to `.none`.
     public var credentials = Credentials.none
+    /// The TLS settings for `mqtts://` and `wss://` servers.
     public var tls = ClientTLS()
-    /// What the server publishes when the client is gone without a word.
+    /// The message that the server publishes if the connection closes without DISCONNECT. Defaults to `nil`.
     public var will: Will?
-    /// A connection that is silent for so long is checked.
+    /// The idle time after which the client sends PINGREQ, in seconds. Defaults to 60.
     public var keepAliveSeconds: UInt16 = 60
-    /// What else CONNECT says, as user properties or that response information is wanted. (MQTT 5)
+    /// Additional CONNECT properties, such as user properties. MQTT 5 only.
     public var connectProperties = Properties()
-    /// How long the server may take for an answer before the connection is given up.
+    /// How long to wait for a response before closing the connection, in seconds. Defaults to 10.
     public var responseSeconds = 10
+    /// The reconnection policy.
     public var reconnect = Reconnect()
-    /// Whether the members of a Dunlin cluster that the server names are tried, too, after `servers`. (MQTT 5)
+    /// Whether to try the nodes that a Dunlin server advertises, after `servers`. Defaults to `true`. MQTT 5 only.
     public var learnsServers = true
-    /// The address of this machine that connections begin at; nil for the one that the system chooses.
+    /// The source address of connections. Defaults to `nil`, which lets the system choose.
     public var localAddress: String?
-    /// How many QoS 1 and 2 messages are on their way to the server at most.
+    /// The maximum number of QoS 1 and 2 messages in flight to the server. Defaults to 1,000.
     public var maximumInflight = 1000
-    /// How many QoS 1 and 2 messages the server may send before the application has finished some. (MQTT 5)
+    /// The maximum number of QoS 1 and 2 messages in flight from the server. Defaults to 1,000. MQTT 5 only.
     public var receiveMaximum: UInt16 = 1000
-    /// The largest packet that is taken, in bytes.
+    /// The maximum size of an incoming packet, in bytes. Defaults to 16 MiB.
     public var maximumPacketSize = 16 * 1024 * 1024
-    /// Some servers end a connection that asks for more at once.
+    /// The maximum number of topic filters in one packet, which some servers limit. Defaults to 100.
     public var filtersPerPacket = 100
+    /// The limits and location of the outgoing queue.
     public var queue = OfflineQueue()
     public var logger = Logger(label: "mqtt.client")
     /// Receives a line for each packet sent or received, on the client's event loop.
@@ -108,7 +114,7 @@ extension MQTTClientConfiguration.Version {
     }
 }
 
-/// Who the client says it is.
+/// The credentials that a client authenticates with.
 public struct Credentials: Sendable {
     enum Kind: Sendable {
         case none
@@ -119,47 +125,52 @@ public struct Credentials: Sendable {
 
     let kind: Kind
 
-    /// Nothing, or what a certificate says.
+    /// No credentials, other than a client certificate if one is configured.
     public static let none = Credentials(kind: .none)
 
+    /// A user name and password.
     public static func password(_ userName: String, _ password: String) -> Credentials {
         Credentials(kind: .password(userName: userName, password: Array(password.utf8)))
     }
 
-    /// A user without a password, a password that is no text, or a token. MQTT 3.1.1 takes no password without a user name.
+    /// An optional user name and an optional binary password or token. MQTT 3.1.1 allows a password only with a user
+    /// name.
     public static func userName(_ userName: String?, password: [UInt8]?) -> Credentials {
         Credentials(kind: .password(userName: userName, password: password))
     }
 
-    /// A password that is proved and never sent: SCRAM-SHA-256. (MQTT 5)
+    /// SCRAM-SHA-256 authentication, which never sends the password. MQTT 5 only.
     public static func scram(_ userName: String, _ password: String) -> Credentials {
         .enhanced { SCRAMLogin(userName, password) }
     }
 
-    /// A login in several steps. (MQTT 5)
+    /// A custom method of enhanced authentication. MQTT 5 only.
     ///
-    /// - Parameter begin: makes one for each connection.
+    /// - Parameter begin: Creates the exchange for each connection.
     public static func enhanced(_ begin: @escaping @Sendable () -> any EnhancedLogin) -> Credentials {
         Credentials(kind: .enhanced(begin))
     }
 
-    /// Asked before each connection, as for tokens that expire. An error counts as a connection that failed.
+    /// Credentials that are fetched before each connection, such as tokens that expire. If the closure throws, that
+    /// connection attempt fails.
     public static func provider(_ provide: @escaping @Sendable () async throws -> Credentials) -> Credentials {
         Credentials(kind: .provider(provide))
     }
 }
 
-/// What happens while there is no connection.
+/// A client's reconnection policy.
 public struct Reconnect: Sendable {
-    /// Whether the client comes back after a connection that ended, or an attempt that failed.
+    /// Whether the client reconnects after a lost connection or a failed attempt. Defaults to `true`.
     public var isOn = true
-    /// Whether the client ends if no server takes it at its start: what is wrong then is often an address.
+    /// Whether the client stops if its first round of attempts fails, as with a wrong address. Defaults to `false`.
     public var endsWithoutFirst = false
-    /// The longest pause after all servers have failed once, in seconds. It doubles with each round.
+    /// The maximum delay after all servers have failed once, in seconds. Defaults to 0.5, and doubles each round.
     public var firstPauseSeconds = 0.5
+    /// The upper limit of the delay between rounds, in seconds. Defaults to 30.
     public var longestPauseSeconds = 30.0
-    /// Overrules what ends the client: for which answers of a server it goes on trying. Nil: it ends after those that no further
-    /// attempt can change, as a wrong password.
+    /// Returns `true` for the reason codes that stop the client instead of causing a reconnection.
+    ///
+    /// Defaults to `nil`, which stops the client on errors that retrying cannot fix, such as a wrong password.
     public var isFinal: (@Sendable (ReasonCode) -> Bool)?
 
     public init() {}
@@ -169,23 +180,28 @@ public struct Reconnect: Sendable {
     }
 }
 
-/// What may wait for a connection, or for a server that is slow.
+/// The settings of the outgoing queue, which holds messages while the server is unreachable or slow.
 public struct OfflineQueue: Hashable, Sendable {
-    /// What happens when it is full.
+    /// The behavior of a full queue.
     public enum WhenFull: Hashable, Sendable {
-        /// Who publishes waits.
+        /// Publishing waits until there is room.
         case wait
-        /// What comes is refused with an error.
+        /// Publishing throws an error with the code `queueFull`.
         case refuse
     }
 
+    /// The maximum number of queued messages. Defaults to 10,000.
     public var count: Int
+    /// The maximum total size of queued messages, in bytes. Defaults to 16 MiB.
     public var bytes: Int
-    /// A directory of the client's own where messages wait on disk: a new process goes on where the last one has ended. Nil for
-    /// memory only.
+    /// The directory that stores the queue across restarts. Defaults to `nil`, which keeps it only in memory.
+    ///
+    /// Each client needs its own directory and a persistent session.
     public var directory: String?
+    /// The behavior of a full queue. Defaults to `.wait`.
     public var whenFull: WhenFull
-    /// Whether QoS 0 messages wait for a connection, too. They are refused otherwise: after an outage they would be old.
+    /// Whether QoS 0 messages are queued while disconnected, instead of refused. Defaults to `false`, because they
+    /// would be stale after an outage.
     public var keepsQoS0: Bool
 
     public init(

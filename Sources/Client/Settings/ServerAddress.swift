@@ -1,6 +1,6 @@
 import Support
 
-/// Where a server is, and how it is spoken to.
+/// The address and transport of a server.
 ///
 /// | text | means |
 /// |---|---|
@@ -9,7 +9,7 @@ import Support
 /// | `ws://gateway-1:8083/mqtt`, `wss://…` | WebSocket; port 80 or 443, path `/mqtt` |
 /// | `unix:/run/dunlin/mqtt.sock` | a Unix socket |
 public struct ServerAddress: Hashable, Sendable, CustomStringConvertible, ExpressibleByStringLiteral {
-    /// What is spoken below MQTT.
+    /// The transport that carries MQTT.
     public enum Transport: Hashable, Sendable {
         case tcp
         case tls
@@ -19,10 +19,10 @@ public struct ServerAddress: Hashable, Sendable, CustomStringConvertible, Expres
     }
 
     public var transport: Transport
-    /// A name or an address; empty for a Unix socket.
+    /// The host name or IP address. It is empty for a Unix socket.
     public var host: String
     public var port: Int
-    /// Of the WebSocket request, or of the Unix socket.
+    /// The path of the WebSocket request or the Unix socket.
     public var path: String
     /// The name that its certificate has, if that is not the host: another server has told of this one.
     var certificateName: String?
@@ -34,9 +34,9 @@ public struct ServerAddress: Hashable, Sendable, CustomStringConvertible, Expres
         self.path = path ?? (transport == .webSocket || transport == .secureWebSocket ? "/mqtt" : "")
     }
 
-    /// Reads an address as people write it.
+    /// Parses a URL or host name.
     ///
-    /// - Throws: an error that says what is wrong with it.
+    /// - Throws: ``MQTTError`` if the address is invalid.
     public init(_ text: String) throws(MQTTError) {
         if text.hasPrefix("unix:") {
             let path = text.dropFirst(text.hasPrefix("unix://") ? 7 : 5)
@@ -67,7 +67,7 @@ public struct ServerAddress: Hashable, Sendable, CustomStringConvertible, Expres
         self.init(transport, host: place.host, port: place.port, path: hasPath && path.count > 1 ? path : nil)
     }
 
-    /// Stops the program if the text is no address: a literal is a part of it. For other texts there is `init(_:)`.
+    /// Parses a string literal, and traps if it is invalid. Use `init(_:)` for input at run time.
     public init(stringLiteral text: String) {
         do throws(MQTTError) {
             try self.init(text)
@@ -102,7 +102,7 @@ public struct ServerAddress: Hashable, Sendable, CustomStringConvertible, Expres
 
     package var isEncrypted: Bool { self.transport == .tls || self.transport == .secureWebSocket }
 
-    /// As people write it, with the port.
+    /// The address as text, including its port.
     public var description: String {
         let place = "\(self.host.contains(":") ? "[\(self.host)]" : self.host):\(self.port)"
         return switch self.transport {

@@ -1,6 +1,6 @@
 import Support
 
-/// Rules that say which clients may publish and subscribe to what, in the form that mosquitto's users know.
+/// An access control list (ACL) in mosquitto's format.
 ///
 /// ```
 /// # Clients without a user name, up to the first section.
@@ -17,18 +17,18 @@ import Support
 /// pattern readwrite devices/%c/#
 /// ```
 ///
-/// One rule a line: `topic` or `pattern`, then `read` (to subscribe), `write` (to publish), `readwrite` or `deny`, which may
-/// be left out for `readwrite`, then a topic filter up to the line's end. A filter with spaces, or one that is itself one of
-/// these words, needs its right written out. Lines that begin with `#` are comments.
+/// Each rule is one line: `topic` or `pattern`, an access type, and a topic filter. The access type is `read`
+/// (subscribe), `write` (publish), `readwrite` (the default) or `deny`. It is required if the filter contains spaces or
+/// is one of these words. Lines that begin with `#` are comments.
 ///
-/// - `topic` rules before the first section are for clients without a user name. Behind `user NAME` they are for clients
-///   of that user, behind `clientid NAME` for those of that client identifier, up to the next section.
-/// - `pattern` rules are for every client, wherever they stand. If the name they need is missing, or has `+`, `#` or
-///   `/` in it, an allowing rule matches nothing, and a denying one matches every name.
-/// - All rules that are for a client count together; their order does not matter. **What a `deny` rule matches is denied,
-///   whatever else allows it. What is not denied is allowed if a rule allows it. All else is denied.**
-/// - A client gets only messages that it may read. A subscription is refused if it asks for no such topic, a shared one also
-///   if it asks for others too. For a shared subscription the filter behind the group's name counts.
+/// A `topic` rule applies to the current `user` or `clientid` section or, before the first section, to anonymous
+/// clients. A `pattern` rule applies to all clients. If the name that it substitutes is missing or contains `+`, `#` or
+/// `/`, an allowing pattern matches nothing, and a denying one matches every name.
+///
+/// Order does not matter. **An operation is allowed if at least one rule allows it and no `deny` rule matches.**
+///
+/// A client receives only messages that it may read. A subscription is refused if it covers no readable topic. A shared
+/// subscription is also refused if the filter after its group name covers an unreadable one.
 public struct ACLFile: Sendable {
     private enum Right: UInt8, Sendable {
         case read
@@ -101,12 +101,12 @@ public struct ACLFile: Sendable {
         }
     }
 
-    /// No rules: everything is denied.
+    /// Creates an empty ACL, which denies everything.
     public init() {}
 
-    /// Reads the text of a file.
+    /// Parses the contents of an ACL file.
     ///
-    /// - Throws: `AccessFileError` with the number of the first line that is wrong.
+    /// - Throws: `AccessFileError` with the number of the first invalid line.
     public init(_ text: String) throws(AccessFileError) {
         var section = Section.anonymous
         var pending: RuleList = RuleList()

@@ -1,39 +1,46 @@
-/// Who may connect to a broker, and what they may do. By default nothing is asked of clients from private addresses.
+/// A broker's authentication and authorization settings.
+///
+/// By default, clients at loopback and private addresses have full access without credentials.
 public struct AccessConfiguration: Sendable {
-    /// A file of user names and password hashes, as `PasswordFile` describes it.
+    /// The path of a password file in the format of `PasswordFile`. Defaults to `nil`.
     public var passwordFile: String?
-    /// A file of rules that say who may publish and subscribe to what, as `ACLFile` describes it. With such a file
-    /// everything that no rule allows is denied.
+    /// The path of an ``ACLFile``, which denies everything that it does not allow. Defaults to `nil`.
     public var aclFile: String?
-    /// Whether the users and roles of the cluster's directory apply, on every listener. Its users and anonymous clients
-    /// may then do only what a role or the ACL file allows. A `Broker` that is no `ClusterNode` has an empty directory.
+    /// Whether the users and roles of the cluster's directory apply on every listener. Defaults to `false`.
+    ///
+    /// Directory users and anonymous clients may then do only what a role or the ACL file allows. A standalone
+    /// ``Broker`` has an empty directory.
     public var usesDirectory: Bool = false
-    /// Whether a retained message is given to new subscribers only while the ACL file lets the client that published it
-    /// write to its topic. Messages of clients with a `TopicGrant` are not judged.
+    /// Whether new subscribers receive a retained message only while its publisher may still write to the topic.
+    /// Defaults to `false`.
+    ///
+    /// Messages from clients with a `TopicGrant` are not checked.
     public var checksRetainedSource = false
-    /// How JSON Web Tokens in the password field are checked; nil if they are not accepted.
+    /// The settings for JSON Web Tokens in the password field. Defaults to `nil`, which disables them.
     public var jwt: JWTConfiguration?
-    /// Whether the users of the password file may prove their password by SCRAM-SHA-256 (MQTT 5 only).
+    /// Whether MQTT 5 clients may authenticate with SCRAM-SHA-256. Defaults to `true`.
     public var allowsSCRAM = true
-    /// The embedding application's own authentication, asked before all other means.
+    /// A custom authenticator, which is called before the built-in methods.
     public var authenticator: (any Authenticator)?
-    /// The embedding application's own authorization, asked about what the rules allow.
+    /// A custom authorizer, which is called for operations that the ACL allows.
     public var authorizer: (any Authorizer)?
-    /// The embedding application's own methods of enhanced authentication (MQTT 5, section 4.12).
+    /// Custom methods of enhanced authentication (MQTT 5, section 4.12).
     public var enhancedAuthenticators: [any EnhancedAuthenticator] = []
-    /// Seconds that an authenticator or authorizer may take; then the answer is no.
+    /// The time allowed for an authenticator or authorizer, in seconds. Defaults to 10. A timeout denies the request.
     public var decisionTimeoutSeconds = 10
-    /// Seconds for which an authorizer's answer holds for the same client, action and topic; 0 to ask each time. Up to 32 topics of
-    /// at most 256 bytes are remembered for each client. Answers about subscriptions are not.
+    /// How long an authorizer's publish decisions are cached, in seconds. Defaults to 60; 0 disables the cache.
+    ///
+    /// Each client's cache holds up to 32 topics of at most 256 bytes. Decisions about subscriptions are not cached.
     public var decisionCacheSeconds = 60
-    /// How many clients may wait for authentication, and how many questions for an authorizer. Beyond that clients are
-    /// refused with 0x89 (server busy), and questions are answered with no.
+    /// The maximum number of pending logins, and separately of pending authorization requests. Defaults to 500.
+    ///
+    /// Further clients are refused with 0x89 (Server busy), and further authorization requests are denied.
     public var maximumPendingDecisions = 500
     /// Checks the credentials of users that neither the directory nor the password file has.
     package var service: (any AuthenticationService)?
     var decisionTimer = DecisionTimer()
 
-    /// The defaults.
+    /// Creates a configuration with the default values.
     public init() {}
 
     /// Whether anything authenticates the clients of a listener that inherits the password file.
@@ -47,13 +54,13 @@ public struct AccessConfiguration: Sendable {
 }
 
 extension BrokerConfiguration {
-    /// Which clients are served without authentication.
+    /// The clients that may connect without authentication.
     public enum AnonymousPolicy: String, Sendable, CaseIterable {
-        /// Those from loopback, private and link-local addresses.
+        /// Clients at loopback, private and link-local addresses.
         case privateAddresses
-        /// All, also from public addresses.
+        /// All clients, including those at public addresses.
         case everyone
-        /// None.
+        /// All clients must authenticate.
         case nobody
     }
 }

@@ -2,36 +2,35 @@ public import NIOCore
 public import Protocol
 import Support
 
-/// A client that wants to connect, as authenticators see it.
+/// The credentials and connection details of a client to authenticate.
 public struct AuthenticationRequest: Sendable {
-    /// The client identifier, also where the broker chose it.
+    /// The client identifier, which the broker may have assigned.
     public var clientID: String
-    /// Nil or empty if the client names no user.
+    /// The user name. It is `nil` or empty if the client sent none.
     public var userName: String?
-    /// Nil or empty if the client has none.
+    /// The password. It is `nil` or empty if the client sent none.
     public var password: [UInt8]?
     public var version: ProtocolVersion
-    /// Where the client connects from; nil if that is not known.
+    /// The client's address, if known.
     public var remoteAddress: SocketAddress?
     /// Whether a proxy with a public address, which may be anybody, has named the client's address.
     var isBehindPublicProxy = false
-    /// The name of the listener it came to.
+    /// The name of the listener that accepted the connection.
     public var listener: String
-    /// The common name of the client's certificate, which has been verified; nil if it showed none. With `usesWholeSubject`
-    /// its whole subject.
+    /// The common name of the verified client certificate, if any. With `usesWholeSubject`, it is the full subject.
     public var certificateName: String?
-    /// The client's certificate in DER, which has been verified; nil if it showed none.
+    /// The verified client certificate in DER, if any.
     public var certificate: [UInt8]?
-    /// The method of enhanced authentication that the client asks for; nil if it brings its credentials in CONNECT.
+    /// The requested method of enhanced authentication, if any.
     public var authenticationMethod: String?
-    /// The CONNECT, without the password: with the will, the user properties and all else that the client has said.
+    /// The client's CONNECT packet, including its will and user properties, but without the password.
     public var connect: Connect
     /// Whether the certificate's name is the user name, in place of the one in CONNECT.
     var isUserNameFromCertificate = false
 
-    /// A client that wants to connect. Public so that authenticators can be tested.
+    /// Creates a request, for example to test an authenticator.
     ///
-    /// - Parameter connect: nil for a CONNECT that says only what the other arguments say.
+    /// - Parameter connect: The CONNECT packet, or `nil` to derive one from the other arguments.
     public init(
         clientID: String,
         userName: String? = nil,
@@ -108,43 +107,48 @@ public struct AuthenticationRequest: Sendable {
 
 /// The decision of an authenticator.
 public enum AuthenticationDecision: Sendable {
+    /// Accepts the client.
     case accept(AcceptedClient)
-    /// The reason, which an MQTT 5 client is told: one that CONNACK may carry.
+    /// Refuses the client with a reason code that is valid in CONNACK.
     case refuse(ReasonCode)
-    /// The next means decides: tokens, the password file, or the policy for anonymous clients.
+    /// Defers to the next method, such as tokens, the password file or the policy for anonymous clients.
     case pass
 }
 
-/// Authenticates clients when they connect. Clients that ask for enhanced authentication come here first, and go on
-/// with it if the decision is `pass`. Only the client's own connection waits.
+/// Authenticates clients when they connect.
+///
+/// A pending decision delays only the client concerned. A client that requests enhanced authentication continues with
+/// it if the decision is `pass`.
 public protocol Authenticator: Sendable {
     /// Authenticates one client. Called on any thread. After `decisionTimeoutSeconds` the task is cancelled and the
     /// client refused.
     func authenticate(_ request: AuthenticationRequest) async -> AuthenticationDecision
 
-    /// Explains to an MQTT 5 client why it is refused: by this authenticator, or after its `pass` by a token or password
-    /// or for the lack of them. Called right after that, within the same time. Nil for the reason code alone, which is the
-    /// default.
+    /// Returns an explanation for a refused MQTT 5 client, or `nil` to send only the reason code.
+    ///
+    /// The broker calls this method after this authenticator refuses a client, or passes one whose token or password is
+    /// then invalid or missing. Both calls share one timeout.
     func explanation(of reason: ReasonCode, for request: AuthenticationRequest) async -> RefusalExplanation?
 }
 
 extension Authenticator {
-    /// Explains nothing.
+    /// Returns `nil`, so that the client receives only the reason code.
     public func explanation(of reason: ReasonCode, for request: AuthenticationRequest) async -> RefusalExplanation? {
         nil
     }
 }
 
-/// What a client that is refused is told, beside the reason code. What is no valid MQTT string, or makes the answer larger
-/// than the client takes, is left out.
+/// Details that accompany the reason code when a client is refused.
+///
+/// A value is omitted if it is not a valid MQTT string, or would exceed the client's maximum packet size.
 public struct RefusalExplanation: Sendable, Hashable {
-    /// For the people who look after the client; most clients write it to their log.
+    /// A human-readable Reason String.
     public var text: String?
-    /// Other servers for the client, with blanks between them: `10.0.0.5:8883 gateway-2.example.org`. Goes only with the
-    /// reasons `useAnotherServer` and `serverMoved`.
+    /// Other servers to try, separated by spaces, as in `10.0.0.5:8883 gateway-2.example.org`. It is sent only with
+    /// `useAnotherServer` and `serverMoved`.
     public var server: String?
 
-    /// A text, servers, or both.
+    /// Creates an explanation.
     public init(text: String? = nil, server: String? = nil) {
         self.text = text
         self.server = server
@@ -163,7 +167,7 @@ public struct RefusalExplanation: Sendable, Hashable {
 
 /// A message that a client wants to publish, or a filter it wants to subscribe to.
 public struct AuthorizationRequest: Sendable {
-    /// What the client wants to do.
+    /// The operation to authorize.
     public enum Action: Sendable, Hashable {
         case publish(qos: QoS, retain: Bool)
         case subscribe
@@ -182,9 +186,10 @@ public enum AuthorizationDecision: Sendable, Hashable {
     case deny
 }
 
-/// Authorizes messages, wills and subscriptions that the rules allow. Only the client's own packets wait for the
-/// answer, which holds for `decisionCacheSeconds`. What a client published before it closed its connection is still
-/// authorized and delivered.
+/// Authorizes messages, wills and subscriptions that the ACL allows.
+///
+/// A pending decision delays only that client's packets. Publish decisions are cached for `decisionCacheSeconds`.
+/// Messages that a client sent before it disconnected are still authorized and delivered.
 public protocol Authorizer: Sendable {
     /// Authorizes one action. Called on any thread. After `decisionTimeoutSeconds` the task is cancelled and the action
     /// denied. An MQTT 3 client that is waiting for an acknowledgement is then disconnected without one.
@@ -200,16 +205,15 @@ public protocol EnhancedAuthenticator: Sendable {
     func begin(_ request: AuthenticationRequest) -> any EnhancedAuthentication
 }
 
-/// One exchange with one client.
+/// The broker's side of one enhanced authentication exchange.
 public protocol EnhancedAuthentication: Sendable {
-    /// Takes the Authentication Data of the client's CONNECT or AUTH, and decides how the exchange goes on. Not called
-    /// again before it has returned.
+    /// Processes the Authentication Data of a CONNECT or AUTH packet and returns the next step. Calls never overlap.
     func onData(_ data: [UInt8]?) async -> EnhancedAuthenticationStep
 }
 
-/// How an exchange goes on.
+/// The next step of an enhanced authentication exchange.
 public enum EnhancedAuthenticationStep: Sendable {
-    /// Sends an AUTH packet with this data and waits for the client's answer.
+    /// Sends an AUTH packet with this data and waits for the client's response.
     case challenge([UInt8]?)
     /// Accepts the client, with this data in CONNACK or AUTH.
     case accept(AcceptedClient, data: [UInt8]?)

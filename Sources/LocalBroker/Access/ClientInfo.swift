@@ -1,28 +1,27 @@
 public import NIOCore
 public import Protocol
 
-/// What a broker knows of one connection of a client. Never changes while the connection lasts, but for a client that authenticates
-/// again: from then on hooks get another object.
+/// An immutable description of a client's connection. After re-authentication, hooks receive a new instance.
 public final class ClientInfo: Sendable {
-    /// The client identifier, also where the broker chose it.
+    /// The client identifier, which the broker may have assigned.
     public let clientID: String
-    /// The user that the client was accepted as; nil for none.
+    /// The user name under which the client was accepted, if any.
     public let userName: String?
-    /// Where the client connects from; nil if that is not known.
+    /// The client's address, if known.
     public let remoteAddress: SocketAddress?
-    /// The name of the listener that it came to.
+    /// The name of the listener that accepted the connection.
     public let listener: String
-    /// Its CONNECT, without the password.
+    /// The client's CONNECT packet, without the password.
     public let connect: Connect
-    /// The certificate that it has proved to have, in DER; nil if it showed none.
+    /// The verified client certificate in DER, if any.
     public let certificate: [UInt8]?
-    /// What the authenticator attached to it.
+    /// The value that the authenticator set as `AcceptedClient.attachment`.
     public let attachment: (any Sendable)?
 
-    /// The version of MQTT that it speaks.
+    /// The connection's MQTT version.
     public var version: ProtocolVersion { self.connect.version }
 
-    /// A client, as hooks get it. Public so that they can be tested.
+    /// Creates a client description, for example to test a hook.
     public init(
         clientID: String,
         userName: String? = nil,

@@ -1,16 +1,16 @@
 public import ServiceLifecycle
 
 extension Broker: Service {
-    /// Waits until its task is cancelled or the service group shuts down gracefully. Then stops the broker, and returns when that
-    /// is done. The listeners are open before, from `start` on.
+    /// Runs until the task is cancelled or the service group shuts down, then stops the broker.
+    ///
+    /// The broker accepts clients as soon as it is started, even before this call.
     public func run() async throws {
         // This fails if the task is cancelled, which is the other way to end.
         try? await gracefulShutdown()
         await self.stop()
     }
 
-    /// Starts a broker, runs the body with it, and stops it in any case: also if the body throws or is cancelled, or has stopped it
-    /// itself.
+    /// Runs a broker for the duration of a closure. The broker stops even if the closure throws or is cancelled.
     ///
     /// ```swift
     /// try await Broker.withBroker(BrokerConfiguration()) { broker in
@@ -18,8 +18,8 @@ extension Broker: Service {
     /// }
     /// ```
     ///
-    /// - Returns: what the body returns.
-    /// - Throws: `BrokerError` if the broker cannot start, or what the body throws.
+    /// - Returns: The result of the closure.
+    /// - Throws: ``BrokerError`` if the broker cannot start, or any error that the closure throws.
     public static func withBroker<Result>(
         _ configuration: BrokerConfiguration,
         _ body: (Broker) async throws -> Result

@@ -5,8 +5,7 @@ import NIOPosix
 import Support
 import Synchronization
 
-/// One node's MQTT broker. An application can embed it alone. It links to no other node, but can be told of peers: it
-/// collects messages for them, takes theirs, and waits for their confirmations.
+/// An MQTT broker that runs in your process, either standalone or as part of a `ClusterNode`.
 ///
 /// ```swift
 /// let broker = try await Broker.start(configuration: BrokerConfiguration())
@@ -65,9 +64,9 @@ public final class Broker: Sendable {
         )
     }
 
-    /// Makes a broker and opens its listeners.
+    /// Creates a broker and opens its listeners.
     ///
-    /// - Throws: `BrokerError` if an address cannot be listened on or a file cannot be used.
+    /// - Throws: ``BrokerError`` if an address, a configured file or the storage cannot be used.
     public static func start(configuration: BrokerConfiguration) async throws -> Broker {
         let broker = try await Self.make(configuration: configuration)
         do {
@@ -262,8 +261,9 @@ public final class Broker: Sendable {
         self.isAccepting.load(ordering: .relaxed) && self.shared.takesClients.load(ordering: .relaxed)
     }
 
-    /// The addresses that the broker listens on, in the order of the configuration. In place of port 0 they have the
-    /// one that was found. A listener with several addresses is represented by its first.
+    /// The listeners' addresses in configuration order, with port 0 replaced by the assigned port.
+    ///
+    /// A listener with several addresses is represented by its first.
     public var addresses: [SocketAddress] {
         self.listeners.withLockedValue { $0.compactMap(\.address) }
     }
@@ -316,8 +316,9 @@ public final class Broker: Sendable {
 
     private static let reloadInterval = Duration.seconds(5)
 
-    /// Reads all files of the configuration again, changed or not. If one is wrong, that is logged and its earlier
-    /// content stays in force. Connections stay open.
+    /// Reloads all configured files, whether or not they have changed, without closing connections.
+    ///
+    /// If a file is invalid, the broker logs the error and keeps its previous contents.
     public func reload() async {
         _ = await self.reloadFiles()
     }
@@ -373,7 +374,9 @@ public final class Broker: Sendable {
         for listener in listeners { await ListenerAddresses.closeAll(listener.channels) }
     }
 
-    /// Closes everything and frees the event loops. May be called more than once: all calls return when that is done.
+    /// Closes all listeners and connections, and shuts down the event loops.
+    ///
+    /// You can call this method more than once. Every call returns when the broker has stopped.
     public func stop() async {
         guard self.ending.begin() else { return await self.ending.wait() }
         // In the caller's task, as simulated clusters have executors of their own.
@@ -422,17 +425,18 @@ public final class Broker: Sendable {
     }
 }
 
-/// Why a broker could not start.
+/// An error that prevents a broker from starting.
 public enum BrokerError: Error, CustomStringConvertible {
+    /// A listener cannot bind its address.
     case cannotListen(host: String, port: Int, reason: String)
-    /// A file that the configuration names cannot be read or is wrong.
+    /// A configured file is unreadable or invalid.
     case cannotUse(what: String, reason: String)
     /// The storage cannot be read or written.
     case cannotStore(reason: String)
-    /// A certificate, a key or an authority of a listener cannot be used.
+    /// A listener's certificate, private key or CA file cannot be used.
     case cannotSecure(listener: String, reason: String)
 
-    /// A sentence that says what is wrong.
+    /// A description of the problem.
     public var description: String {
         switch self {
         case .cannotListen(let host, let port, let reason):

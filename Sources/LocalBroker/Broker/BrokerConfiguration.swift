@@ -1,106 +1,133 @@
 public import Logging
 import NIOCore
 
-/// The settings of a broker. Each has a default that works.
+/// The configuration of a ``Broker``. Every property has a usable default.
 public struct BrokerConfiguration: Sendable {
-    /// Where clients connect. Empty for none.
+    /// The listeners that accept MQTT clients, if any. Defaults to TCP port 1883 on all IPv4 addresses.
     public var listeners = [Listener(host: "0.0.0.0", port: 1883)]
-    /// Event loops that share the clients; nil for one per two cores that the process may use.
+    /// The number of event loops that serve clients, from 1 to 64. Defaults to `nil`: one per two available cores.
     ///
-    /// More loops are not always faster: a message to a receiver on another loop costs an additional wake-up, one loop
-    /// carries a million messages a second, and the other cores have the network's and the clients' work to do.
+    /// More loops are not always faster. A message to a subscriber on another loop costs an additional wake-up, and the
+    /// network stack and local clients need cores too.
     public var shards: Int?
-    /// The largest packet accepted from a client, in bytes. [MQTT-3.2.2-15]
+    /// The maximum size of a packet from a client, in bytes. Defaults to 4 MiB. [MQTT-3.2.2-15]
     public var maximumPacketSize = 4 * 1024 * 1024
-    /// The largest CONNECT, in bytes; never more than `maximumPacketSize`. Anybody who opens a connection can make the
-    /// broker hold so much.
+    /// The maximum size of a CONNECT packet, in bytes. Defaults to 256 KiB.
+    ///
+    /// This limits the memory that an unauthenticated client can use. ``maximumPacketSize`` also applies.
     public var maximumConnectSize = 256 * 1024
-    /// How many levels a topic may have. A subscription with more is refused with 0x8F, a message with 0x90.
+    /// The maximum number of levels in a topic. Defaults to 128.
+    ///
+    /// A subscription that exceeds it is refused with reason code 0x8F, and a message with 0x90.
     public var maximumTopicLevels = 128
-    /// How many bytes a topic may have. A subscription with more is refused with 0x8F, a message with 0x90.
+    /// The maximum length of a topic, in bytes. Defaults to 65,535.
+    ///
+    /// A subscription that exceeds it is refused with reason code 0x8F, and a message with 0x90.
     public var maximumTopicLength = 65_535
-    /// How many connections may be open, on all listeners. Beyond that CONNECT is answered with 0x89, and far beyond it
-    /// connections are closed. Nil for as many as the process may open files, less some for its own.
+    /// The maximum number of connections on all listeners. Defaults to `nil`: the open file limit, minus a reserve.
+    ///
+    /// Further clients are refused with 0x89 (Server busy). Far above the limit, they are closed without a response.
     public var maximumConnections: Int?
-    /// How many connections one client address may have (in IPv6 one /64 network), counted from CONNECT on. Beyond that
-    /// CONNECT is answered with 0x97. Nil for no limit.
+    /// The maximum number of connections from one IPv4 address or IPv6 /64 network. Defaults to `nil`: no limit.
+    ///
+    /// Connections count from their CONNECT packet. Further clients are refused with 0x97 (Quota exceeded).
     public var maximumConnectionsPerAddress: Int?
-    /// When a client that connects again and again is refused for a while, with 0x9F; nil for never.
+    /// Temporarily bans clients that reconnect too often, with reason code 0x9F. Defaults to `nil`: no limit.
     public var flapLimit: FlapLimit?
-    /// How many PUBLISH packets one client may send. If it sends more, it is read from more slowly. Nil for no limit.
+    /// The maximum rate of PUBLISH packets per client, enforced by backpressure. Defaults to `nil`: no limit.
     public var clientMessageRate: Rate?
-    /// How many bytes one client may send. If it sends more, it is read from more slowly. Nil for no limit.
+    /// The maximum rate of incoming bytes per client, enforced by backpressure. Defaults to `nil`: no limit.
     public var clientByteRate: Rate?
-    /// How many topic filters one client may subscribe to. Beyond that SUBACK says 0x97.
+    /// The maximum number of subscriptions per client. Defaults to 100,000. Further ones are refused with 0x97.
     public var maximumSubscriptions = 100_000
-    /// How many bytes the filters of one client may have together. Beyond that SUBACK says 0x97.
+    /// The maximum total size of a client's topic filters, in bytes. Defaults to 16 MiB. Further subscriptions are
+    /// refused with 0x97.
     public var maximumSubscriptionBytes = 16 * 1024 * 1024
-    /// How many QoS 1 and 2 messages a client is sent before it acknowledges one. A client may ask for fewer.
+    /// The maximum number of QoS 1 and 2 messages in flight to each client. Defaults to 1,000. A client may request
+    /// fewer.
     public var maximumInflight = 1000
-    /// How many QoS 1 and 2 messages a client may send before one is acknowledged. [MQTT-3.3.4-7]
+    /// The maximum number of QoS 1 and 2 messages in flight from each client. Defaults to 1,000. [MQTT-3.3.4-7]
     public var receiveMaximum: UInt16 = 1000
-    /// How many topic aliases a client may use on a connection; 0 for none. [MQTT-3.3.2-9]
+    /// The maximum number of topic aliases that a client may send. Defaults to 32; 0 disables them. [MQTT-3.3.2-9]
     public var topicAliasMaximum: UInt16 = 32
-    /// How many topic aliases the broker uses towards a client that takes some; 0 for none. [MQTT-3.1.2-26]
+    /// The maximum number of topic aliases that the broker sends to a client that accepts them. Defaults to 32; 0
+    /// disables them. [MQTT-3.1.2-26]
     public var outboundTopicAliasMaximum: UInt16 = 32
-    /// Which member of a shared subscription's group gets a message.
+    /// How a shared subscription selects the member that receives a message. Defaults to ``ShareStrategy/local``.
     public var shareStrategy = ShareStrategy.local
-    /// How long the wills of an unreachable node's clients wait after its replica is promoted here, in seconds. Nil for
-    /// 1.5 times the client's keep alive, within one to ten minutes.
+    /// How long the wills of an unreachable node's clients wait after its replica is promoted here, in seconds.
+    ///
+    /// Defaults to `nil`: 1.5 times the client's keep alive, within one to ten minutes.
     public var failoverWillDelaySeconds: UInt32?
-    /// The longest keep-alive of an MQTT 5 client, in seconds. A client that asks for more, or for none, is told this
-    /// one. Nil for no maximum. [MQTT-3.1.2-21]
+    /// The maximum keep alive of MQTT 5 clients, in seconds. Defaults to `nil`: no limit.
+    ///
+    /// The broker assigns this interval to a client that requests a longer one or 0. [MQTT-3.1.2-21]
     public var maximumKeepAlive: UInt16?
-    /// Whether MQTT 3 clients are held to `maximumKeepAlive` too. They cannot be told another one, so they are refused.
+    /// Whether ``maximumKeepAlive`` also applies to MQTT 3 clients. Defaults to `false`.
+    ///
+    /// MQTT 3 cannot negotiate the interval, so clients that request a longer one or 0 are refused.
     public var limitsMQTT3KeepAlive = false
-    /// Whether clients may publish retained messages. If not, one that does is disconnected.
+    /// Whether retained messages are allowed. Defaults to `true`. Otherwise, publishing one disconnects the client.
     public var allowsRetained = true
-    /// The text for MQTT 5 clients that ask for response information. `%c` stands for the client identifier. Nil for
-    /// none. (MQTT 5, section 3.2.2.3.15)
+    /// The Response Information for MQTT 5 clients that request it. Defaults to `nil`, which sends none.
+    ///
+    /// `%c` is replaced by the client identifier. (MQTT 5, section 3.2.2.3.15)
     public var responseInformation: String?
-    /// How many QoS 1 and 2 messages may wait for one client. Beyond that `queueFullPolicy` decides.
-    /// Until it is assigned, it does not apply to persistent sessions in a data directory.
+    /// The maximum number of QoS 1 and 2 messages queued for each client. Defaults to 100,000.
+    ///
+    /// ``queueFullPolicy`` applies at the limit. Persistent sessions in a data directory are exempt unless you assign
+    /// this property.
     public var maximumQueuedMessages = 100_000 { didSet { self.hasQueueCountLimit = true } }
-    /// How many bytes may wait for one client, in its queue and in its connection each. Beyond that `queueFullPolicy`
-    /// decides.
-    /// Until it is assigned, the queues of persistent sessions in a data directory follow the free disk space instead.
+    /// The maximum size of each client's queue, and separately of its connection's buffer, in bytes. Defaults to
+    /// 64 MiB.
+    ///
+    /// ``queueFullPolicy`` applies at the limit. Unless you assign this property, the queues of persistent sessions in
+    /// a data directory are limited by free disk space instead.
     public var maximumQueuedBytes = 64 * 1024 * 1024 { didSet { self.hasQueueByteLimit = true } }
     /// Whether those two limits were set, even if to their default values.
     package var hasQueueCountLimit: Bool = false
     package var hasQueueByteLimit: Bool = false
-    /// With storage: how much memory the messages that wait for one client may take, in bytes. While it is connected,
-    /// 256 times as much. Further messages wait in the storage only. A client with shared subscriptions keeps all in
-    /// memory.
+    /// The memory for each offline client's queue when storage is enabled, in bytes. Defaults to 64 KiB.
+    ///
+    /// A connected client gets 256 times as much. Further messages are kept only in storage until needed.
     public var queueMemoryBytes = 64 * 1024
-    /// Whether QoS 0 messages wait, like those of QoS 1 and 2, for an absent client whose session is kept.
+    /// Whether QoS 0 messages are queued for offline clients with persistent sessions. Defaults to `false`.
     public var queuesAtMostOnce = false
-    /// What happens to messages for a client whose queue is full.
+    /// The action to take when a client's queue is full. Defaults to dropping the new message.
     public var queueFullPolicy = QueueFullPolicy.dropNewest
-    /// Whether every node rejects QoS 1 and 2 messages for a client whose queue on this node is full. `queueFullPolicy`
-    /// then applies only to QoS 0, and to messages that neither can be rejected nor fit into the queue's reserve.
+    /// Whether every node rejects QoS 1 and 2 messages for a client whose queue on this node is full. Defaults to
+    /// `false`.
+    ///
+    /// ``queueFullPolicy`` then applies only to QoS 0, and to messages that cannot be rejected and do not fit into the
+    /// queue's reserve.
     public var rejectsWhenQueueFull: Bool = false
-    /// How many sessions there may be, connected or not. Beyond that a new client gets one that ends with its
-    /// connection.
+    /// The maximum number of sessions, including those of offline clients. Defaults to 1,000,000.
+    ///
+    /// Further clients get sessions that end when they disconnect.
     public var maximumSessions = 1_000_000
-    /// Resident memory that the broker stays below. As it comes near, less may wait for clients that do not keep up;
-    /// then new clients are refused with 0x89.
+    /// The high-water mark for resident memory. Defaults to 80% of the memory available to the process.
+    ///
+    /// Near the mark, the broker lowers the queue limits of slow clients, then refuses new clients with 0x89.
     public var memoryMark = MemoryMark.share(0.8)
-    /// How many retained messages are kept.
+    /// The maximum number of retained messages. Defaults to 1,000,000, or fewer if ``memoryMark`` is low.
     public var maximumRetainedMessages = 1_000_000
-    /// How many bytes of retained messages are kept.
+    /// The maximum total size of retained messages, in bytes. Defaults to 1 GiB, or less if ``memoryMark`` is low.
     public var maximumRetainedBytes = 1024 * 1024 * 1024
-    /// How many seconds a connection may take until its CONNECT is complete.
+    /// The time allowed for a new connection to send its CONNECT packet, in seconds. Defaults to 10.
     public var connectTimeoutSeconds = 10
-    /// The longest session expiry interval granted, in seconds; `UInt32.max` for no limit.
+    /// The maximum session expiry interval, in seconds. Defaults to `UInt32.max`: no limit.
     public var maximumSessionExpiry = UInt32.max
-    /// Where sessions and retained messages are stored, so that they outlive the process.
+    /// The storage for persistent sessions and retained messages. By default, they do not survive a restart.
     public var storage = StorageChoice.none
-    /// When stored data must be on the disk.
+    /// When writes are flushed to disk. Defaults to `.always`.
     public var storageSync = StorageSync.always
-    /// How long messages wait for others before they are written, up to 2000; their acknowledgements wait with them. What is
-    /// delivered meanwhile is never written, which spares flash memory.
+    /// How long writes are batched, in milliseconds, up to 2,000. Defaults to 0.
+    ///
+    /// Acknowledgements wait for the write. Messages delivered during the delay are never written, which reduces flash
+    /// wear.
     public var writeDelayMilliseconds = 0
-    /// How long the disk must be full or failing before MQTT 5 publishers are refused. Until then, their messages wait.
+    /// How long the disk must be full or failing before MQTT 5 messages are refused instead of delayed, in seconds.
+    /// Defaults to 20.
     public var refusalDelaySeconds: Int = 20
     /// Whether status and `$SYS` have the storage's figures. Not where it is in memory and only feeds copies at other
     /// nodes: then nothing outlives the process.
@@ -117,18 +144,19 @@ public struct BrokerConfiguration: Sendable {
     var peerWaitMax = TimeAmount.seconds(5)
     /// The time between checks for stalled peers, while retained messages that a second node has are waiting for others.
     var peerStallCheckInterval: TimeAmount = .milliseconds(40)
-    /// Who may connect, and what clients may do.
+    /// The authentication and authorization settings.
     public var access = AccessConfiguration()
-    /// What the embedding application has to say about messages and subscriptions.
+    /// The application's hooks for messages and subscriptions. None are set by default.
     public var hooks = BrokerHooks()
-    /// Whether clients may connect from public addresses although `access` authenticates nobody, and the listener has
-    /// no policy of its own for anonymous clients.
+    /// Whether clients may connect from public addresses when no authentication is configured. Defaults to `false`.
+    ///
+    /// A listener's own policy for anonymous clients takes precedence.
     public var allowsPublicAddresses = false
-    /// How many seconds pass between two publications of the topics under `$SYS`; 0 for none at all.
+    /// The interval between updates of the `$SYS` topics, in seconds. Defaults to 10; 0 disables them.
     public var systemIntervalSeconds = 10
     /// Whether connect and disconnect events are published under `$SYS/clients`.
     package var publishesClientEvents: Bool = false
-    /// The broker's log.
+    /// The broker's logger. Defaults to one with the label `dunlin.broker`.
     public var logger = Logger(label: "dunlin.broker")
 
     /// The largest size that can be set, in bytes: 1 TiB, so that sums do not overflow.
@@ -139,6 +167,6 @@ public struct BrokerConfiguration: Sendable {
 
     static let defaultShards = max(1, ProcessorCores.available / 2)
 
-    /// The defaults.
+    /// Creates a configuration with the default values.
     public init() {}
 }

@@ -1,10 +1,10 @@
-/// A broker's figures, as `$SYS` publishes them: also in a cluster those of one node.
+/// A broker's statistics, as published under `$SYS`. In a cluster, they cover only the local node.
 public struct BrokerStatus: Sendable, Equatable {
-    /// Seconds since the broker was made.
+    /// The time since the broker started, in seconds.
     public var uptimeSeconds = 0
-    /// Clients that are connected.
+    /// The number of connected clients.
     public var clientsConnected = 0
-    /// Sessions of absent clients.
+    /// The number of offline clients with a persistent session.
     public var clientsDisconnected = 0
     /// Subscriptions of all clients, without shared ones.
     public var subscriptions = 0
@@ -14,48 +14,48 @@ public struct BrokerStatus: Sendable, Equatable {
     public var retainedMessages = 0
     /// Bytes of the topics and payloads of retained messages.
     public var retainedBytes = 0
-    /// QoS 1 and 2 messages that wait for a client or for its acknowledgement.
+    /// The number of QoS 1 and 2 messages that are queued or in flight.
     public var queuedMessages = 0
-    /// Bytes of these messages.
+    /// The size of the queued and in-flight messages, in bytes.
     public var queuedBytes = 0
-    /// Resident memory of the whole process, in bytes; nil if the system does not tell.
+    /// The resident memory of the whole process in bytes, if the system reports it.
     public var residentBytes: Int?
-    /// How often a hook of the application gave no verdict: it threw, or took too long.
+    /// The number of hook calls that threw an error or timed out.
     public var hookFailures: UInt64 = 0
     /// The shards' counters since the start.
     package var statistics = ShardStatistics()
 
-    /// All figures are 0.
+    /// Creates a status with all counters at 0.
     public init() {}
 
     /// Network connections that were opened, MQTT or not.
     public var connectionsOpened: UInt64 { self.statistics.connectionsOpened }
     /// CONNECT packets, accepted or not.
     public var connectsReceived: UInt64 { self.statistics.connectsReceived }
-    /// Sessions that ended because their client did not come back in time.
+    /// The number of sessions that have expired.
     public var clientsExpired: UInt64 { self.statistics.sessionsExpired }
-    /// MQTT packets of all types.
+    /// The number of MQTT packets received.
     public var packetsReceived: UInt64 { self.statistics.packetsReceived }
-    /// MQTT packets of all types.
+    /// The number of MQTT packets sent.
     public var packetsSent: UInt64 { self.statistics.packetsSent }
-    /// Bytes of all packets.
+    /// The total size of the packets received, in bytes.
     public var bytesReceived: UInt64 { self.statistics.bytesReceived }
-    /// Bytes of all packets.
+    /// The total size of the packets sent, in bytes.
     public var bytesSent: UInt64 { self.statistics.bytesSent }
-    /// PUBLISH packets.
+    /// The number of PUBLISH packets received.
     public var publishesReceived: UInt64 { self.statistics.messagesReceived }
-    /// PUBLISH packets.
+    /// The number of PUBLISH packets sent.
     public var publishesSent: UInt64 { self.statistics.messagesSent }
-    /// Messages that a client did not get because a limit of the broker or of the client was reached.
+    /// The number of messages dropped because of a limit of the broker or the subscriber.
     public var publishesDropped: UInt64 { self.statistics.publishesDropped }
     /// Messages that expired before they could be sent.
     public var publishesExpired: UInt64 { self.statistics.droppedExpired }
     package var discarded: [DiscardReason: UInt64] = [:]
-    /// Messages that were acknowledged although a peer that must have them had not confirmed them in time.
+    /// The number of messages acknowledged to publishers after a peer's acknowledgement timed out.
     public var publishesUnconfirmed: UInt64 { self.statistics.unconfirmedByPeers }
-    /// Payload bytes of PUBLISH packets.
+    /// The total size of the payloads received, in bytes.
     public var payloadBytesReceived: UInt64 { self.statistics.payloadBytesReceived }
-    /// Payload bytes of PUBLISH packets.
+    /// The total size of the payloads sent, in bytes.
     public var payloadBytesSent: UInt64 { self.statistics.payloadBytesSent }
 }
 

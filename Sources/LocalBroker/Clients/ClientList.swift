@@ -1,8 +1,8 @@
-/// The clients of a node, ordered by the bytes of their identifiers. They are read in parts as you go on, so a list of
-/// a million takes little memory.
+/// The clients of a node, in the byte order of their identifiers.
 ///
-/// It has each client once that is connected, or whose session is kept, the whole time. Who comes or goes meanwhile may
-/// be in it or not. It ends early only if the broker is stopped.
+/// The sequence loads one page at a time, so it uses little memory. A session that exists throughout the iteration
+/// appears exactly once; one that begins or ends during it may be missing. The sequence ends early only if the broker
+/// stops.
 public struct ClientList: AsyncSequence, Sendable {
     public typealias Element = ClientStatus
     public typealias Failure = Never
@@ -18,7 +18,7 @@ public struct ClientList: AsyncSequence, Sendable {
         self.prefix = prefix
     }
 
-    /// Goes through the list.
+    /// An iterator over the clients.
     public struct AsyncIterator: AsyncIteratorProtocol {
         private let broker: Broker
         private var query: ClientQuery
@@ -31,7 +31,7 @@ public struct ClientList: AsyncSequence, Sendable {
             self.query = query
         }
 
-        /// The next client as it was a moment ago; nil after the last one.
+        /// Returns a recent snapshot of the next client, or `nil` at the end.
         public mutating func next() async -> ClientStatus? {
             while self.given == self.part.clients.count {
                 guard self.part.hasMore else { return nil }
@@ -52,7 +52,7 @@ public struct ClientList: AsyncSequence, Sendable {
 }
 
 extension Broker {
-    /// The clients of this node and the sessions that it keeps for absent ones, in the order of their identifiers.
+    /// Returns this node's connected and offline clients, ordered by identifier.
     ///
     /// ```swift
     /// for await client in broker.clients(startingWith: "press-") where client.queuedMessages > 10_000 {
@@ -60,12 +60,12 @@ extension Broker {
     /// }
     /// ```
     ///
-    /// - Parameter prefix: what the identifiers begin with; all do with the empty text.
+    /// - Parameter prefix: The prefix of the identifiers to include. The default includes all clients.
     public func clients(startingWith prefix: String = "") -> ClientList { ClientList(self, startingWith: prefix) }
 
-    /// One client of this node. Takes the same time however many there are.
+    /// Looks up a client in constant time.
     ///
-    /// - Returns: nil if it has no session here: it may be connected to another node.
+    /// - Returns: The client's status, or `nil` if it has no session on this node.
     public func client(_ id: String) async -> ClientStatus? {
         let clientID = ClientID(text: id)
         while let owner = self.shared.directory.owner(of: clientID) {

@@ -1,18 +1,18 @@
 public import NIOCore
 public import Protocol
 
-/// A client as its broker sees it: connected, or absent with a session that is kept.
+/// The status of a connected client, or of an offline client with a persistent session.
 public struct ClientStatus: Sendable, Equatable {
-    /// What is known of a connection.
+    /// The details of a client's connection.
     public struct Connected: Sendable, Equatable {
         /// The client's address: the socket's, or the one that a proxy names.
         public var address: SocketAddress?
-        /// The name of the listener that it connected to.
+        /// The name of the listener that accepted the connection.
         public var listener: String
-        /// The version of MQTT that it speaks.
+        /// The connection's MQTT version.
         public var version: ProtocolVersion
 
-        /// The version of MQTT as it is usually written.
+        /// The MQTT version as text, such as `3.1.1`.
         public var versionNumber: String {
             switch self.version {
             case .v31: "3.1"
@@ -21,7 +21,7 @@ public struct ClientStatus: Sendable, Equatable {
             }
         }
 
-        /// A connection. Public for tests.
+        /// Creates connection details, for example in a test.
         public init(address: SocketAddress?, listener: String, version: ProtocolVersion) {
             self.address = address
             self.listener = listener
@@ -31,20 +31,20 @@ public struct ClientStatus: Sendable, Equatable {
 
     /// The client identifier.
     public var id: String
-    /// The user that the session belongs to; nil for an anonymous client's.
+    /// The user who owns the session, or `nil` for an anonymous client.
     public var userName: String?
-    /// Nil while the client is away, and until it is told that it is connected.
+    /// The connection, or `nil` if the client is offline or has not yet been sent CONNACK.
     public var connected: Connected?
-    /// When it connected or went away, by the wall clock: milliseconds since the Unix epoch.
+    /// The time at which the client connected or disconnected, in milliseconds since the Unix epoch.
     public var since: UInt64
-    /// QoS 1 and 2 messages that wait for the client or its acknowledgement.
+    /// The number of QoS 1 and 2 messages that are queued for the client or in flight.
     public var queuedMessages: Int
     /// Nil unless a broker created this value.
     package var subscriptionCount: Int?
     /// Whether the session outlives its connection. Nil unless a broker created this value.
     package var isPersistent: Bool?
 
-    /// A client. Public for tests.
+    /// Creates a client status, for example in a test.
     public init(id: String, userName: String?, connected: Connected?, since: UInt64, queuedMessages: Int) {
         self.id = id
         self.userName = userName

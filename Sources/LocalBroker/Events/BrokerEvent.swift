@@ -1,57 +1,56 @@
 public import Protocol
 import Support
 
-/// Something that has happened at this node: see `Broker.events`.
+/// An event on the local node, from `Broker.events(_:buffer:)`.
 ///
-/// Later releases have more cases. So a `switch` in another package needs a `default`, and the compiler says so.
+/// Later releases may add cases, so a `switch` in another package needs a `default`.
 #if hasAttribute(nonexhaustive)
 @nonexhaustive
 #endif
 public enum BrokerEvent: Sendable {
-    /// A client has been told that it is connected.
+    /// The broker accepted a client and sent CONNACK.
     case connected(ClientInfo)
-    /// A client's connection has ended, for this reason.
+    /// A client's connection closed for the given reason.
     case disconnected(ClientInfo, ConnectionEnding)
-    /// A client was not let in. It was told this reason; a client of MQTT 3 was told the nearest one that it knows.
+    /// A client was refused with the given reason code, or with the closest return code in MQTT 3.
     case refused(ClientInfo, ReasonCode)
-    /// The session of the client with this identifier has ended, with its subscriptions and all that waited in it.
+    /// The session with this client identifier ended, and its subscriptions and queued messages were deleted.
     case sessionEnded(String, SessionEnding)
     /// The retained message of this topic was set or removed, here or at another node.
     case retained(String)
-    /// The client with this identifier has a new subscription, or other options for one that it had.
+    /// The client with this identifier added a subscription or changed its options.
     case subscribed(String, Subscription)
-    /// The client with this identifier is no longer subscribed to this filter. Not told where its session ends.
+    /// The client with this identifier unsubscribed from a filter. The end of a session does not cause this event.
     case unsubscribed(String, from: String)
-    /// A message was taken from the client with this identifier, or from the application under the name that it gave to
-    /// `Broker.publish`.
+    /// The broker accepted a message from the named client, or from the application under its publisher name.
     case published(Message, by: String)
-    /// A message was published as with `published`, and nobody subscribes to its topic, on any node.
+    /// A published message had no subscribers on any node.
     case unrouted(Message, by: String)
-    /// The client with this identifier has told that it has a message of QoS 1 or 2. It may be missing for a message that was
-    /// sent before anybody asked for these events.
+    /// The client with this identifier acknowledged a QoS 1 or 2 message. Messages sent before these events were
+    /// requested may not be reported.
     case acknowledged(Message, by: String)
-    /// A client has not got messages that were for it.
+    /// Messages for a client were dropped.
     case dropped(DroppedMessages)
-    /// In the place of so many events that are lost, as the reader was too slow for its buffer.
+    /// This number of events was dropped because the consumer's buffer was full.
     case missed(Int)
 }
 
 extension BrokerEvent {
-    /// Kinds of events, to choose from with `Broker.events`. Each is named after its event.
+    /// The kinds of events to request from `Broker.events(_:buffer:)`.
     public struct Kinds: OptionSet, Hashable, Sendable {
-        /// A bit for each kind. Not the same in all releases.
+        /// The bit mask. Its values can change between releases.
         public let rawValue: UInt32
 
-        /// The kinds with these bits.
+        /// Creates a set from a bit mask.
         public init(rawValue: UInt32) {
             self.rawValue = rawValue
         }
 
         /// Clients that connect.
         public static let connected = Kinds(rawValue: 1 << 0)
-        /// Connections of clients that end.
+        /// Clients that disconnect.
         public static let disconnected = Kinds(rawValue: 1 << 1)
-        /// Clients that are not let in. Anybody can cause these events.
+        /// Clients that are refused. Unauthenticated clients can cause these events.
         public static let refused = Kinds(rawValue: 1 << 2)
         /// Sessions that end.
         public static let sessionEnded = Kinds(rawValue: 1 << 3)
@@ -63,20 +62,20 @@ extension BrokerEvent {
         public static let unsubscribed = Kinds(rawValue: 1 << 6)
         /// Messages that are published at this node. Each is copied.
         public static let published = Kinds(rawValue: 1 << 7)
-        /// Messages that nobody gets. Each is copied.
+        /// Messages without subscribers. Each is copied.
         public static let unrouted = Kinds(rawValue: 1 << 8)
-        /// Messages that a client has received. Each is copied, and as often as there are such clients.
+        /// Messages that a client acknowledges. Each is copied once per client.
         public static let acknowledged = Kinds(rawValue: 1 << 9)
-        /// Messages that a client does not get.
+        /// Messages that are dropped instead of delivered.
         public static let dropped = Kinds(rawValue: 1 << 10)
 
-        /// Who comes and goes, and whose session ends.
+        /// The `connected`, `disconnected` and `sessionEnded` events.
         public static let clients: Kinds = [.connected, .disconnected, .sessionEnded]
-        /// Who subscribes to what.
+        /// The `subscribed` and `unsubscribed` events.
         public static let subscriptions: Kinds = [.subscribed, .unsubscribed]
     }
 
-    /// Its kind; none for `missed`, which every reader may get.
+    /// The event's kind. It is empty for `missed`, which any consumer can receive.
     public var kind: Kinds {
         switch self {
         case .connected: .connected
@@ -96,7 +95,7 @@ extension BrokerEvent {
 }
 
 extension BrokerEvent: CustomStringConvertible {
-    /// One line for a log, whatever clients have put into their names and topics.
+    /// A single line that is safe to log, whatever the names and topics contain.
     public var description: String {
         switch self {
         case .connected(let client): ClientChange.connected.text(for: client.clientID)

@@ -1,7 +1,7 @@
-/// What happens at a node, in order. Ends when the broker has stopped and all that waited was read.
+/// The events of a node, in order. The sequence ends once the broker has stopped and the buffer is empty.
 ///
-/// If several tasks read one sequence, each event goes to one of them. Where each is to have them all, call
-/// `Broker.events` for each.
+/// Tasks that share a sequence divide its events between them. To give each task every event, call
+/// `Broker.events(_:buffer:)` once per task.
 public struct BrokerEvents: AsyncSequence, Sendable {
     public typealias Element = BrokerEvent
     public typealias Failure = Never
@@ -12,7 +12,7 @@ public struct BrokerEvents: AsyncSequence, Sendable {
         self.reader = EventReader(readers.open(kinds, buffer), of: readers)
     }
 
-    /// Takes events out of the buffer.
+    /// An iterator over the events.
     public struct AsyncIterator: AsyncIteratorProtocol {
         fileprivate let reader: EventReader
 
@@ -37,7 +37,7 @@ private final class EventReader: Sendable {
 }
 
 extension Broker {
-    /// What happens at this node from now on, until nobody holds the sequence any more.
+    /// Returns this node's future events. The broker collects them until the sequence is released.
     ///
     /// ```swift
     /// for await event in broker.events() {
@@ -50,18 +50,16 @@ extension Broker {
     /// }
     /// ```
     ///
-    /// The events of one client identifier are in order. If its client connects again before the broker knows that the
-    /// old connection is gone, `disconnected` comes before `connected`.
+    /// Events for one client identifier are in order. When a new connection replaces an old one, `disconnected`
+    /// precedes `connected`.
     ///
-    /// The broker never waits for a reader. One that is too slow for its buffer loses the oldest events, and finds
-    /// `missed` in their place.
+    /// The broker never waits for a consumer. By default, a full buffer drops the oldest events and reports `missed`.
     ///
-    /// Each node of a cluster tells what happens at that node. Where a client moves to another one, its old node tells
-    /// that it has disconnected, the new one that it has connected, and none that its session has ended.
+    /// When a session migrates, the old node reports `disconnected` and the new node reports `connected`. Neither
+    /// reports `sessionEnded`.
     ///
-    /// - Parameters:
-    ///   - kinds: those that you want. Others cost nothing.
-    ///   - buffer: how many events may wait for you.
+    /// - Parameter kinds: The kinds of events to report. Other kinds have no overhead.
+    /// - Parameter buffer: The limits for unread events.
     public func events(_ kinds: BrokerEvent.Kinds = .clients, buffer: FeedBuffer = .init()) -> BrokerEvents {
         BrokerEvents(kinds, buffer, of: self.shared.events)
     }

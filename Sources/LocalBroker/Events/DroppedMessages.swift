@@ -1,15 +1,15 @@
 import Support
 
-/// Messages that were for a client and that it has not got.
+/// A report of messages that were dropped instead of delivered to a client.
 public struct DroppedMessages: Hashable, Sendable {
     /// Why a message was dropped.
     #if hasAttribute(nonexhaustive)
     @nonexhaustive
     #endif
     public enum Cause: Hashable, Sendable {
-        /// QoS 0: the client does not read fast enough, and `maximumQueuedBytes` wait in its connection.
+        /// The client reads QoS 0 messages too slowly, and its connection's buffer has reached `maximumQueuedBytes`.
         case slow
-        /// QoS 1 and 2: as many messages or bytes wait for the client as are allowed.
+        /// The client's queue of QoS 1 and 2 messages has reached its message or byte limit.
         case queueFull
         /// The message is larger than the client accepts.
         case tooLarge
@@ -19,11 +19,11 @@ public struct DroppedMessages: Hashable, Sendable {
 
     /// The client identifier.
     public var clientID: String
-    /// How many messages.
+    /// The number of dropped messages.
     public var count: Int
     public var cause: Cause
 
-    /// So many messages for one client. Public for tests.
+    /// Creates a report, for example in a test.
     public init(clientID: String, count: Int, cause: Cause) {
         self.clientID = clientID
         self.count = count

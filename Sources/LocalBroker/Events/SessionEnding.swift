@@ -3,16 +3,16 @@
 @nonexhaustive
 #endif
 public enum SessionEnding: Hashable, Sendable, CustomStringConvertible {
-    /// It was to last as long as its connection.
+    /// The connection closed, and the session was not persistent.
     case disconnected
-    /// Its client stayed away longer than the session was to be kept.
+    /// The client was offline for longer than the session expiry interval.
     case expired
-    /// A client with its identifier began a new one.
+    /// A client with the same identifier started a new session.
     case cleanStart
-    /// `Broker.deleteSession` ended it.
+    /// The session was deleted, as by `Broker.deleteSession(_:)`.
     case deleted
 
-    /// Some words for a log.
+    /// A short description for logs.
     public var description: String {
         switch self {
         case .disconnected: "connection closed"

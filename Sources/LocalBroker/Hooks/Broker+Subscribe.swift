@@ -3,13 +3,13 @@ public import Protocol
 import Synchronization
 
 extension Broker {
-    /// Subscribes a client of this node, as if it had asked for it, but without rules and hooks: connected, or absent with a
-    /// session that is kept. When this returns, messages published at any node reach it. Of a filter that its rules cover in part
-    /// it gets that part.
+    /// Subscribes on behalf of a connected or offline client of this node, bypassing authorization and hooks.
     ///
-    /// - Returns: what a SUBACK would say, for each filter: the granted QoS, or the limit that was reached.
-    ///   `clientIdentifierNotValid` if this node has no session of the client, `serverBusy` if that has been moving to or from
-    ///   another node for seconds or the task is cancelled.
+    /// When this method returns, the subscriptions apply on all nodes. If the ACL covers only part of a filter, the
+    /// client receives only that part.
+    ///
+    /// - Returns: A SUBACK reason code for each filter. The code is `clientIdentifierNotValid` if the session is not on
+    ///   this node, and `serverBusy` if it has been migrating for several seconds or the task is cancelled.
     public func subscribe(_ id: String, to subscriptions: [Subscription]) async -> [ReasonCode] {
         let requests = subscriptions.map { SubscriptionRequest($0) }
         return await self.changeSession(of: id, count: requests.count) { shard, session, done in
@@ -27,10 +27,10 @@ extension Broker {
         }
     }
 
-    /// Ends subscriptions of a client of this node, as if it had asked for it, but without hooks. So a filter is named as a hook
-    /// has made it.
+    /// Unsubscribes on behalf of a client of this node, bypassing hooks. If a hook rewrote a filter, pass the rewritten
+    /// one.
     ///
-    /// - Returns: what an UNSUBACK would say, for each filter; else as for `subscribe`.
+    /// - Returns: An UNSUBACK reason code for each filter, with the same errors as `subscribe(_:to:)`.
     public func unsubscribe(_ id: String, from filters: [String]) async -> [ReasonCode] {
         let requests = filters.map { UnsubscriptionRequest(filter: Array($0.utf8)) }
         return await self.changeSession(of: id, count: requests.count) { shard, session, done in

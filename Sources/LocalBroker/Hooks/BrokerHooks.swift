@@ -1,47 +1,47 @@
 public import Protocol
 
-/// With hooks the embedding application judges, changes and refuses what clients publish and subscribe to.
+/// Hooks that let an application validate, modify or refuse messages and subscriptions.
 ///
-/// A hook is asked after all limits, the rules and the authorizer, on the node where the client is connected. So all nodes
-/// of a cluster need the same hooks. Only the client's own packets wait for the answer, in their order, its PINGREQ among
-/// them: a client whose hook is slow may take the broker for gone.
+/// Hooks run on the client's node, after limits, the ACL and the authorizer. Configure the same hooks on every node.
+/// While a hook runs, that client's later packets wait, including PINGREQ, so a slow hook can make it time out.
 ///
-/// A hook that throws, or takes longer than `timeoutSeconds`, gives no verdict, which is logged. Then nobody gets the
-/// message. An MQTT 5 client is told so with 0x83. A client of MQTT 3 is disconnected if it waits for an acknowledgement, and
-/// sends the message again when it is back. A subscription fails with 0x83, in MQTT 3.1.1 with 0x80.
+/// If a hook throws or exceeds ``timeoutSeconds``, the broker logs the failure and does not deliver the message. An
+/// MQTT 5 client receives 0x83. An MQTT 3 client that expects an acknowledgement is disconnected, so that it
+/// retransmits. A subscription fails with 0x83, or 0x80 in MQTT 3.1.1.
 ///
-/// As many clients as `AccessConfiguration.maximumPendingDecisions` says are asked about at a time. Others wait for their
-/// turn, and are not read from meanwhile.
+/// Hooks run for up to ``AccessConfiguration/maximumPendingDecisions`` clients at a time. The broker stops reading from
+/// further clients until their turn.
 public struct BrokerHooks: Sendable {
-    /// Judges messages and wills.
+    /// The hook for messages and wills.
     public var publish: PublishHook?
-    /// Judges each filter of a SUBSCRIBE, and may change filter and options. What it makes of the filter is only checked for
-    /// the limits, not by the rules. Subscriptions that a session brings with it are not judged again.
+    /// Validates each filter of a SUBSCRIBE packet, and can rewrite the filter and its options.
     ///
-    /// If the filter was changed, the client can still unsubscribe by the name that it knows: the hook is asked again about
-    /// each filter that the client does not have under its own name, and whatever it makes of that ends. So it should always
-    /// make the same of a filter, and nothing that clients ask for themselves.
+    /// A rewritten filter is checked against limits, but not the ACL. The hook is not called for the subscriptions of a
+    /// resumed session.
+    ///
+    /// When an UNSUBSCRIBE names a filter that the session lacks, the broker calls this hook again to find the
+    /// rewritten one. Rewrites must therefore be deterministic, and must not produce filters that clients also request
+    /// directly.
     public var subscribe: (@Sendable (inout Subscription, ClientInfo) async throws -> SubscribeVerdict)?
-    /// Judges each filter of an UNSUBSCRIBE. After `drop` and `refuse` the subscription stays.
+    /// Validates each filter of an UNSUBSCRIBE packet. After `drop` or `refuse`, the subscription remains.
     public var unsubscribe: (@Sendable (String, ClientInfo) async throws -> SubscribeVerdict)?
-    /// Decides for each client that is to get a message, connected or absent, whether it does: with the message as it was
-    /// published or retained, and the client's identifier. It runs on an event loop, where all clients wait for it, so it must not
-    /// take more than some microseconds.
+    /// Decides whether a connected or offline client receives a message, given the message and the client identifier.
     ///
-    /// It is asked on the node that has the client's session. A message that it denies to a member of a share group is given to no
-    /// other member. The application's own subscriptions are not asked about.
+    /// The hook runs on an event loop of the node that has the session, and must return within microseconds. A message
+    /// denied to a member of a share group is not offered to another member. The application's own subscriptions bypass
+    /// the hook.
     public var deliver: (@Sendable (Message, _ receiver: String) -> Bool)?
-    /// How many seconds one call of a hook may take; at least 1. Then its task is cancelled.
+    /// The time after which a hook's task is cancelled, in seconds. Defaults to 10; the minimum is 1.
     public var timeoutSeconds = 10
 
-    /// No hooks.
+    /// Creates an empty set of hooks.
     public init() {}
 
     /// Whether none has to do with what clients send.
     var isEmpty: Bool { self.publish == nil && self.subscribe == nil && self.unsubscribe == nil }
 }
 
-/// Judges the messages that clients publish to some topics, and may change all of a message.
+/// A hook that validates or modifies the messages that clients publish to selected topics.
 ///
 /// ```swift
 /// configuration.hooks.publish = PublishHook(topics: ["orders/#"]) { message, client in
@@ -51,12 +51,12 @@ public struct BrokerHooks: Sendable {
 /// }
 /// ```
 ///
-/// The messages of one client are judged one after another, those of several clients side by side. A client's will is judged
-/// when it connects. A QoS 2 message that the client repeats is not judged again, nor what other nodes send, nor what the
-/// application publishes itself, also in a hook.
+/// Each client's messages are processed in order, and different clients concurrently. A will is checked when its client
+/// connects. The hook is not called for retransmitted QoS 2 messages, messages from other nodes, or messages that the
+/// application publishes, even from a hook.
 ///
-/// If the hook makes the topic invalid, or one below `$SYS`, the message is refused with 0x90. A changed QoS is the one that
-/// subscribers get at most; the publisher's acknowledgements stay those of the QoS that it sent.
+/// If the hook sets an invalid topic or one under `$SYS`, the message is refused with 0x90. Changing the QoS sets the
+/// maximum for subscribers, but does not affect the publisher's acknowledgements.
 public struct PublishHook: Sendable {
     enum Form: Sendable {
         case waiting(@Sendable (inout Message, ClientInfo) async throws -> PublishVerdict)
@@ -71,10 +71,10 @@ public struct PublishHook: Sendable {
         self.form = form
     }
 
-    /// A hook that may wait, for a database say. It runs outside the event loops.
+    /// Creates an asynchronous hook, which runs outside the event loops and can wait for a database, for example.
     ///
-    /// - Parameter topics: valid topic filters, not shared ones; anything else is a mistake that ends the process. Messages to
-    ///   other topics pass by. `#` matches no topic that begins with `$`.
+    /// - Parameter topics: The topic filters to intercept. An invalid or shared filter traps. `#` does not match topics
+    ///   that begin with `$`.
     public init(
         topics: [String] = ["#"],
         _ body: @escaping @Sendable (inout Message, ClientInfo) async throws -> PublishVerdict
@@ -82,10 +82,9 @@ public struct PublishHook: Sendable {
         self.init(topics: HookTopics(topics), form: .waiting(body))
     }
 
-    /// A hook that decides at once, which is much cheaper. It runs on the event loop: all clients there wait for it, so it must
-    /// not take more than some microseconds.
+    /// Creates a synchronous hook, which is much faster. It runs on the event loop and must return within microseconds.
     ///
-    /// - Parameter topics: as for a hook that may wait.
+    /// - Parameter topics: The topic filters to intercept. An invalid or shared filter traps.
     public static func immediate(
         topics: [String] = ["#"],
         _ body: @escaping @Sendable (inout Message, ClientInfo) throws -> PublishVerdict
@@ -94,30 +93,32 @@ public struct PublishHook: Sendable {
     }
 }
 
-/// What becomes of a client's message.
+/// A hook's decision about a message.
 public enum PublishVerdict: Sendable, Hashable {
-    /// It is published, with the changes that the hook has made.
+    /// Publishes the message with the hook's changes.
     case accept
-    /// It is acknowledged, and nobody gets it.
+    /// Acknowledges the message and discards it.
     case drop
-    /// Nobody gets it, and an MQTT 5 client is told why: a reason that PUBACK may carry, else it gets 0x87. In MQTT 3 it is
-    /// acknowledged. A client whose will is refused cannot connect.
+    /// Refuses the message. A reason code that is invalid in PUBACK is replaced by 0x87.
+    ///
+    /// MQTT 3 clients receive a normal acknowledgement. A client whose will is refused cannot connect.
     case refuse(ReasonCode)
-    /// The client is disconnected, in MQTT 5 with a reason that DISCONNECT may carry, else with 0x87. What it sent behind the
-    /// message is not published.
+    /// Disconnects the client and discards its later messages. A reason code that is invalid in DISCONNECT is replaced
+    /// by 0x87.
     case disconnect(ReasonCode)
 }
 
-/// What becomes of a client's wish to subscribe or unsubscribe.
+/// A hook's decision about a request to subscribe or unsubscribe.
 public enum SubscribeVerdict: Sendable, Hashable {
-    /// It is done, with the changes that the hook has made.
+    /// Applies the request with the hook's changes.
     case accept
-    /// The client is told that it is done, but nothing changes: a subscription gets no messages.
+    /// Reports success to the client without applying the request.
     case drop
-    /// Nothing changes, and the client is told why: a reason that SUBACK or UNSUBACK may carry, else it gets 0x87. MQTT 3.1.1
-    /// knows only that a subscription failed, and no failure to unsubscribe.
+    /// Refuses the request. A reason code that is invalid in SUBACK or UNSUBACK is replaced by 0x87.
+    ///
+    /// MQTT 3.1.1 reports a failed subscription without a reason, and cannot report a failure to unsubscribe.
     case refuse(ReasonCode)
-    /// The client is disconnected, in MQTT 5 with a reason that DISCONNECT may carry, else with 0x87. Nothing that it asked for
-    /// in the same packet is done.
+    /// Disconnects the client and ignores the whole packet. A reason code that is invalid in DISCONNECT is replaced by
+    /// 0x87.
     case disconnect(ReasonCode)
 }

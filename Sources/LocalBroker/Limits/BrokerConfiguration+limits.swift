@@ -1,13 +1,13 @@
 /// The forms that limits take in `BrokerConfiguration`.
 extension BrokerConfiguration {
-    /// How many events are allowed per second on average, and how many at once after a pause.
+    /// A rate limit that allows bursts.
     public struct Rate: Sendable, Equatable {
-        /// At least 1.
+        /// The average number allowed per second, at least 1.
         public var perSecond: Int
-        /// At least 1.
+        /// The number allowed at once after an idle period, at least 1.
         public var burst: Int
 
-        /// A rate. Without a burst, one second's worth may come at once.
+        /// Creates a rate limit. The burst defaults to `perSecond`.
         public init(perSecond: Int, burst: Int? = nil) {
             self.perSecond = max(1, perSecond)
             self.burst = max(1, burst ?? perSecond)
@@ -18,21 +18,20 @@ extension BrokerConfiguration {
     public enum QueueFullPolicy: String, Sendable, CaseIterable {
         /// The new message is dropped.
         case dropNewest
-        /// The oldest messages that are not in flight make room. Of those that wait in the connection itself, only
-        /// messages of QoS 0 can.
+        /// The oldest messages that are not in flight are dropped. In the connection's buffer, this affects only QoS 0.
         case dropOldest
-        /// The client is disconnected, in MQTT 5 with 0x97. The new message is dropped, and so are further ones while
-        /// the client is away.
+        /// The client is disconnected, in MQTT 5 with 0x97. The new message is dropped, as are further ones while the
+        /// client is offline.
         case disconnect
     }
 
-    /// When a client that connects again and again is refused for a while.
+    /// A limit that temporarily bans clients that reconnect too often.
     public struct FlapLimit: Sendable, Equatable {
-        /// How many times one client identifier may connect…
+        /// The maximum number of connections by one client identifier in `withinSeconds`.
         public var connects: Int
-        /// …within so many seconds.
+        /// The period over which connections are counted, in seconds.
         public var withinSeconds: Int
-        /// For how many seconds it is refused after one more.
+        /// The duration of the ban, in seconds.
         public var holdOffSeconds: Int
 
         public init(connects: Int, withinSeconds: Int, holdOffSeconds: Int) {
@@ -42,13 +41,13 @@ extension BrokerConfiguration {
         }
     }
 
-    /// How much memory the process may use before the broker takes in less.
+    /// A high-water mark for the process's resident memory.
     public enum MemoryMark: Sendable, Equatable {
+        /// No limit.
         case off
-        /// So much resident memory.
+        /// A size in bytes.
         case bytes(Int)
-        /// A share, above 0 and up to 1, of the memory that the process can have: its control group's limit, or else
-        /// the machine's memory.
+        /// A fraction, above 0 and up to 1, of the cgroup's memory limit, or of physical memory if there is none.
         case share(Double)
     }
 }

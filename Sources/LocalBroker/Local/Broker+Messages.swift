@@ -3,18 +3,17 @@ public import Protocol
 import Support
 
 extension Broker {
-    /// Subscribes this process, as a client would at QoS 0, but without a connection.
+    /// Subscribes the application to topic filters at QoS 0, without a network connection.
     ///
-    /// When this returns, every message that is published at any node comes. Retained messages come first, with `retain` set. A
-    /// message that several filters match comes once. Shared subscriptions (`$share/group/filter`) make the application a
-    /// member of the group.
+    /// When this method returns, the subscription applies on all nodes. Retained messages arrive first, with `retain`
+    /// set. A message that matches several filters arrives once. Use `$share/group/filter` to join a share group.
     ///
     /// ```swift
     /// for await message in try await broker.messages(matching: "plant/#") { print(message.topic, message.text) }
     /// ```
     ///
-    /// - Parameter buffer: what may wait if the reader does not keep up, and what happens to the rest.
-    /// - Throws: `BrokerRefusal` if a filter cannot be used or the broker has been stopped.
+    /// - Parameter buffer: The limits and overflow policy for unread messages.
+    /// - Throws: ``BrokerRefusal`` if a filter is invalid or the broker has stopped.
     public func messages(
         matching filters: String...,
         buffer: FeedBuffer = FeedBuffer()
@@ -22,7 +21,7 @@ extension Broker {
         try await self.messages(matching: filters, buffer: buffer)
     }
 
-    /// The same with a list of filters.
+    /// Subscribes the application to an array of topic filters, like the variadic overload.
     public func messages(
         matching filters: [String],
         buffer: FeedBuffer = FeedBuffer()
@@ -55,10 +54,9 @@ extension Broker {
 
     // MARK: Retained messages
 
-    /// Retained messages. They are the same on all nodes.
+    /// Returns the retained messages that match a filter, including those published on other nodes.
     ///
-    /// - Parameter filter: a topic filter. One that is not valid matches nothing. This node's figures are found by filters that
-    ///   begin with `$SYS/`.
+    /// - Parameter filter: A topic filter. An invalid one matches nothing. Use `$SYS/#` for this node's statistics.
     public func retainedMessages(matching filter: String = "#") -> RetainedMessages {
         RetainedMessages(walk: RetainedWalk(Self.validFilters(filter)), shared: self.shared)
     }
@@ -71,12 +69,12 @@ extension Broker {
         return await messages.next()
     }
 
-    /// Deletes retained messages at all nodes.
+    /// Deletes the matching retained messages on all nodes.
     ///
-    /// Each is deleted as a client does it, by an empty message to its topic, which subscribers get too.
+    /// The broker publishes an empty retained message to each topic, which subscribers also receive.
     ///
-    /// - Parameter filter: a topic filter. One that is not valid matches nothing.
-    /// - Returns: how many were deleted. Fewer than there are if the task is cancelled or the broker is stopped meanwhile.
+    /// - Parameter filter: A topic filter. An invalid one matches nothing.
+    /// - Returns: The number of messages deleted. Some may remain if the task is cancelled or the broker stops.
     public func deleteRetained(matching filter: String) async -> Int {
         var count = 0
         for filter in Self.validFilters(filter) {

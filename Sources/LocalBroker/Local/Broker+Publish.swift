@@ -2,18 +2,17 @@ import NIOCore
 public import Protocol
 
 extension Broker {
-    /// Publishes a message to all who want it, on every node.
+    /// Publishes a message to its subscribers on all nodes.
     ///
-    /// At QoS 0 it returns when the message is on its way, and waits only if very much is. At QoS 1 and 2 it returns when a client
-    /// would have its acknowledgement: the message is stored, and with the nodes that must not lose it.
+    /// At QoS 0, this method returns once the message is queued. At QoS 1 and 2, it returns when a network client would
+    /// receive its acknowledgement. Slow subscribers apply backpressure, as they do to any publisher.
     ///
-    /// Of the properties those go along that a PUBLISH carries from client to client; topic alias and subscription identifiers do
-    /// not. Hooks and access rules are for clients, and not asked. Receivers that do not keep up slow this down, as they do
-    /// clients that publish.
+    /// The message bypasses the publish hook and authorization. Its properties are forwarded, except for the topic
+    /// alias and subscription identifiers.
     ///
-    /// - Parameter publisher: names who publishes. Messages of one name keep their order, also if several tasks publish.
-    /// - Throws: `BrokerRefusal` if the message cannot be published, cannot be retained, or the broker has been stopped. If it says
-    ///   that nothing can be stored, subscribers may have the message all the same.
+    /// - Parameter publisher: The publisher's name. Messages with the same name stay in order, even across tasks.
+    /// - Throws: ``BrokerRefusal`` if the message cannot be published or retained, or the broker has stopped. After a
+    ///   storage error, subscribers may still have received it.
     public func publish(_ message: Message, as publisher: String = "") async throws(BrokerRefusal) {
         var records = ByteBuffer()
         if let refusal = self.shared.localEncoder.append(message, to: &records) { throw refusal }
@@ -27,11 +26,11 @@ extension Broker {
         try await receipt.result()
     }
 
-    /// Publishes many messages in one go, in their order. That is much faster than one after another.
+    /// Publishes a batch of messages in order, which is much faster than publishing them individually.
     ///
-    /// Returns when the last one is as far as `publish` of a single one would have it.
+    /// This method returns when `publish(_:as:)` would return for the last message.
     ///
-    /// - Throws: `BrokerRefusal` for the first message that is refused. Those before it are published, those after it are not.
+    /// - Throws: ``BrokerRefusal`` for the first refused message. Earlier messages are published; later ones are not.
     public func publish(
         contentsOf messages: some Sequence<Message>,
         as publisher: String = ""
@@ -68,13 +67,13 @@ extension Broker {
 
     // MARK: To one client
 
-    /// Gives one client of this node a message, whatever it subscribes to.
+    /// Sends a message to one client of this node, regardless of its subscriptions.
     ///
-    /// At QoS 1 and 2 a client that is away gets it when it comes back, if its session is kept and the rules let it read the
-    /// topic. The limits of its queue hold, as for any message. `retain` has no meaning here.
+    /// At QoS 1 and 2, an offline client with a persistent session receives the message when it reconnects, if the ACL
+    /// lets it read the topic. Queue limits apply, and `retain` is ignored.
     ///
-    /// - Returns: false if the client has no session at this node.
-    /// - Throws: `BrokerRefusal` if the message cannot be sent or the broker has been stopped.
+    /// - Returns: Whether the client has a session on this node.
+    /// - Throws: ``BrokerRefusal`` if the message cannot be sent or the broker has stopped.
     public func send(_ message: Message, to clientID: String) async throws(BrokerRefusal) -> Bool {
         var records = ByteBuffer()
         if let refusal = self.shared.localEncoder.append(message, to: &records) { throw refusal }

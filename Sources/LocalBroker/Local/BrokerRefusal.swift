@@ -1,13 +1,13 @@
 public import Protocol
 
-/// Why the broker does not do what the application asks for.
+/// An error that the broker throws when it refuses a request from the application.
 public struct BrokerRefusal: Error, Hashable, Sendable, CustomStringConvertible {
-    /// What an MQTT 5 client would be told.
+    /// The reason code that an MQTT 5 client would receive.
     public var reason: ReasonCode
-    /// What is wrong, and what to do about it.
+    /// A description of the problem and its remedy.
     public var text: String
 
-    /// A refusal. Public so that it can be made in tests.
+    /// Creates a refusal, for example in a test.
     public init(_ reason: ReasonCode, _ text: String) {
         self.reason = reason
         self.text = text

@@ -1,23 +1,24 @@
-/// What may wait for a reader in this process that does not keep up: messages or events.
+/// The limits for messages or events that the application has not yet read.
 public struct FeedBuffer: Sendable, Hashable {
-    /// What happens when it is full.
+    /// The behavior of a full buffer.
     public enum WhenFull: Sendable, Hashable {
-        /// The oldest are lost, and counted.
+        /// The oldest elements are dropped and counted.
         case dropOldest
-        /// Those that come are lost, and counted.
+        /// New elements are dropped and counted.
         case dropNewest
-        /// Messages only: publishers are slowed down for a bounded time, as by a client that does not keep up; then the oldest are
-        /// lost. Events are treated as with `dropOldest`.
+        /// Publishers get backpressure for a limited time, and then the oldest messages are dropped. For events, this
+        /// is the same as `dropOldest`.
         case slowPublishers
     }
 
-    /// How many may wait.
+    /// The maximum number of buffered elements. Defaults to 10,000.
     public var count: Int
-    /// How many bytes they may have together.
+    /// The maximum total size of buffered elements, in bytes. Defaults to 16 MiB.
     public var bytes: Int
+    /// The behavior of a full buffer. Defaults to `.dropOldest`.
     public var whenFull: WhenFull
 
-    /// The defaults suit a reader that stops for a moment now and then.
+    /// Creates buffer limits. The defaults suit a consumer that pauses only briefly.
     public init(count: Int = 10_000, bytes: Int = 16 << 20, whenFull: WhenFull = .dropOldest) {
         self.count = count
         self.bytes = bytes

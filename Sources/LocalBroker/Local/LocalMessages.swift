@@ -1,16 +1,16 @@
 public import Protocol
 
-/// Messages that the application has subscribed to, as `Broker.messages(matching:)` returns them.
+/// The messages of an in-process subscription, from `Broker.messages(matching:buffer:)`.
 ///
-/// The subscription is in force while somebody holds this sequence or an iterator of it, also while nobody reads. Several
-/// readers share the messages: each gets others. The sequence ends when the reading task is cancelled or the broker stops.
+/// The subscription lasts until the sequence and its iterators are released. Tasks that share a sequence divide its
+/// messages between them. The sequence ends when the reading task is cancelled or the broker stops.
 public struct LocalMessages: AsyncSequence, Sendable {
     public typealias Element = Message
     public typealias Failure = Never
 
     let subscription: LocalSubscription
 
-    /// How many messages were lost so far, as the reader did not keep up and the buffer was full.
+    /// The number of messages dropped because the buffer was full.
     public var missed: Int { self.subscription.feed.missed }
 
     public func makeAsyncIterator() -> Iterator {

@@ -1,9 +1,9 @@
 public import Protocol
 
-/// Retained messages in the order of their topics, as `Broker.retainedMessages(matching:)` returns them.
+/// Retained messages in topic order, from ``Broker/retainedMessages(matching:)``.
 ///
-/// They are looked up while they are read, so that a million of them is never a list in memory. What changes meanwhile may be
-/// seen or not; each topic comes once. The sequence ends early if the reading task is cancelled.
+/// The sequence loads messages on demand, so it uses little memory. It may miss concurrent changes, but never repeats a
+/// topic. It ends early if the reading task is cancelled.
 public struct RetainedMessages: AsyncSequence, Sendable {
     public typealias Element = Message
     public typealias Failure = Never

@@ -1,5 +1,5 @@
 extension BrokerConfiguration {
-    /// How to choose the member of a share group that gets a message. Members with connected clients always come first.
+    /// How a share group selects the member that receives a message. Connected members always take precedence.
     public enum ShareStrategy: String, CaseIterable, Sendable {
         /// Members of the publisher's node, in turn. If it has none, those of other nodes, in proportion to their
         /// number.
@@ -10,9 +10,9 @@ extension BrokerConfiguration {
         case roundRobin = "round-robin"
         /// The same member as long as it is connected. Each event loop chooses its own.
         case sticky
-        /// By the publisher's client identifier. All nodes choose the same member as long as the members stay the same.
+        /// By a hash of the publisher's client identifier. All nodes choose alike while the members stay the same.
         case hashClient = "hash-client"
-        /// By the topic, in the same way.
+        /// By a hash of the topic. All nodes choose alike while the members stay the same.
         case hashTopic = "hash-topic"
     }
 }

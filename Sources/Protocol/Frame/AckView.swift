@@ -39,13 +39,13 @@ package struct AckView: Hashable, Sendable {
 
 /// The four packets that carry a packet identifier and an outcome.
 public enum AckKind: UInt8, Sendable, Hashable, CaseIterable {
-    /// The answer to a QoS 1 PUBLISH.
+    /// The response to a QoS 1 PUBLISH.
     case pubAck = 4
-    /// The first answer to a QoS 2 PUBLISH.
+    /// The first response to a QoS 2 PUBLISH.
     case pubRec = 5
-    /// The sender's answer to PUBREC.
+    /// The sender's response to PUBREC.
     case pubRel = 6
-    /// The answer to PUBREL, which ends a QoS 2 delivery.
+    /// The response to PUBREL, which completes a QoS 2 delivery.
     case pubComp = 7
 }
 

@@ -1,17 +1,18 @@
 public import NIOCore
 
-/// An application message, as broker and client exchange it with the program around them. `Publish` is the packet that carries one.
+/// An application message, as used by the broker and client APIs. `Publish` is the packet that carries it.
 public struct Message: Hashable, Sendable {
     /// The topic name. Compare the `utf8` of topics, not the strings.
     public var topic: String
     public var payload: ByteBuffer
     public var qos: QoS
-    /// On sending: whether the message becomes the topic's retained one. On receiving: whether it is one that was retained before.
+    /// The retain flag. Set it to store the message as its topic's retained message. On a received message, it normally
+    /// indicates a stored value rather than a live one.
     public var retain: Bool
     /// Nil if there are none, as in most messages: without the box each would be 256 bytes larger.
     private var box: PropertiesBox?
 
-    /// A message with these bytes as its payload.
+    /// Creates a message with a binary payload.
     public init(_ topic: String, _ payload: ByteBuffer, qos: QoS = .atMostOnce, retain: Bool = false) {
         self.topic = topic
         self.payload = payload
@@ -19,7 +20,7 @@ public struct Message: Hashable, Sendable {
         self.retain = retain
     }
 
-    /// A message with a text as its payload.
+    /// Creates a message with a UTF-8 payload.
     public init(_ topic: String, _ text: String, qos: QoS = .atMostOnce, retain: Bool = false) {
         self.init(topic, ByteBuffer(string: text), qos: qos, retain: retain)
     }
@@ -27,13 +28,13 @@ public struct Message: Hashable, Sendable {
     /// Whether there are any. Costs less than to ask `properties`.
     package var hasProperties: Bool { self.box != nil }
 
-    /// What MQTT 5 says of the message beside its payload; all empty in MQTT 3.
+    /// The MQTT 5 properties. They are empty in MQTT 3.
     public var properties: Properties {
         get { self.box?.properties ?? Properties() }
         set { self.box = newValue.isEmpty ? nil : PropertiesBox(newValue) }
     }
 
-    /// The payload as UTF-8 text. What is not valid is replaced by U+FFFD.
+    /// The payload decoded as UTF-8, with invalid sequences replaced by U+FFFD.
     public var text: String { String(decoding: self.payload.readableBytesView, as: UTF8.self) }
 
     /// The first user property of that name. Setting it replaces all of that name; nil removes them.

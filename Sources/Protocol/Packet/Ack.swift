@@ -2,7 +2,7 @@
 public struct Ack: Hashable, Sendable {
     public var kind: AckKind
     public var packetID: UInt16
-    /// Not sent in MQTT 3.
+    /// The reason code. MQTT 5 only.
     public var reason: ReasonCode
     public var properties: Properties
 

@@ -1,7 +1,7 @@
-/// A step of an extended authentication (MQTT 5, section 3.15).
+/// An AUTH packet, which carries a step of enhanced authentication (MQTT 5, section 3.15).
 public struct Auth: Hashable, Sendable {
     public var reason: ReasonCode
-    /// With the authentication method, except in the short form of success.
+    /// The properties, which include the authentication method except in the short form of a success.
     public var properties: Properties
 
     public init(reason: ReasonCode, properties: Properties = Properties()) {

@@ -1,6 +1,6 @@
-/// The server's answer to a CONNECT (MQTT 5, section 3.2).
+/// A CONNACK packet, the server's response to CONNECT (MQTT 5, section 3.2).
 public struct ConnAck: Hashable, Sendable {
-    /// Whether the server goes on with a session it had; MQTT 3.1 cannot say.
+    /// Whether the server resumed an existing session. MQTT 3.1 has no such flag.
     public var sessionPresent: Bool
     public var reason: ReasonCode
     public var properties: Properties

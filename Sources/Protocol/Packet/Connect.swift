@@ -1,20 +1,21 @@
-/// The first packet of a client: who it is and what it wants (MQTT 5, section 3.1).
+/// A CONNECT packet, the first packet that a client sends (MQTT 5, section 3.1).
 public struct Connect: Hashable, Sendable {
     public var version: ProtocolVersion
     /// Clean Start; Clean Session in MQTT 3.
     public var cleanStart: Bool
-    /// In seconds; 0 turns the mechanism off.
+    /// The keep alive interval in seconds; 0 disables it.
     public var keepAlive: UInt16
-    /// Empty if the server is to choose. Compare the `utf8` of identifiers, not the strings: Swift takes canonically
-    /// equivalent text for equal, MQTT does not.
+    /// The client identifier, or an empty string to have the server assign one.
+    ///
+    /// Compare identifiers by their `utf8`: Swift treats canonically equivalent strings as equal, but MQTT does not.
     public var clientIdentifier: String
     public var will: Will?
     public var userName: String?
     public var password: [UInt8]?
     public var properties: Properties
-    /// The client is another broker that joins the two, and says so by the highest bit of the protocol level, as mosquitto does.
-    /// Its subscriptions in MQTT 3 then are as those of MQTT 5 with No Local and Retain As Published, for which that has options
-    /// and no bit.
+    /// Whether the client identifies itself as a bridge with the highest bit of the protocol level, as mosquitto does.
+    ///
+    /// Its MQTT 3 subscriptions then behave as with MQTT 5's No Local and Retain As Published options.
     public var isBridge = false
 
     public init(
@@ -38,13 +39,13 @@ public struct Connect: Hashable, Sendable {
     }
 }
 
-/// The message a server publishes when a client is gone without a word (MQTT 5, section 3.1.2.5).
+/// The message that a server publishes when a client disconnects unexpectedly (MQTT 5, section 3.1.2.5).
 public struct Will: Hashable, Sendable {
     public var topic: String
     public var payload: [UInt8]
     public var qos: QoS
     public var retain: Bool
-    /// With the will delay interval.
+    /// The will's properties, including its delay interval.
     public var properties: Properties
 
     public init(

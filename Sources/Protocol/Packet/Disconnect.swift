@@ -1,4 +1,4 @@
-/// The last packet of a connection (MQTT 5, section 3.14); before MQTT 5 only a client sends it, and it is empty.
+/// A DISCONNECT packet (MQTT 5, section 3.14). In MQTT 3, it is empty and only clients send it.
 public struct Disconnect: Hashable, Sendable {
     public var reason: ReasonCode
     public var properties: Properties

@@ -39,7 +39,7 @@ public enum Packet: Hashable, Sendable {
     ///
     /// - Parameters:
     ///   - buffer: The bytes received so far, starting at a packet boundary.
-    ///   - version: The protocol version of the connection. A CONNECT packet states its own version and ignores this one.
+    ///   - version: The protocol version of the connection. It is ignored for CONNECT, which states its own.
     ///   - sender: The side that sent the bytes. Packets and properties that only the other side may send are errors.
     ///   - maximumPacketSize: The size limit in bytes, including the fixed header. A larger packet is rejected as soon
     ///     as its fixed header has arrived.
@@ -69,7 +69,7 @@ public enum Packet: Hashable, Sendable {
     ///
     /// - Parameters:
     ///   - buffer: The buffer to append to. Its readable bytes are unchanged after an error.
-    ///   - version: The protocol version of the connection. A CONNECT packet states its own version and ignores this one.
+    ///   - version: The protocol version of the connection. It is ignored for CONNECT, which states its own.
     ///   - maximumPacketSize: The receiver's size limit in bytes, including the fixed header. MQTT's own limit of about
     ///     256 MiB always applies.
     /// - Throws: A ``ProtocolError`` if the packet is invalid or too large, or would fill the buffer to nearly 4 GiB.

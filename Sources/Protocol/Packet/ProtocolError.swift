@@ -5,7 +5,7 @@ public struct ProtocolError: Error, Hashable, Sendable {
     public let reason: ReasonCode
     /// The rule that was broken, for diagnostics.
     ///
-    /// This is an identifier from the MQTT 5 specification ("MQTT-3.3.1-4"), or a section number ("MQTT 2.2.2.2") if the
+    /// This is an identifier from the MQTT 5 standard ("MQTT-3.3.1-4"), or a section number ("MQTT 2.2.2.2") if the
     /// rule has no identifier. Rules that exist only in MQTT 3 have the prefix "MQTT3".
     public let requirement: String
     /// Offset in the bytes handed to the decoder (or, on encoding, in the buffer) at which the mistake was found.

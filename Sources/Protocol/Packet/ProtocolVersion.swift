@@ -1,4 +1,4 @@
-/// The versions of MQTT this codec speaks; the raw value is the protocol level a CONNECT carries [MQTT-3.1.2-2].
+/// A supported version of MQTT. The raw value is the protocol level in CONNECT [MQTT-3.1.2-2].
 public enum ProtocolVersion: UInt8, Sendable, Hashable, CaseIterable {
     /// MQTT 3.1, protocol name `MQIsdp`.
     case v31 = 3

@@ -1,14 +1,14 @@
 public import NIOCore
 
-/// A message on its way (MQTT 5, section 3.3).
+/// A PUBLISH packet, which carries an application message (MQTT 5, section 3.3).
 public struct Publish: Hashable, Sendable {
-    /// Empty only with a topic alias. Compare the `utf8` of topics, not the strings.
+    /// The topic name, which can be empty only with a topic alias. Compare topics by their `utf8`.
     public var topic: String
     public var payload: ByteBuffer
     public var qos: QoS
     public var retain: Bool
     public var dup: Bool
-    /// 0 at QoS 0.
+    /// The packet identifier, or 0 at QoS 0.
     public var packetID: UInt16
     public var properties: Properties
 

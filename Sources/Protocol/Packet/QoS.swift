@@ -1,4 +1,4 @@
-/// Quality of service of a message or the highest one of a subscription.
+/// The quality of service of a message, or the maximum for a subscription.
 public enum QoS: UInt8, Sendable, Hashable, Comparable, CaseIterable {
     case atMostOnce = 0
     case atLeastOnce = 1

@@ -1,6 +1,6 @@
-/// What an MQTT 5 packet says about the outcome of an operation (MQTT 5, section 2.4).
+/// The result of an MQTT operation (MQTT 5, section 2.4).
 ///
-/// The version-neutral form: CONNACK return codes and SUBACK codes of MQTT 3 are translated on reading and writing.
+/// The codec translates to and from MQTT 3's CONNACK and SUBACK return codes.
 public struct ReasonCode: RawRepresentable, Hashable, Sendable {
     public let rawValue: UInt8
 

@@ -1,4 +1,4 @@
-/// Which side of a connection wrote a packet: several rules hold for one side only.
+/// The side of a connection that sent a packet. Some protocol rules apply to only one side.
 public enum Sender: Sendable, Hashable {
     case client
     case server

@@ -1,7 +1,7 @@
-/// The answer to a SUBSCRIBE: a reason code for each of its filters, in order (MQTT 5, section 3.9).
+/// A SUBACK packet, the response to SUBSCRIBE (MQTT 5, section 3.9).
 public struct SubAck: Hashable, Sendable {
     public var packetID: UInt16
-    /// Granted QoS or an error; MQTT 3 knows only one error, which is read as `unspecifiedError`.
+    /// The granted QoS or an error for each filter, in order. MQTT 3's only error is decoded as `unspecifiedError`.
     public var reasons: [ReasonCode]
     public var properties: Properties
 

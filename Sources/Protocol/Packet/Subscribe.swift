@@ -1,7 +1,7 @@
-/// What a client wants to receive (MQTT 5, section 3.8).
+/// A SUBSCRIBE packet (MQTT 5, section 3.8).
 public struct Subscribe: Hashable, Sendable {
     public var packetID: UInt16
-    /// At least one.
+    /// The requested subscriptions. At least one is required.
     public var subscriptions: [Subscription]
     public var properties: Properties
 
@@ -11,7 +11,7 @@ public struct Subscribe: Hashable, Sendable {
         self.properties = properties
     }
 
-    /// MQTT 5; `nil` if there is none.
+    /// The subscription identifier, if any. MQTT 5 only.
     public var subscriptionIdentifier: UInt32? {
         self.properties.subscriptionIdentifiers.first
     }
@@ -19,19 +19,22 @@ public struct Subscribe: Hashable, Sendable {
 
 /// One topic filter with its options (MQTT 5, section 3.8.3.1).
 public struct Subscription: Hashable, Sendable {
-    /// What is sent of the retained messages when a subscription is made.
+    /// Whether the server sends retained messages when a client subscribes.
     public enum RetainHandling: UInt8, Sendable, Hashable, CaseIterable {
+        /// Send retained messages on every SUBSCRIBE.
         case send = 0
+        /// Send retained messages only if the subscription does not already exist.
         case sendIfNew = 1
+        /// Do not send retained messages on SUBSCRIBE.
         case doNotSend = 2
     }
 
-    /// Compare the `utf8` of filters, not the strings.
+    /// The topic filter. Compare filters by their `utf8`.
     public var filter: String
     public var maximumQoS: QoS
-    /// Not to receive what one has published oneself; MQTT 5.
+    /// Whether the client's own messages are excluded. MQTT 5 only.
     public var noLocal: Bool
-    /// To receive the RETAIN flag as it was published; MQTT 5.
+    /// Whether forwarded messages keep the retain flag that they were published with. MQTT 5 only.
     public var retainAsPublished: Bool
     public var retainHandling: RetainHandling
 
@@ -51,7 +54,7 @@ public struct Subscription: Hashable, Sendable {
 }
 
 extension Subscription: ExpressibleByStringLiteral {
-    /// A topic filter at QoS 2, which means that messages come as they were published.
+    /// Creates a subscription with a maximum QoS of 2, so that messages arrive at their published QoS.
     public init(stringLiteral filter: String) {
         self.init(filter: filter, maximumQoS: .exactlyOnce)
     }

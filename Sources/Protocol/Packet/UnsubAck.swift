@@ -1,7 +1,7 @@
-/// The answer to an UNSUBSCRIBE (MQTT 5, section 3.11).
+/// An UNSUBACK packet, the response to UNSUBSCRIBE (MQTT 5, section 3.11).
 public struct UnsubAck: Hashable, Sendable {
     public var packetID: UInt16
-    /// One for each filter, in order; MQTT 3 has none.
+    /// A reason code for each filter, in order. The array is empty in MQTT 3.
     public var reasons: [ReasonCode]
     public var properties: Properties
 

@@ -1,7 +1,7 @@
-/// What a client wants to receive no longer (MQTT 5, section 3.10).
+/// An UNSUBSCRIBE packet (MQTT 5, section 3.10).
 public struct Unsubscribe: Hashable, Sendable {
     public var packetID: UInt16
-    /// At least one. Compare their `utf8`, not the strings.
+    /// The topic filters to remove. At least one is required. Compare filters by their `utf8`.
     public var filters: [String]
     public var properties: Properties
 

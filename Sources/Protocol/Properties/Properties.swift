@@ -7,7 +7,7 @@ public struct Properties: Hashable, Sendable {
 
     /// 1 if the payload is UTF-8 text.
     public var payloadFormatIndicator: UInt8?
-    /// In seconds.
+    /// The lifetime of the message, in seconds.
     public var messageExpiryInterval: UInt32?
     public var contentType: String?
     public var responseTopic: String?
@@ -15,15 +15,15 @@ public struct Properties: Hashable, Sendable {
     /// One at most in a SUBSCRIBE, one for each matching subscription in a PUBLISH.
     public var subscriptionIdentifiers: [UInt32] = []
     public var topicAlias: UInt16?
-    /// In seconds.
+    /// The delay before the will is published, in seconds.
     public var willDelayInterval: UInt32?
 
     // MARK: A session
 
-    /// In seconds; 0xFFFFFFFF for never.
+    /// How long the session outlives its connection, in seconds; 0xFFFFFFFF for no expiry.
     public var sessionExpiryInterval: UInt32?
     public var assignedClientIdentifier: String?
-    /// In seconds.
+    /// The keep alive interval that the server assigns, in seconds.
     public var serverKeepAlive: UInt16?
     public var authenticationMethod: String?
     public var authenticationData: [UInt8]?
@@ -36,10 +36,10 @@ public struct Properties: Hashable, Sendable {
 
     public var receiveMaximum: UInt16?
     public var topicAliasMaximum: UInt16?
-    /// At most once or at least once.
+    /// The highest QoS that the server supports, 0 or 1. If absent, it supports QoS 2.
     public var maximumQoS: QoS?
     public var retainAvailable: Bool?
-    /// In bytes.
+    /// The maximum packet size that the sender accepts, in bytes.
     public var maximumPacketSize: UInt32?
     public var wildcardSubscriptionAvailable: Bool?
     public var subscriptionIdentifierAvailable: Bool?
@@ -52,13 +52,13 @@ public struct Properties: Hashable, Sendable {
 
     public init() {}
 
-    /// Whether there is not a single one.
+    /// Whether no property is set.
     public var isEmpty: Bool {
         self == Properties()
     }
 }
 
-/// A name and a value that mean what the applications agree on; names may repeat.
+/// An application-defined name and value. A packet can repeat a name.
 public struct UserProperty: Hashable, Sendable {
     public var name: String
     public var value: String

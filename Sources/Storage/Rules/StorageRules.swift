@@ -1,4 +1,4 @@
-/// Tests an application's own `Storage` against all that a broker relies on.
+/// Conformance checks for a custom `Storage` implementation.
 ///
 /// ```swift
 /// @Test func rules() async throws {
@@ -6,26 +6,24 @@
 /// }
 /// ```
 public enum StorageRules {
-    /// What is wrong with a storage.
+    /// An error that lists the requirements that a storage violates.
     public struct Broken: Error, CustomStringConvertible {
-        /// A sentence for each rule that is broken, which says what must be.
+        /// A description of each violated requirement.
         public var rules: [String]
 
-        /// All sentences, each on a line of its own.
+        /// The violated requirements, one per line.
         public var description: String {
             "this storage does not meet the broker's requirements:" + self.rules.map { "\n- \($0)" }.joined()
         }
     }
 
-    /// Puts values into a storage, reads, changes and deletes them, closes it, and opens it again. Takes some seconds.
+    /// Checks a storage by writing, reading and deleting values, and by reopening it.
     ///
-    /// What only a loss of power shows is not tested: whether a durable write waits for the disk.
+    /// The check cannot test durability across a power failure.
     ///
-    /// - Parameters:
-    ///   - outlivesClosing: false for a storage that forgets everything when it is closed.
-    ///   - open: opens the storage. It must be empty at first, and is left empty. After `close` this is called again, and
-    ///     must open the same one.
-    /// - Throws: `Broken` with all rules that are broken, or the error of the first `open`.
+    /// - Parameter outlivesClosing: Pass `false` for a storage that loses its contents when closed.
+    /// - Parameter open: Opens the same storage on every call. It must be empty initially, and is left empty.
+    /// - Throws: `Broken` with all violations, or the error from the first call to `open`.
     public static func check(outlivesClosing: Bool = true, _ open: () async throws -> any Storage) async throws {
         var exam = StorageExam(try await open())
         await exam.checkAll()

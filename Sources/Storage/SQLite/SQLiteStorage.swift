@@ -8,12 +8,12 @@ import Synchronization
 /// reach the tables later, in bulk. A durable write waits until it is on the disk. Until the storage is closed, the
 /// database is complete only together with the other files in the directory.
 public final class SQLiteStorage: Storage {
-    /// What was wrong with the database that was found.
+    /// A report of corruption found in a database.
     public struct Damage: Sendable, Equatable {
         public var reason: String
-        /// Where the damaged database is now.
+        /// The path to which the corrupt database was moved.
         public var path: String
-        /// How many values could be read and copied into the new one.
+        /// The number of values recovered into the new database.
         public var kept: Int
 
         package init(reason: String, path: String, kept: Int) {
@@ -30,7 +30,7 @@ public final class SQLiteStorage: Storage {
     /// it is read, and the next start repairs it.
     private static let checkTime = Duration.milliseconds(500)
 
-    /// Nil if the database was not damaged.
+    /// The corruption found when the database was opened, if any.
     public let damage: Damage?
     /// The name of a log file without which the database was copied from a running node.
     package let missingLog: String?
@@ -84,11 +84,12 @@ public final class SQLiteStorage: Storage {
     /// The database was copied from a running node without its log, so the last changes are missing.
     package var lacksLog: Bool { self.missingLog != nil }
 
-    /// Opens the database of a directory, or creates one. A damaged database is renamed, with the date, and what can be
-    /// read of it is copied into a new one. Without room on the disk a database can still be read, and is written to as
-    /// soon as there is room.
+    /// Opens or creates the database in a directory.
     ///
-    /// - Throws: `StorageError`.
+    /// A corrupt database is renamed with the date, and its readable values are copied into a new one. On a full disk,
+    /// the database can still be read, and writes resume when there is space.
+    ///
+    /// - Throws: `StorageError` if the directory is unusable or in use, or its format is too new.
     public static func open(directory: String) async throws -> SQLiteStorage {
         try await Self.open(directory: directory, checkTime: Self.checkTime)
     }
