@@ -229,7 +229,7 @@ let package = Package(
                 "Dunlin", "DunlinClientCommands", "DunlinConsole", "DunlinControl", "Cluster", "Gossip", "Support",
                 nioCore, nioPosix, argumentParser, logging, serviceLifecycle, unixSignals, "CDunlinYAML",
                 "DunlinAdminCommands", "DunlinBridge", "DunlinHTTPAccess", "Protocol", "CDunlinGateway", x509,
-                swiftASN1, crypto,
+                swiftASN1, crypto, cryptoExtras,
             ],
             // This module handles settings and no messages. It is compiled last and alone, and the optimizer would take
             // four times as long, much of it for copying the large option structures.

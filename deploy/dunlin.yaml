@@ -81,6 +81,9 @@
 # Minimum TLS version: 1.2 or 1.3.
 #tls-min-version: 1.2
 
+# Maximum size of a TLS record sent to clients. Small devices need 1024 or 512.
+#tls-record-size: 16384
+
 # Cluster -------------------------------------------------------------------------------------------------------------
 
 # Cluster nodes, as host or host:gossip-port. Use the same list on every node.

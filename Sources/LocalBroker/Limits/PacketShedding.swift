@@ -61,6 +61,14 @@ enum PacketShedding {
         return max(at, offset)
     }
 
+    /// Where the last packet begins; 0 if the buffer holds only the rest of a packet. The first one begins at `head`.
+    static func lastPacketStart(in buffer: ByteBuffer, head: Int) -> Int {
+        let span = buffer.readableBytesSpan
+        var (start, end) = (0, head)
+        while let frame = Self.next(span, end) { (start, end) = (frame.start, frame.end) }
+        return start
+    }
+
     private static func next(_ span: RawSpan, _ offset: Int) -> Frame? {
         do throws(ProtocolError) {
             return try FrameScanner.next(in: span, from: offset, maximumPacketSize: .max)

@@ -120,6 +120,11 @@ extension BrokerConfiguration.Listener {
         public var usesWholeSubject = false
         /// Certificate revocation lists, in PEM, or one in DER. Clients with a certificate that is listed are disconnected.
         public var revocationFile: String?
+        /// The most plaintext bytes in a TLS record that the broker sends, from 512 to the default of 16,384. Other values
+        /// are clamped to that range. Devices with a small receive buffer need smaller records, which cost more CPU time.
+        public var recordSize: Int = 16_384
+
+        package static let recordSizes: ClosedRange<Int> = 512...16_384
 
         /// Encryption with this certificate and key.
         public init(

@@ -80,6 +80,9 @@ final class ListenerContext: Sendable {
         if let tls {
             let handler: NIOSSLServerHandler = try tls.makeHandler { connection.onChainRefused($0) }
             try pipeline.addHandlers(IdleTLSBuffers.around(handler))
+            if let limiter = TLSRecordLimiter(recordSize: tls.options.recordSize) {
+                try pipeline.addHandler(limiter, position: .after(handler))
+            }
         }
         if let options = self.configuration.webSocket {
             let handler = WebSocketHandler(

@@ -45,3 +45,8 @@ struct WriteDelay: Sendable {
         self.bytes = 0
     }
 }
+
+extension BrokerConfiguration {
+    /// The write delay of a site that `node init` has set up.
+    package static let recommendedWriteDelayMilliseconds: Int = 250
+}

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Dunlin
+import DunlinAdminCommands
 import DunlinClientCommands
 
 /// The certificates for all listeners with TLS.
@@ -36,6 +37,12 @@ struct TLSOptions: ParsableArguments {
     @Option(help: ArgumentHelp("Minimum TLS version.", valueName: "version"))
     var tlsMinVersion = TLSVersion.v12
 
+    @Option(
+        help: ArgumentHelp("Maximum size of a TLS record sent to clients. (default: 16384)", valueName: "bytes"),
+        transform: Number.bytes(BrokerConfiguration.Listener.TLSOptions.recordSizes)
+    )
+    var tlsRecordSize: Int = BrokerConfiguration.Listener.TLSOptions.recordSizes.upperBound
+
     /// The broker's TLS options; nil without a certificate.
     var listenerOptions: BrokerConfiguration.Listener.TLSOptions? {
         guard let certificate = self.tlsCert, let key = self.tlsKey else { return nil }
@@ -49,6 +56,7 @@ struct TLSOptions: ParsableArguments {
         )
         options.usesWholeSubject = self.tlsWholeSubject
         options.revocationFile = self.tlsCrl?.path
+        options.recordSize = self.tlsRecordSize
         return options
     }
 

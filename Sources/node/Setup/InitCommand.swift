@@ -57,6 +57,14 @@ struct InitCommand: AsyncParsableCommand {
     @Option(help: ArgumentHelp("Validity of the hosts' certificates. (default: unlimited)", valueName: "days"))
     var certificateDays: Int?
 
+    @Option(
+        help: ArgumentHelp(
+            "Type of the CA's and the hosts' keys. Some older devices support only rsa. (default: ecdsa)",
+            valueName: "type"
+        )
+    )
+    var keyType: SiteKey.Kind?
+
     @Flag(help: "Only issue this host's certificate again, with any further --dns-name or new --certificate-days.")
     var renew: Bool = false
 
@@ -64,6 +72,9 @@ struct InitCommand: AsyncParsableCommand {
     @OptionGroup var setup: SetupOptions
 
     private var allHosts: [String] { Array(self.hosts.joined()) }
+    private var hasCertificateOptions: Bool {
+        !self.dnsName.isEmpty || self.certificateDays != nil || self.keyType != nil
+    }
 
     func validate() throws {
         let addresses: [String] = self.allHosts + [self.virtualAddress].compactMap(\.self)
@@ -84,9 +95,7 @@ struct InitCommand: AsyncParsableCommand {
         guard (2...36_500).contains(self.certificateDays ?? 2) else {
             throw ValidationError("--certificate-days must be from 2 to 36500")
         }
-        if self.migration.from != nil,
-            self.renew || !addresses.isEmpty || !self.dnsName.isEmpty || self.certificateDays != nil
-        {
+        if self.migration.from != nil, self.renew || !addresses.isEmpty || self.hasCertificateOptions {
             throw ValidationError("--from sets up one host with mosquitto's certificates; form a cluster afterwards")
         }
         if self.renew, try !addresses.isEmpty || !SetupOptions.givenSettings().isEmpty {
@@ -96,6 +105,7 @@ struct InitCommand: AsyncParsableCommand {
 
     func run() async throws {
         let layout = try SiteLayout(directory: self.setup.directory?.path)
+        try self.requireUnchangedKeyType(layout)
         guard !self.renew else { return try self.renewCertificate(layout) }
         let network = try HostNetwork()
         let own: String? =
@@ -147,6 +157,21 @@ struct InitCommand: AsyncParsableCommand {
         )
     }
 
+    /// New keys would lock out the devices that trust the existing ones, so not even `--force` replaces them.
+    private func requireUnchangedKeyType(_ layout: SiteLayout) throws(SetupError) {
+        guard let wanted = self.keyType else { return }
+        for path in [SiteAuthority.keyName, "server.key"].map(layout.path) {
+            guard let kind = SiteKey(text: try SiteLayout.text(path))?.kind, kind != wanted else { continue }
+            throw SetupError(
+                """
+                \(path) is an \(kind) key, on which devices may depend; to change the type, move \
+                \(SiteAuthority.keyName) and server.key elsewhere, set up each host again with --force, and give all \
+                devices the new \(SiteAuthority.certificateName)
+                """
+            )
+        }
+    }
+
     /// - Returns: false if the operator has brought a certificate.
     private func addCertificates(
         to plan: inout FilePlan,
@@ -155,10 +180,9 @@ struct InitCommand: AsyncParsableCommand {
         _ given: [String: [String]]
     ) throws -> Bool {
         guard given["tls-cert"] == nil, given["tls-key"] == nil else {
-            guard given["tls-cert"] != nil, given["tls-key"] != nil, self.dnsName.isEmpty, self.certificateDays == nil
-            else {
+            guard given["tls-cert"] != nil, given["tls-key"] != nil, !self.hasCertificateOptions else {
                 throw ValidationError(
-                    "give both --tls-cert and --tls-key, and neither --dns-name nor --certificate-days"
+                    "give both --tls-cert and --tls-key, and none of --dns-name, --certificate-days and --key-type"
                 )
             }
             return false
@@ -170,7 +194,8 @@ struct InitCommand: AsyncParsableCommand {
         if let old = SiteAuthority.Scope(ofCertificate: try SiteLayout.text(path) ?? ""), old.seconds == scope.seconds {
             scope.validity = old.validity
         }
-        let authority: SiteAuthority = try SiteAuthority.installed(in: layout) ?? SiteAuthority(newIn: layout)
+        let authority =
+            try SiteAuthority.installed(in: layout) ?? SiteAuthority(newIn: layout, kind: self.keyType ?? .ecdsa)
         try authority.add(to: &plan, host: name, scope, certificatePath: path, keyPath: layout.path("server.key"))
         return true
     }

@@ -1,3 +1,4 @@
+import Dunlin
 import Support
 
 /// The `dunlin.yaml` of a new site.
@@ -30,6 +31,10 @@ struct InitialSettings {
                     ("tls-key", [layout.path("server.key")]),
                 ]
             ),
+            (
+                "Small TLS records, for devices such as the ESP8266. A few need 512; 16384 takes the least CPU time.",
+                [("tls-record-size", ["1024"])]
+            ),
             ("MQTT without TLS, usually on port 1883. It sends passwords unencrypted.", [("mqtt-port", ["off"])]),
             (
                 "MQTT over WebSocket, usually on port 8083, and with TLS on 8084.",
@@ -37,7 +42,11 @@ struct InitialSettings {
             ),
             (
                 "Batch writes for up to this many milliseconds, to spare flash memory. Acknowledgements wait for them.",
-                [("write-delay", ["250"])]
+                [("write-delay", ["\(BrokerConfiguration.recommendedWriteDelayMilliseconds)"])]
+            ),
+            (
+                "No MQTT 5 topic aliases, because Paho Java reuses those of its previous connection.",
+                [("topic-alias-maximum", ["0"])]
             ),
         ]
     }

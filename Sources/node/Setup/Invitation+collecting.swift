@@ -41,11 +41,8 @@ extension Invitation {
         if let authority: SiteAuthority = try SiteAuthority.installed(in: layout),
             let path: String = settings.value(of: "tls-cert"), authority.hasIssued(try SiteLayout.text(path) ?? "")
         {
-            (invitation.authorityCertificate, invitation.authorityKey) = (authority.certificateText, authority.keyText)
-            let key: String? = settings.value(of: "tls-key")
-            if let index: Int = invitation.files.firstIndex(where: { $0.source == key }) {
-                invitation.files[index].content = Data()
-            }
+            invitation.authorityCertificate = authority.certificateText
+            invitation.authorityKey = authority.key.text
         }
         return invitation
     }

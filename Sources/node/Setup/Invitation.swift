@@ -28,7 +28,7 @@ struct Invitation: Codable, Equatable {
     var environment: String
     var yaml: String?
     var keepalived: String?
-    /// Present if the site's CA has issued the member's certificate, whose key is then omitted.
+    /// Present if the site's CA has issued the member's certificate. Release 0.5.0 then leaves its key file empty.
     var authorityCertificate: String?
     var authorityKey: String?
     var files: [File] = []

@@ -128,7 +128,15 @@ struct JoiningHost {
                 scope.names = scope.names.subtracting(SiteAuthority.Scope.names(member)).union(
                     SiteAuthority.Scope.names(own)
                 )
-                return try authority.add(to: &plan, host: self.name, scope, certificatePath: path, keyPath: keyPath)
+                // All hosts have one key, so that a device that pins it can connect after a failover.
+                return try authority.add(
+                    to: &plan,
+                    host: self.name,
+                    scope,
+                    certificatePath: path,
+                    keyPath: keyPath,
+                    sharedKey: SiteKey(text: String(decoding: key.content, as: UTF8.self))
+                )
             }
             guard scope.covers(anyOf: member), !scope.covers(anyOf: own) else { return }
             sources = ["tls-cert", "tls-key"].compactMap(self.current.value(of:))

@@ -1,4 +1,3 @@
-import Crypto
 import NIOCore
 import Support
 import SwiftASN1
@@ -54,7 +53,7 @@ struct SiteAuthority {
 
         /// Omits a node name that is not a valid DNS name.
         static func names(_ hosts: [String]) -> Set<GeneralName> {
-            Set(
+            Self.includingAddressTexts(
                 hosts.compactMap { (host: String) -> GeneralName? in
                     guard let address: SocketAddress = HostNetwork.literal(host) else {
                         return Self.isDNSName(host) ? .dnsName(host.lowercased()) : nil
@@ -63,6 +62,15 @@ struct SiteAuthority {
                     return .ipAddress(ASN1OctetString(contentBytes: address.withIPBytes { ArraySlice($0) }))
                 }
             )
+        }
+
+        /// Adds each IPv4 address as a DNS name too, because BearSSL and mbedTLS 2 compare only those.
+        static func includingAddressTexts(_ names: some Collection<GeneralName>) -> Set<GeneralName> {
+            var all = Set(names)
+            for case .ipAddress(let address) in names where address.bytes.count == 4 {
+                all.insert(.dnsName(address.bytes.map { String($0) }.joined(separator: ".")))
+            }
+            return all
         }
 
         static func isDNSName(_ text: String) -> Bool {
@@ -74,16 +82,15 @@ struct SiteAuthority {
     static let keyName: String = "ca.key"
 
     let certificateText: String
-    let keyText: String
+    let key: SiteKey
     private let certificate: Certificate
-    private let key: Certificate.PrivateKey
 
     /// - Returns: nil unless the texts are a certificate and its key.
     init?(certificate certificateText: String?, key keyText: String?) {
-        guard let certificateText, let keyText, let certificate: Certificate = Self.parse(certificateText),
-            let key = try? Certificate.PrivateKey(pemEncoded: keyText), key.publicKey == certificate.publicKey
+        guard let certificateText, let certificate: Certificate = Self.parse(certificateText),
+            let key = SiteKey(text: keyText), key.publicKey == certificate.publicKey
         else { return nil }
-        (self.certificateText, self.keyText, self.certificate, self.key) = (certificateText, keyText, certificate, key)
+        (self.certificateText, self.certificate, self.key) = (certificateText, certificate, key)
     }
 
     static func installed(in layout: SiteLayout) throws -> SiteAuthority? {
@@ -94,8 +101,8 @@ struct SiteAuthority {
     }
 
     /// Creates a CA, with the key of an interrupted attempt if there is one.
-    init(newIn layout: SiteLayout) throws {
-        (self.key, self.keyText) = try Self.key(at: layout.path(Self.keyName))
+    init(newIn layout: SiteLayout, kind: SiteKey.Kind) throws {
+        self.key = try SiteKey.read(at: layout.path(Self.keyName), orGenerate: kind)
         let identifier = SubjectKeyIdentifier(hash: self.key.publicKey)
         // A client that trusts several sites finds each CA by its name.
         let suffix: String = identifier.keyIdentifier.prefix(4).map { String($0, radix: 16) }.joined()
@@ -113,7 +120,7 @@ struct SiteAuthority {
                 Critical(KeyUsage(keyCertSign: true, cRLSign: true))
                 identifier
             },
-            issuerPrivateKey: self.key
+            issuerPrivateKey: self.key.value
         )
         self.certificateText = try self.certificate.serializeAsPEM().pemString + "\n"
     }
@@ -123,48 +130,51 @@ struct SiteAuthority {
     }
 
     /// Adds the files of the CA and of this host. A certificate that already has the scope is kept.
-    func add(to plan: inout FilePlan, host: String, _ scope: Scope, certificatePath: String, keyPath: String) throws {
-        let (key, keyText): (Certificate.PrivateKey, String) = try Self.key(at: keyPath)
+    ///
+    /// - Parameter sharedKey: the key of the site's other hosts. Without it, this host keeps its key.
+    func add(
+        to plan: inout FilePlan,
+        host: String,
+        _ scope: Scope,
+        certificatePath: String,
+        keyPath: String,
+        sharedKey: SiteKey? = nil
+    ) throws {
+        let key = try sharedKey ?? SiteKey.read(at: keyPath, orGenerate: self.key.kind)
+        var scope = scope
+        scope.names = Scope.includingAddressTexts(scope.names)
         var text: String = try SiteLayout.text(certificatePath) ?? ""
         if Scope(ofCertificate: text) != scope || !self.hasIssued(text) || Self.parse(text)?.publicKey != key.publicKey
         {
-            text = try self.issue(to: host, key.publicKey, scope).serializeAsPEM().pemString + "\n"
+            text = try self.issue(to: host, key, scope).serializeAsPEM().pemString + "\n"
         }
-        try plan.add(plan.layout.path(Self.keyName), self.keyText, .ownerOnly)
+        try plan.add(plan.layout.path(Self.keyName), self.key.text, .ownerOnly)
         try plan.add(plan.layout.path(Self.certificateName), self.certificateText, .everybody)
-        try plan.add(keyPath, keyText)
+        try plan.add(keyPath, key.text)
         try plan.add(certificatePath, text)
     }
 
-    private func issue(to host: String, _ key: Certificate.PublicKey, _ scope: Scope) throws -> Certificate {
+    private func issue(to host: String, _ key: SiteKey, _ scope: Scope) throws -> Certificate {
         let own: SubjectKeyIdentifier? = try self.certificate.extensions.subjectKeyIdentifier
         return try Certificate(
             version: .v3,
             serialNumber: Certificate.SerialNumber(),
-            publicKey: key,
+            publicKey: key.publicKey,
             notValidBefore: scope.validity.lowerBound,
             notValidAfter: scope.validity.upperBound,
             issuer: self.certificate.subject,
             subject: DistinguishedName { CommonName(String(host.prefix(64))) },
             extensions: Certificate.Extensions {
                 Critical(BasicConstraints.notCertificateAuthority)
-                Critical(KeyUsage(digitalSignature: true))
+                // A device without elliptic curves encrypts the session's secret with the RSA key.
+                Critical(KeyUsage(digitalSignature: true, keyEncipherment: key.kind == .rsa))
                 try ExtendedKeyUsage([.serverAuth])
                 SubjectAlternativeNames(scope.names.sorted { "\($0)" < "\($1)" })
-                SubjectKeyIdentifier(hash: key)
+                SubjectKeyIdentifier(hash: key.publicKey)
                 AuthorityKeyIdentifier(keyIdentifier: own?.keyIdentifier)
             },
-            issuerPrivateKey: self.key
+            issuerPrivateKey: self.key.value
         )
-    }
-
-    /// The key in a file, or a new one if there is no usable key.
-    private static func key(at path: String) throws -> (Certificate.PrivateKey, String) {
-        if let text: String = try SiteLayout.text(path), let key = try? Certificate.PrivateKey(pemEncoded: text) {
-            return (key, text)
-        }
-        let key = P256.Signing.PrivateKey()
-        return (Certificate.PrivateKey(key), key.pemRepresentation + "\n")
     }
 
     /// The first certificate of a chain; nil if there is none.

@@ -82,7 +82,7 @@ def test_join_adapts_the_files_to_its_host(site, tmp_path):
     second.run("join", "-", typed="Welcome\r\n" + invitation.replace("\n", "\r\n"))
     ours, theirs = second.files(), first.files()
     assert all(ours[name] == theirs[name] for name in ("ca.pem", "ca.key", "data/cluster.keys", "uplink-password"))
-    assert ours["server.key"] != theirs["server.key"]
+    assert ours["server.key"] == theirs["server.key"]
     (acl,) = (second.path / "files").iterdir()
     for line in (
         f"acl-file: {acl} # ours",
@@ -94,8 +94,26 @@ def test_join_adapts_the_files_to_its_host(site, tmp_path):
     assert second.is_valid("-attime", "1", "-verify_ip", "10.89.0.100", "-verify_hostname", "mqtt.example.org")
     assert second.is_valid("-attime", str(200 * 365 * 86400), "-verify_ip", second.host.address)
     assert not second.is_valid("-verify_ip", first.host.address)
+    assert all(second.is_valid("-verify_hostname", address) for address in ("10.89.0.100", second.host.address))
+    assert not second.is_valid("-verify_hostname", first.host.address)
     second.run("join", "-", typed=invitation)
     assert second.files() == ours
+
+
+def test_the_key_type_changes_only_when_the_old_keys_are_removed(site):
+    first, _, init = site
+    first.run(*init)
+    change = [*init, "--key-type", "rsa", "--force"]
+    for name in ("ca.key", "server.key"):
+        before = first.files()
+        assert f"{name} is an ecdsa key" in first.run(*change, status=1) and first.files() == before
+        (first.path / name).unlink()
+    first.run(*change)
+    text = subprocess.check_output(["openssl", "x509", "-text", "-in", first.path / "server.pem"], text=True)
+    assert first.is_valid() and "rsaEncryption" in text and "sha256WithRSAEncryption" in text
+    before = first.files()
+    first.run(*init)
+    assert first.files() == before
 
 
 def test_a_bad_invitation_writes_nothing(site, tmp_path):
