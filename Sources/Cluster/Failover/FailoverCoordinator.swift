@@ -109,7 +109,6 @@ final class FailoverCoordinator {
         self.core.onLinked(name)
         self.reunionSettlesAt = self.hub.loop.now + Self.mergePatience
         self.records.onLinkUp(name)
-        self.volumes.onLinkUp(name)
         self.outbox?.onLinkUp(name)
     }
 

@@ -83,6 +83,10 @@ final class ClusterHost: LinkHost {
         self.broker.noteWaitingPublisherAtPeer(now: now)
     }
 
+    func hasNewWriteRequest(after announced: inout UInt64) -> Bool { self.broker.hasNewWriteRequest(after: &announced) }
+
+    func noteWriteRequest() { self.broker.noteWriteRequestOfPeer() }
+
     func verifiedPasswords(after serial: inout UInt64, countMax: Int) -> [UInt128] {
         self.broker.verifiedPasswords(after: &serial, countMax: countMax)
     }

@@ -19,9 +19,9 @@ extension LinkFrame {
         case .held: LinkFrameType.held.rawValue
         case .completedJobs: LinkFrameType.completedJobs.rawValue
         case .waitingPublisher: LinkFrameType.waitingPublisher.rawValue
+        case .writeRequest: LinkFrameType.writeRequest.rawValue
         case .verifiedPasswords: LinkFrameType.verifiedPasswords.rawValue
         case .retiredDirectories: LinkFrameType.retiredDirectories.rawValue
-        case .volume: LinkFrameType.volume.rawValue
         case .outbox: LinkFrameType.outbox.rawValue
         case .backpressure: LinkFrameType.backpressure.rawValue
         case .written: LinkFrameType.written.rawValue
@@ -125,7 +125,7 @@ extension LinkFrame {
         case .completedJobs(let jobs):
             body.writeLinkInteger(UInt64(jobs.count))
             for job in jobs { body.writeInteger(job) }
-        case .waitingPublisher:
+        case .waitingPublisher, .writeRequest:
             break
         case .verifiedPasswords(let digests):
             body.writeLinkInteger(UInt64(digests.count))
@@ -133,9 +133,6 @@ extension LinkFrame {
         case .retiredDirectories(let directories):
             body.writeLinkInteger(UInt64(directories.count))
             for directory in directories { body.writeMultipleIntegers(directory.id, directory.epoch) }
-        case .volume(let volume):
-            body.writeLinkInteger(UInt64(volume.capacity))
-            body.writeLinkInteger(UInt64(volume.used))
         case .outbox(let report):
             report.encode(into: &body)
         case .backpressure(let filters):

@@ -37,7 +37,8 @@ package enum LinkFrameType: UInt8, CaseIterable, Sendable {
     case waitingPublisher = 137
     case verifiedPasswords = 138
     case retiredDirectories = 139
-    case volume = 140
+    // Release 0.5.0 sends 140, which is skipped.
+    case writeRequest = 141
 
     /// From this number on, unknown frames are skipped, so that later releases can add frames that earlier ones may
     /// ignore.
@@ -150,11 +151,11 @@ package enum LinkFrame: Hashable, Sendable {
     case completedJobs([UInt64])
     /// A publisher at the initiator is limited by the time that acknowledgements take.
     case waitingPublisher
+    /// The next messages should be stored without the write delay.
+    case writeRequest
     /// Digests of passwords that clients have logged in with at the initiator. Only on an encrypted link.
     case verifiedPasswords([UInt128])
     case retiredDirectories([RetiredDirectory])
-    /// The initiator's data volume, without the acceptor's replica.
-    case volume(VolumeUse)
     case checkRequest(UInt64)
     /// What people want to know of the called node.
     case question(number: UInt64, ByteBuffer)

@@ -126,6 +126,8 @@ package struct LinkFrameDecoder: Sendable {
             return .completedJobs(jobs)
         case .waitingPublisher:
             return .waitingPublisher
+        case .writeRequest:
+            return .writeRequest
         case .verifiedPasswords:
             var digests: [UInt128] = []
             for _ in 0..<(try reader.count(bytesEach: 16)) { digests.append(try reader.integer()) }
@@ -136,13 +138,6 @@ package struct LinkFrameDecoder: Sendable {
                 directories.append(RetiredDirectory(id: try reader.integer(), epoch: try reader.integer()))
             }
             return .retiredDirectories(directories)
-        case .volume:
-            return .volume(
-                VolumeUse(
-                    capacity: Int(clamping: try reader.linkInteger()),
-                    used: Int(clamping: try reader.linkInteger())
-                )
-            )
         case .outbox:
             return .outbox(try OutboxReport(&reader))
         case .backpressure:

@@ -25,12 +25,18 @@ extension Connection {
         _ explanation: String?,
         after awaits: AnswerWait
     ) {
+        defer {
+            if self.shard.configuration.writeDelayMilliseconds > 0,
+                kind != .pubAck || self.acknowledgements.isNearWindow
+            {
+                self.shard.skipWriteDelay(atPeersToo: awaits.peers)
+            }
+        }
         if kind == .pubAck, reason == .success, !awaits.peers, awaits.storage, let promise = self.shard.journal.promise,
             self.acknowledgements.extend(by: packetID, after: promise)
         {
             return
         }
-        if self.isBridgeLink, kind != .pubAck, awaits.storage { self.shard.journal.skipsWriteDelay = true }
         if kind == .pubAck { self.observePace() }
         let entry = PendingAcknowledgements.Entry(
             kind: kind,
@@ -47,7 +53,7 @@ extension Connection {
 
     /// Queues a PUBREL or PUBCOMP until this tick's changes are stored.
     func holdRelease(_ kind: AckKind, _ packetID: UInt16, _ reason: ReasonCode) {
-        if self.isBridgeLink { self.shard.journal.skipsWriteDelay = true }
+        self.shard.skipWriteDelay()
         let promise: StoragePromise = self.shard.awaitStorage(for: self)
         self.releases.append(PendingReleases.Entry(kind: kind, packetID: packetID, reason: reason, storage: promise))
         if self.releases.isOverfull { self.onIdentifiersReused() }

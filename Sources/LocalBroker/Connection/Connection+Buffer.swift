@@ -41,6 +41,34 @@ extension Connection {
             && !self.isParked
     }
 
+    /// How many more bytes `SendPacer` allows. It is negative after a message that exceeded them.
+    @inline(__always)
+    var linkRoom: Int { Int(truncatingIfNeeded: self.pacer.limit &- self.progress.bytes) &- self.outbound.count }
+
+    /// Whether the network keeps up, so that another message would not delay replies. If not, `pump` is called later.
+    @inline(__always)
+    func linkHasRoom(for session: Session) -> Bool { self.linkRoom > 0 || self.reviewLink(for: session) }
+
+    @inline(never)
+    private func reviewLink(for session: Session) -> Bool {
+        if self.pacer.isOutdated || self.timer.lastReceived > self.pacer.lastMeasurement {
+            let undelivered = self.undeliveredBytes
+            self.pacer.onMeasured(written: self.progress.bytes, undelivered: undelivered, now: self.shard.now)
+            if self.linkRoom > 0 { return true }
+        }
+        // A late reply is better than a dropped message.
+        if self.shard.limits.memoryLevel > 0 || session.state.log.waitingCount >= self.shard.countMax(of: session) {
+            return true
+        }
+        // The flush of a dirty connection calls `pump` anyway.
+        guard !self.isDirty, let pause = self.pacer.beginPause() else { return false }
+        self.shard.eventLoop.assumeIsolated().scheduleTask(in: pause) { [weak self] in
+            self?.pacer.endPause()
+            self?.onWritable()
+        }
+        return false
+    }
+
     /// Bytes that wait for the end of the tick or for the socket.
     var backlog: Int { self.outbound.count }
 }

@@ -63,8 +63,9 @@ extension Connection {
     private func flushThroughPipeline(_ buffer: inout ByteBuffer, _ context: ChannelHandlerContext) {
         guard buffer.readableBytes > Self.pipelinePieceBytes else {
             self.traceSent(buffer, buffer.readableBytes)
-            self.outbound.onWrittenWhole()
             self.onTaken(buffer.readableBytes)
+            if self.listener.tls != nil { self.writeAllButLastPacket(of: &buffer, context) }
+            self.outbound.onWrittenWhole()
             context.writeAndFlush(self.wrapOutboundOut(buffer), promise: nil)
             return
         }
@@ -74,6 +75,14 @@ extension Connection {
         context.writeAndFlush(self.wrapOutboundOut(piece), promise: nil)
         // The pipeline might take more at once, but other connections come first.
         self.onWritable()
+    }
+
+    /// Leaves the last packet for a TLS record of its own, which keeps the client's socket readable until it has handled
+    /// the others. Home Assistant reads one packet per readable event, and overlooks bytes that are already decrypted.
+    private func writeAllButLastPacket(of buffer: inout ByteBuffer, _ context: ChannelHandlerContext) {
+        let length = PacketShedding.lastPacketStart(in: buffer, head: self.outbound.head)
+        guard length > 0, let packets = buffer.readSlice(length: length) else { return }
+        context.write(self.wrapOutboundOut(packets), promise: nil)
     }
 
     @inline(__always)
@@ -95,6 +104,7 @@ extension Connection {
     private func onTaken(_ count: Int) {
         self.shard.statistics.bytesSent &+= UInt64(count)
         self.progress.onTaken(bytes: count, now: self.shard.now)
+        self.pacer.onWritten()
     }
 
     /// The socket takes bytes again, or the pipeline does.

@@ -83,7 +83,7 @@ extension Connection {
             && message.expiry == 0 && !self.topics.changesOutgoing && self.isTaking
             && self.authorization.queueFilter == nil
             && session.state.ledger == nil && session.state.log.canSendAtOnce(window: session.window)
-            && header.encodedLength(of: message) <= self.maximumPacketSize
+            && header.encodedLength(of: message) <= self.maximumPacketSize && self.linkHasRoom(for: session)
     }
 
     /// - Parameter number: under which it is stored; 0 if it is not.
@@ -126,12 +126,12 @@ extension Connection {
         guard let session = self.session, self.core.phase == .connected, !session.pausesForJobs,
             session.jobsInTransit == nil
         else { return }
-        while self.isTaking, session.state.log.canSendAgain(window: session.window) {
+        while self.isTaking, session.state.log.canSendAgain(window: session.window), self.linkHasRoom(for: session) {
             session.state.log.sendNextAgain { entry, record in self.sendAgain(entry, record) }
         }
         if session.mayBeReplaying { self.advanceWillGate(by: 0, of: session) }
         if self.isBridgeLink { session.state.log.updateGaps() }
-        while self.isTaking, session.state.log.canSend(window: session.window) {
+        while self.isTaking, session.state.log.canSend(window: session.window), self.linkHasRoom(for: session) {
             session.state.log.sendNext { entry, record in self.send(entry, record, isDuplicate: false) }
             if self.isBridgeLink { session.state.log.updateGaps() }
             if session.mayBeReplaying { self.advanceWillGate(by: 1, of: session) }

@@ -90,6 +90,15 @@ extension Connection {
         return DirectSocket.isReadable(descriptor)
     }
 
+    /// The written bytes that the client's TCP stack has not acknowledged; nil for other transports.
+    var undeliveredBytes: Int? {
+        guard let context, context.channel.remoteAddress?.port != nil else { return nil }
+        if self.descriptor >= 0 { return DirectSocket.undeliveredBytes(self.descriptor) }
+        guard let inKernel = Self.descriptor(of: context).flatMap(DirectSocket.undeliveredBytes) else { return nil }
+        // This fails only if the connection has ended.
+        return inKernel + ((try? context.channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0)
+    }
+
     private static func descriptor(of context: ChannelHandlerContext) -> CInt? {
         // NIO still owns the descriptor, which is used only until the channel closes. This throws if it has closed already.
         try? context.pipeline.syncOperations.withUnsafeTransportIfAvailable(of: CInt.self) { $0 }

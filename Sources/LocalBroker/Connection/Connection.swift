@@ -43,6 +43,7 @@ final class Connection: ChannelInboundHandler {
     @exclusivity(unchecked) var authorization = ClientAuthorization()
     @exclusivity(unchecked) var core = ConnectionCore()
     @exclusivity(unchecked) var progress: ReceiverProgress
+    @exclusivity(unchecked) var pacer: SendPacer = SendPacer()
     @exclusivity(unchecked) var topics: ClientTopics
 
     // All else.

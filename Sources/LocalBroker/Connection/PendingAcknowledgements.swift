@@ -36,9 +36,14 @@ struct PendingAcknowledgements {
     /// Nil if none wait, so that an idle connection has no allocation for them.
     private var entries: CircularBuffer<Entry>?
     private var count: Int = 0
+    /// How many messages the client can have in flight, as far as is known. Paho Java refuses to publish an eleventh.
+    private var window: Int = 10
     private var pace = PublisherPace()
 
     var isEmpty: Bool { self.count == 0 }
+
+    /// The client may soon have to wait for an acknowledgement. The rest of its window covers the time of a write.
+    var isNearWindow: Bool { self.count &* 5 >= self.window &* 3 }
 
     var all: CircularBuffer<Entry> { self.entries ?? [] }
     /// The client has reused packet identifiers that are still in flight.
@@ -89,6 +94,7 @@ struct PendingAcknowledgements {
         let outcome: StoragePromise.Outcome? = entry.outcome
         guard outcome != .open else { return nil }
         if outcome == .failed, keepsFailed() { return nil }
+        self.window = max(self.window, self.count)
         self.count -= Int(entry.following) + 1
         if self.isEmpty { self.entries = nil } else { self.entries?.removeFirst() }
         if entry.kind == .pubAck { self.pace.onAcknowledged(count: Int(entry.following) + 1, now: now) }

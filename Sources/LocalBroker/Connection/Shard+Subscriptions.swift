@@ -285,6 +285,7 @@ extension Shard {
     }
 
     private func awaitStorage(for connection: Connection?) -> StoragePromise {
+        self.skipWriteDelay()
         guard let connection else { return self.awaitStorage() }
         return self.awaitStorage(for: connection)
     }

@@ -14,23 +14,41 @@ struct QueueSpace: Sendable {
 
     /// What a queued message takes on disk besides its record.
     static let rowBytes: Int = 64
-    private static let period: TimeAmount = .hours(1)
 
-    /// The highest capacity in this period and the previous one. If another program fills the disk for a while, publishers
-    /// should wait, rather than have their messages acknowledged and dropped.
-    private var capacities: (current: Int, previous: Int) = (0, 0)
-    private var periodEnd: NIODeadline = .distantPast
+    /// The lowest and highest value of this period and the previous one.
+    private struct Extremes: Sendable {
+        let period: TimeAmount
+        var periodEnd: NIODeadline = .distantPast
+        var current: ClosedRange<Int> = 0...0
+        var previous: ClosedRange<Int> = 0...0
+
+        var lowest: Int { min(self.current.lowerBound, self.previous.lowerBound) }
+        var highest: Int { max(self.current.upperBound, self.previous.upperBound) }
+
+        mutating func note(_ value: Int, now: NIODeadline) {
+            if now >= self.periodEnd {
+                (self.previous, self.current, self.periodEnd) = (self.current, value...value, now + self.period)
+            }
+            self.current = min(self.current.lowerBound, value)...max(self.current.upperBound, value)
+        }
+    }
+
+    private var capacities: Extremes = Extremes(period: .hours(1))
+    private var totalUse: Extremes = Extremes(period: .minutes(10))
     private var database: (size: Int, used: Int) = (0, 0)
     private var replicaUse: Int = 0
-    /// The volumes that hold this node's replicas.
-    var replicaVolumes: [VolumeUse] = []
 
-    /// The free space, and that which this node's database and the replicas here take.
-    var capacity: Int { max(self.capacities.current, self.capacities.previous) }
-    var used: Int { self.database.used + self.replicaUse }
+    /// The free space, and that which this node's database and the replicas here take. If another program fills the disk
+    /// for a while, publishers should wait, rather than have their messages acknowledged and dropped.
+    var capacity: Int { self.capacities.highest }
 
-    mutating func onDatabase(size: Int, used: Int, free: Int, now: NIODeadline) {
-        self.database = (size, used)
+    /// Replicas count, because a failover moves their queues into the database. They do so only after a while, because
+    /// a queue that has just moved is in both.
+    private var used: Int { max(self.database.used, self.totalUse.lowest) }
+
+    /// - Parameter hasObsoleteQueues: `used` includes queues that have moved or ended, and are being deleted.
+    mutating func onDatabase(size: Int, used: Int, free: Int, hasObsoleteQueues: Bool = false, now: NIODeadline) {
+        self.database = (size, hasObsoleteQueues ? min(used, self.database.used) : used)
         self.note(capacity: free + size, now: now)
     }
 
@@ -40,38 +58,25 @@ struct QueueSpace: Sendable {
     }
 
     private mutating func note(capacity: Int, now: NIODeadline) {
-        if now >= self.periodEnd {
-            (self.capacities, self.periodEnd) = ((0, self.capacities.current), now + Self.period)
-        }
-        self.capacities.current = max(self.capacities.current, capacity)
+        self.capacities.note(capacity, now: now)
+        self.totalUse.note(self.database.used + self.replicaUse, now: now)
     }
 
     var limits: Limits {
-        var limits = Limits(offline: .max, connected: .max)
-        for volume in self.replicaVolumes + [VolumeUse(capacity: self.capacity, used: self.replicaUse)] {
-            let free: Int = volume.capacity - volume.used - self.database.used
-            let tenth: Int = volume.capacity / 10
-            // Short queues may use part of the reserve, so that abandoned sessions cannot displace them.
-            let offline: Int = max(free - 4 * tenth, (free - tenth) / 16, 0)
-            limits.offline = min(limits.offline, offline)
-            limits.connected = min(limits.connected, max(offline, (free - 2 * tenth) / 3 * 5))
-        }
-        return limits
+        let (free, tenth) = (self.capacity - self.used, self.capacity / 10)
+        // Short queues may use part of the reserve, so that abandoned sessions cannot displace them.
+        let offline = max(free - 4 * tenth, (free - tenth) / 16, 0)
+        return Limits(offline: offline, connected: max(offline, (free - 2 * tenth) / 3 * 5))
     }
 }
 
 extension Broker {
+    /// Whether a data volume limits the queues.
+    package var hasQueueSpace: Bool { self.shared.storage?.space != nil }
+
     /// Accounts for the replicas that this node holds. Safe on any thread.
     package func noteReplicaSpace(size: Int, used: Int) {
         guard let free: Int = self.shared.volume?.free else { return }
         self.shared.storage?.space?.updateQueueSpace { $0.onReplicas(size: size, used: used, free: free, now: .now()) }
-    }
-
-    /// Limits the queues to what fits on the volumes of this node's replicas. Safe on any thread.
-    ///
-    /// - Returns: the use of this node's own volume; nil without a data directory.
-    package func exchangeVolumeUse(ofReplicaNodes volumes: [VolumeUse]) -> VolumeUse? {
-        let space: QueueSpace? = self.shared.storage?.space?.updateQueueSpace { $0.replicaVolumes = volumes }
-        return space.map { VolumeUse(capacity: $0.capacity, used: $0.used) }
     }
 }

@@ -3,6 +3,7 @@ import NIOCore
 /// A persistent session whose queue is close to its limit.
 package struct FillingQueue: Sendable {
     package let clientID: String
+    package let isBridge: Bool
     package let messages: Int
     package let isFull: Bool
     /// Publishers to its topics are refused.
@@ -127,12 +128,19 @@ extension Shard {
     }
 
     fileprivate func fillingQueue(of session: Session) -> FillingQueue? {
-        guard session.state.log.waitingCount > 0, session.state.expirySeconds > 0, !session.isBridge else { return nil }
-        let (count, bytes): (Int, Int) = session.countedQueue
-        guard count > self.countMax(of: session) / 2 || bytes > self.bytesMax(of: session) / 2 else { return nil }
-        let isFull: Bool = !self.hasRoom(for: 0, in: session)
+        guard session.state.log.waitingCount > 0, session.state.expirySeconds > 0 else { return nil }
+        var isFull = false
+        if let queue = BridgeQueue(session, shard: self) {
+            // Dead letters have an alert of their own.
+            guard !queue.bridge.holdsDeadLetters, session.state.log.byteCount > queue.bytesMax / 2 else { return nil }
+        } else {
+            let (count, bytes): (Int, Int) = session.countedQueue
+            guard count > self.countMax(of: session) / 2 || bytes > self.bytesMax(of: session) / 2 else { return nil }
+            isFull = !self.hasRoom(for: 0, in: session)
+        }
         return FillingQueue(
             clientID: session.clientID.text,
+            isBridge: session.isBridge,
             messages: session.state.log.waitingCount,
             isFull: isFull,
             isRejecting: isFull && self.rejectsWhenFull(session)

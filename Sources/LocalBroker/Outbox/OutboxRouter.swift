@@ -53,6 +53,7 @@ package struct OutboxRouter {
         let shard: Shard = self.shard
         let storage: StoragePromise? = shard.shared.storage == nil ? nil : shard.awaitStorage()
         let peers: PeerPromise = shard.awaitPeers()
+        shard.skipWriteDelay(atPeersToo: true)
         let check: () -> Void = {
             guard !peers.isOpen, storage?.outcome != .open else { return }
             // `whenStored` also waits for unrelated messages, which may need the space that `done` frees.

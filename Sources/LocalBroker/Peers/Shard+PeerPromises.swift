@@ -284,6 +284,9 @@ final class PeerWait {
         guard self.quorum.isReached, let (shard, done) = self.pending.take() else { return }
         let outcome: PeerPromise.Outcome = self.quorum.isConfirmed ? .safe : .unconfirmed
         guard self.awaitsOutbox else { return done(outcome) }
+        if shard.shared.waitingPublishers.takeWriteRequest(after: &shard.journal.outboxWriteRequest) {
+            shard.skipWriteDelay()
+        }
         let promise: StoragePromise = shard.awaitStorage()
         promise.afterwards.append { done(promise.outcome == .stored && !promise.isPartial ? outcome : .failed) }
     }

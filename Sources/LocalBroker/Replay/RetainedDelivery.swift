@@ -42,14 +42,14 @@ extension Connection {
     private func sendRetainedChunks(to session: Session) {
         var chunks: Int = 0
         var context = PublishContext()
-        while self.isTaking, let replay = session.state.retained.first {
+        while self.isTaking, let replay = session.state.retained.first, self.linkHasRoom(for: session) {
             guard chunks < RetainedDelivery.chunksPerTick else {
                 if !self.isDirty { self.shard.markDirty(self) }
                 return
             }
             chunks += 1
             guard session.state.log.waitingCount < self.shard.retainedChunkCount else { return }
-            let chunk: RetainedChunk<RetainedCursor> = self.shard.nextChunk(of: replay)
+            let chunk = self.shard.nextChunk(of: replay, bytesMax: max(self.linkRoom, SendPacer.windowMin))
             let identifier: UInt32 = replay.subscriptionIdentifier
             self.shard.forEachMessage(in: chunk, of: replay, for: session) { message, qos in
                 guard qos != .atMostOnce else {
@@ -76,11 +76,22 @@ extension Shard {
         max(1, min(RetainedDelivery.chunkCount, self.configuration.maximumQueuedMessages / 8))
     }
 
-    func nextChunk(of replay: RetainedDelivery) -> RetainedChunk<RetainedCursor> {
+    /// The next chunk ends with the message that reaches `bytesMax`.
+    func nextChunk(of replay: RetainedDelivery, bytesMax: Int) -> RetainedChunk<RetainedCursor> {
+        let chunk = self.nextChunk(of: replay)
+        var bytes = 0
+        for (index, entry) in chunk.entries.enumerated() {
+            if bytes >= bytesMax { return self.nextChunk(of: replay, countMax: index) }
+            entry.withRecord { bytes += $0.count }
+        }
+        return chunk
+    }
+
+    func nextChunk(of replay: RetainedDelivery, countMax: Int = .max) -> RetainedChunk<RetainedCursor> {
         self.shared.retainedMessages(
             filter: replay.filter,
             from: replay.cursor,
-            limit: self.retainedChunkCount,
+            limit: min(countMax, self.retainedChunkCount),
             nowMilliseconds: self.nowMilliseconds
         )
     }

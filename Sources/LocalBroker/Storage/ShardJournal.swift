@@ -45,7 +45,11 @@ struct ShardJournal {
     var awaitedShards: UInt64 = 0
     /// The same for clients' QoS 1 messages, which need no storage if their subscribers acknowledge them first.
     var confirmingShards: UInt64 = 0
-    var skipsWriteDelay: Bool = false
+    fileprivate var skipsWriteDelay: Bool = false
+    /// The same for the next messages from a peer.
+    var hasPeerWriteRequest: Bool = false
+    /// The last of the publishers' write requests that the outbox has followed.
+    var outboxWriteRequest: UInt64 = 0
     var writeObservers: [@Sendable () -> Void] = []
     /// Arriving sessions that have got messages.
     var arriving: Set<UInt32> = []
@@ -55,7 +59,7 @@ struct ShardJournal {
 
     fileprivate var isEmpty: Bool {
         self.entries.isEmpty && self.promise == nil && self.groups.isEmpty && self.reads.isEmpty
-            && self.earlierPromises.isEmpty
+            && self.earlierPromises.isEmpty && (!self.skipsWriteDelay || self.open.isEmpty)
     }
 
     /// Whether nothing waits for this tick but acknowledgements to clients and peers.
@@ -88,6 +92,7 @@ struct ShardJournal {
     /// they are written in the meantime.
     fileprivate mutating func takePromiseToDefer() -> StoragePromise? {
         guard let promise = self.promise.take() else { return nil }
+        promise.skipsWriteDelay = self.skipsWriteDelay
         if self.hasUndeferred {
             self.promise = StoragePromise()
             promise.submittedPart = self.promise
@@ -134,7 +139,7 @@ struct ShardJournal {
         submission.groups = exchange(&self.groups, with: [])
         submission.urgency = urgency
         submission.skipsWriteDelay =
-            exchange(&self.skipsWriteDelay, with: false) || self.policy.hasWaitingPublisher && !promises.isEmpty
+            self.skipsWriteDelay || promises.contains { $0.skipsWriteDelay || self.policy.hasWaitingPublisher }
         self.entries.reserveCapacity(submission.entries.count)
         guard !promises.isEmpty else { return submission }
         self.isUnconfirmed = false
@@ -169,6 +174,16 @@ extension Shard {
         self.beginTick()
     }
 
+    /// Ends the write delay for the changes of this tick and earlier ones, because somebody cannot continue without them.
+    ///
+    /// - Parameter atPeersToo: also for the next messages that go to each peer or to the outbox.
+    func skipWriteDelay(atPeersToo: Bool = false) {
+        guard self.configuration.writeDelayMilliseconds > 0 else { return }
+        self.journal.skipsWriteDelay = true
+        if atPeersToo { self.shared.waitingPublishers.requestWrite() }
+        self.beginTick()
+    }
+
     /// Reads something after everything that was submitted before is written.
     func read(_ read: TailRead) {
         self.journal.reads.append(read)
@@ -193,6 +208,7 @@ extension Shard {
     /// for a broken disk.
     func afterStorage(ifNeeded isNeeded: Bool, _ body: @escaping () -> Void) {
         guard isNeeded else { return body() }
+        self.skipWriteDelay()
         self.awaitStorage().afterwards.append(body)
     }
 
@@ -203,7 +219,7 @@ extension Shard {
         while let session = self.journal.dirtyHistories.popLast() { self.reconciler.histories.store(session) }
         if self.journal.awaitedShards | self.journal.confirmingShards != 0 { self.delivery.postOutboxes() }
         if self.shared.storage != nil {
-            let isWaiting: Bool = self.shared.waitingPublishers.isAny(now: self.now)
+            let isWaiting = self.shared.waitingPublishers.isAny(now: self.now) || self.isDraining || self.isStopping
             let count: UInt64 = self.journal.messageCount
             self.journal.policy.update(hasWaitingPublisher: isWaiting, count: count, now: self.now)
         }
@@ -214,6 +230,7 @@ extension Shard {
         defer {
             self.journal.isUrgent = false
             self.journal.hasUndeferred = false
+            self.journal.skipsWriteDelay = false
             self.journal.urgency = .lazy
             if !self.journal.isPositionTimerArmed, !self.journal.positions.isEmpty { self.armPositionTimer() }
         }
@@ -276,7 +293,8 @@ extension Shard {
             return (.group(self.addGroup(parts: shards.nonzeroBitCount + 1)), shards)
         }
         promise.openShards += shards.nonzeroBitCount
-        return (.confirmation(NIOLoopBound(promise, eventLoop: self.eventLoop)), shards)
+        let bound = NIOLoopBound(promise, eventLoop: self.eventLoop)
+        return (.confirmation(bound, skipsWriteDelay: self.journal.skipsWriteDelay), shards)
     }
 
     /// Makes this submission part of another shard's atomic write. So its changes to a session are also stored before
@@ -423,6 +441,7 @@ extension Shard {
         let promise: StoragePromise = self.awaitStorage()
         if let position { promise.positions.append(position) }
         if isExact { self.journal.stopDeferring() } else { promise.peerWaits += 1 }
+        if exchange(&self.journal.hasPeerWriteRequest, with: false) { self.skipWriteDelay() }
         self.whenComplete(promise, body)
     }
 
@@ -436,6 +455,7 @@ extension Shard {
 
     /// Calls `body` when everything that this tick submits is stored, however many attempts that takes.
     func whenStored(_ body: @escaping () -> Void) {
+        self.skipWriteDelay()
         self.whenComplete(self.awaitStorage(), body)
     }
 

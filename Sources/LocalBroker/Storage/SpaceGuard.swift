@@ -43,17 +43,15 @@ final class SpaceGuard: Sendable {
     }
 
     /// Safe on any thread.
-    @discardableResult
-    func updateQueueSpace(_ change: (inout QueueSpace) -> Void) -> QueueSpace {
-        self.queueSpace.withLock { (space) -> QueueSpace in
+    func updateQueueSpace(_ change: (inout QueueSpace) -> Void) {
+        self.queueSpace.withLock { space in
             var changed: QueueSpace = space
             change(&changed)
             space = changed
-            guard changed.capacity > 0 else { return changed }
+            guard changed.capacity > 0 else { return }
             let limits: QueueSpace.Limits = changed.limits
             self.offlineQueueBytes.store(limits.offline, ordering: .relaxed)
             self.connectedQueueBytes.store(limits.connected, ordering: .relaxed)
-            return changed
         }
     }
 
@@ -70,11 +68,17 @@ final class SpaceGuard: Sendable {
     }
 
     /// - Parameter hasPendingChanges: whether the writer has accepted changes that it has not yet written.
-    func measureIfDue(hasPendingChanges: Bool) async {
+    func measureIfDue(hasPendingChanges: Bool, hasObsoleteQueues: Bool) async {
         guard self.budget.withLock({ $0.needsMeasurement(now: .now) }) else { return }
         guard let space = await self.storage.maintainReserve() else { return }
         self.updateQueueSpace {
-            $0.onDatabase(size: space.database, used: space.database - space.reusable, free: space.free, now: .now())
+            $0.onDatabase(
+                size: space.database,
+                used: space.database - space.reusable,
+                free: space.free,
+                hasObsoleteQueues: hasObsoleteQueues,
+                now: .now()
+            )
         }
         self.update { budget in
             if !hasPendingChanges { budget.onWritten() }

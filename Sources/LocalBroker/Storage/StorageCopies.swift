@@ -120,7 +120,7 @@ extension Broker {
         let bound: NIOLoopBound<() -> Void> = NIOLoopBound(done, eventLoop: self.linkLoop)
         self.linkShard.journal.writeObservers.append { bound.eventLoop.execute { bound.value() } }
         // This gives the next submission a ticket.
-        self.linkShard.afterStorage(ifNeeded: true) {}
+        self.linkShard.awaitStorage().afterwards.append {}
     }
 
     /// Calls `done` when an attempt has been made to store what each shard has.

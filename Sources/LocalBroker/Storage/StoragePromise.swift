@@ -11,6 +11,8 @@ final class StoragePromise {
     var outcome = Outcome.open
     /// Messages of this tick or an earlier one are waiting for disk space. The outcome covers this tick only.
     var isPartial: Bool = false
+    /// If it is deferred: its tick asked to skip the write delay.
+    var skipsWriteDelay: Bool = false
     /// Connections with answers that wait for it.
     var connections: [Connection] = []
     /// Called after each attempt to store.

@@ -5,7 +5,7 @@ enum StorageTie: Sendable {
     /// Both shards' changes are written in one transaction.
     case group(StorageGroup)
     /// The receiving shard reports when each delivery is stored or acknowledged, and so may defer them.
-    case confirmation(NIOLoopBound<StoragePromise>)
+    case confirmation(NIOLoopBound<StoragePromise>, skipsWriteDelay: Bool)
 }
 
 extension Shard {
@@ -13,7 +13,8 @@ extension Shard {
     func honor(_ tie: StorageTie, of sender: Int) {
         switch tie {
         case .group(let group): self.join(group)
-        case .confirmation(let waiting):
+        case .confirmation(let waiting, let skipsWriteDelay):
+            if skipsWriteDelay { self.skipWriteDelay() }
             let promise: StoragePromise = self.awaitStorage()
             promise.peerWaits += 1
             promise.afterwards.append {

@@ -114,7 +114,7 @@ final class StorageWriter: Sendable {
     /// - Returns: false if there is no room. Then it is written later, together with other changes.
     /// - Throws: any other failure of the storage.
     func begin(_ entries: [JournalEntry]) async throws -> Bool {
-        await self.space?.measureIfDue(hasPendingChanges: false)
+        await self.space?.measureIfDue(hasPendingChanges: false, hasObsoleteQueues: false)
         let changes = self.pending.withLock { pending in
             for entry in entries { pending.add(entry) }
             return pending.take()
@@ -260,8 +260,8 @@ final class StorageWriter: Sendable {
             request.continuation.resume(with: await self.writeSeparately(request.changes))
         }
         if let space = self.space {
-            let hasPendingChanges: Bool = self.pending.withLock { !$0.isEmpty }
-            await space.measureIfDue(hasPendingChanges: hasPendingChanges)
+            let (hasChanges, hasTails) = self.pending.withLock { (!$0.isEmpty, !$0.tails.isEmpty) }
+            await space.measureIfDue(hasPendingChanges: hasChanges, hasObsoleteQueues: hasTails)
         }
         return self.takeBatch(syncs: syncs, reads: reads)
     }

@@ -29,7 +29,7 @@ struct StorageSubmission: Sendable {
     /// The groups that it belongs to.
     var groups: [StorageGroup] = []
     var urgency: WriteUrgency = .immediate
-    /// A bridge's QoS 2 exchange or a waiting publisher needs it. The write delay would limit them to one window per write.
+    /// A client or a transfer cannot continue until it is written.
     var skipsWriteDelay: Bool = false
     /// The estimated disk space for its new messages. Set by the writer.
     var bytes: Int = 0

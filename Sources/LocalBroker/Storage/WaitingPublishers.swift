@@ -11,6 +11,16 @@ final class WaitingPublishers: Sendable {
     private let leaseEnd = Atomic<UInt64>(0)
     /// The same for this node's own clients. Only these are reported to peers.
     private let localLeaseEnd = Atomic<UInt64>(0)
+    /// Counts the requests for a single early write at the peers, which need no lease.
+    private let writeRequests: Atomic<UInt64> = Atomic(0)
+
+    func requestWrite() { self.writeRequests.wrappingAdd(1, ordering: .relaxed) }
+
+    /// Whether a write was requested after the request `seen`, which is then advanced.
+    func takeWriteRequest(after seen: inout UInt64) -> Bool {
+        let last = self.writeRequests.load(ordering: .relaxed)
+        return exchange(&seen, with: last) != last
+    }
 
     func isAny(now: NIODeadline) -> Bool { now.uptimeNanoseconds < self.leaseEnd.load(ordering: .relaxed) }
 
@@ -34,6 +44,14 @@ extension Broker {
     package func hasNewWaitingPublisher(after announced: inout NIODeadline, now: NIODeadline) -> Bool {
         self.shared.waitingPublishers.takeLocalReport(after: &announced, now: now)
     }
+
+    /// Whether a peer must be asked to write the next messages without its write delay. Advances `announced`.
+    package func hasNewWriteRequest(after announced: inout UInt64) -> Bool {
+        self.shared.waitingPublishers.takeWriteRequest(after: &announced)
+    }
+
+    /// Must be called on the link loop.
+    package func noteWriteRequestOfPeer() { self.linkShard.journal.hasPeerWriteRequest = true }
 
     package func noteWaitingPublisherAtPeer(now: NIODeadline) {
         self.shared.waitingPublishers.report(isLocal: false, now: now)

@@ -97,6 +97,7 @@ enum GoldenFrames {
         (.held(sequence: 301), "03 84 ad 02"),
         (.completedJobs([0x0102]), "0a 88 01 00 00 00 00 00 00 01 02"),
         (.waitingPublisher, "01 89"),
+        (.writeRequest, "01 8d"),
         (.verifiedPasswords([1 << 120 | 2]), "12 8a 01 01 00 00 00 00 00 00 00 00 00 00 00 00 00 00 02"),
         (
             .backpressure([.init(.busyGroup, filter: Array("$share/g/t".utf8))]),

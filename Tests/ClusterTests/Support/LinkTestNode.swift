@@ -91,6 +91,10 @@ final class LinkTestNode: LinkHost, LinkObserver, FailoverObserver {
 
     func noteWaitingPublisher(now: NIODeadline) {}
 
+    func hasNewWriteRequest(after announced: inout UInt64) -> Bool { false }
+
+    func noteWriteRequest() {}
+
     func verifiedPasswords(after serial: inout UInt64, countMax: Int) -> [UInt128] { [] }
 
     func noteVerifiedPasswords(_ digests: [UInt128]) {}

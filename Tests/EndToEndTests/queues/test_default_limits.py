@@ -85,24 +85,33 @@ def test_abandoned_sessions_are_reported_and_leave_room_for_others(cluster, smal
     assert not status(node)["storage"]["failing"]
 
 
-@pytest.mark.full
-@pytest.mark.parametrize("fails", [True, False])
-def test_a_full_queue_fits_on_a_smaller_partner(cluster, tmp_path, small_data, fails):
+def test_a_queue_outgrows_its_replica_instead_of_dropping_messages(cluster, tmp_path, small_data):
     large = cluster.node(flags=["--data", str(tmp_path / "data")])
     small = cluster.node(join=[large], flags=small_data)
     wait_for_copies([large, small])
     leave_session(large, "historian", "data/#")
-    sent = 0
-    while ("messages_dropped", "historian") not in alerts(large):
-        assert sent < 3000
-        send(large, "readings", range(sent, sent := sent + 16), 1, 10_000)
-    count = queued(large)
+    for first in range(0, 800, 16):
+        send(large, "readings", range(first, first + 16), 1, 50_000)
+    assert queued(large) == 800
+    until(lambda: "no_replica" in dict(alerts(large)), "the missing replica is reported")
+    with Flow(large, "historian") as historian:
+        assert take(historian, 800) == list(range(800))
+    wait_for_copies([large, small])
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("fails", "count"), [(True, 900), (False, 900), (True, 1500), (False, 1500)])
+def test_a_deep_queue_moves_to_a_smaller_partner(cluster, tmp_path, small_data, fails, count):
+    large = cluster.node(flags=["--data", str(tmp_path / "data")])
+    small = cluster.node(join=[large], flags=small_data)
+    leave_session(large, "historian", "data/#")
+    send(large, "readings", range(count), 1, 10_000)
+    wait_for_copies([large, small])
     if fails:
         large.kill()
         wait_for_adoption(small)
     with Flow(small, "historian") as historian:
         assert take(historian, count) == list(range(count))
-    assert count > 500
 
 
 @pytest.mark.parametrize("size", [0, 10_000])

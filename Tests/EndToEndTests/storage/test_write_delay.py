@@ -7,9 +7,10 @@ import pytest
 
 from support.dunlin import PUBLISH, Client, RawSession, until
 from support.power import WRITES, Disk
-from support.replicas import PINGREQ, PINGRESP, PUBACK, TOPIC, expect_messages, keep_session, publish
+from support.replicas import PINGREQ, PINGRESP, PUBACK, TOPIC, expect_messages, keep_session, publish, wait_for_backup
 
 DELAY_MS = 1000
+PUBREC, PUBREL, PUBCOMP = 0x50, 0x62, 0x70
 
 
 @pytest.fixture
@@ -62,12 +63,12 @@ def test_what_is_delivered_meanwhile_is_acknowledged_at_once_and_never_written(n
 def test_waiting_messages_share_a_write_and_are_acknowledged_after_it(node):
     keep_session(node)
     with RawSession(node, "publisher") as publisher:
-        replies = send(publisher, 10)
-        replies += [publisher.packet() for _ in range(10 - len(replies))]
-        assert replies == [(PUBACK, number.to_bytes(2, "big")) for number in range(2, 12)]
+        replies = send(publisher, 5)
+        replies += [publisher.packet() for _ in range(5 - len(replies))]
+        assert replies == [(PUBACK, number.to_bytes(2, "big")) for number in range(2, 7)]
         node.kill()
     node.start()
-    expect_messages(node, 11)
+    expect_messages(node, 6)
 
 
 @pytest.mark.matrix(every=2)
@@ -97,3 +98,61 @@ def test_a_publisher_that_waits_for_each_acknowledgement_is_not_held_to_the_dela
         until(lambda: any(is_written_early() for _ in range(10)), "an acknowledgement before the delay has elapsed")
         node.kill()
     expect_messages(node.start(), next(numbers) - 1)
+
+
+@pytest.fixture(params=["one node", "across a link"])
+def ends(request, cluster, tmp_path):
+    """The nodes of the publisher and of the subscriber."""
+
+    def start(name, *join):
+        return cluster.node(name, join, ["--data", str(tmp_path / name), "--write-delay", str(DELAY_MS)])
+
+    first = start("first")
+    if request.param == "one node":
+        return first, first
+    second = start("second", first)
+    wait_for_backup(first, second)
+    wait_for_backup(second, first)
+    return first, second
+
+
+def expect_early(node, exchange):
+    """Waits for consecutive exchanges that end before the delay, because a single one may share an unrelated write."""
+
+    def is_early(number):
+        # A new connection has not been recognized as a waiting publisher, and may be on either shard.
+        with RawSession(node, f"publisher{number}") as publisher:
+            publisher.subscribe("unused", 0)
+            began = time.monotonic()
+            exchange(publisher)
+            return not may_have_written(began)
+
+    until(lambda: all(map(is_early, range(4))), "exchanges end before the delay has elapsed")
+
+
+def test_a_publisher_near_the_end_of_a_small_window_is_not_delayed(ends):
+    keep_session(ends[1])
+
+    def exchange(publisher):
+        for number in range(1, 7):
+            publisher.send(PUBLISH | 2, TOPIC + bytes([0, number]))
+        assert [publisher.packet() for _ in range(6)] == [(PUBACK, bytes([0, number])) for number in range(1, 7)]
+
+    expect_early(ends[0], exchange)
+
+
+def test_no_step_of_a_qos_2_exchange_is_delayed(ends):
+    with RawSession(ends[1], "subscriber") as subscriber:
+        subscriber.subscribe("kept", 2)
+
+        def exchange(publisher):
+            publisher.send(PUBLISH | 4, TOPIC + b"\0\1")
+            assert publisher.packet() == (PUBREC, b"\0\1")
+            publisher.send(PUBREL, b"\0\1")
+            assert publisher.packet() == (PUBCOMP, b"\0\1")
+            packet_id = subscriber.packet()[1][-2:]
+            subscriber.send(PUBREC, packet_id)
+            assert subscriber.packet() == (PUBREL, packet_id)
+            subscriber.send(PUBCOMP, packet_id)
+
+        expect_early(ends[0], exchange)

@@ -54,6 +54,22 @@ struct QueuePacingTests {
         #expect(delays.contains { $0 > .zero } == (interval < 10))
     }
 
+    @Test("moving a queue between a replica and the database never lowers the limits")
+    func moving() {
+        var space = QueueSpace()
+        func limit(at minute: Int, own: Int, replica: Int, isDeleting: Bool = false) -> Int {
+            let (free, now) = (1000 - own - replica, Self.time(minute * 60_000))
+            space.onDatabase(size: own, used: own, free: free, hasObsoleteQueues: isDeleting, now: now)
+            space.onReplicas(size: replica, used: replica, free: free, now: now)
+            return space.limits.offline
+        }
+        #expect((0...30).map { limit(at: $0, own: 200, replica: 100) }.last == 300)
+        #expect(limit(at: 31, own: 300, replica: 100) == 300)
+        #expect(limit(at: 32, own: 300, replica: 300, isDeleting: true) == 300)
+        #expect(limit(at: 33, own: 500, replica: 300, isDeleting: true) == 300)
+        #expect(limit(at: 34, own: 350, replica: 0) == 250)
+    }
+
     @Test("queue limits follow a lasting loss of space, but not a brief one")
     func space() {
         var space = QueueSpace()

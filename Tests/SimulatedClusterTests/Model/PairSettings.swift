@@ -20,6 +20,8 @@ struct PairSettings {
     let faultCount: Int
     /// All but the first few messages of a queue are only on disk.
     private let spillsEarly: Bool
+    /// The nodes use the write delay that `init` configures.
+    private let delaysWrites: Bool
 
     init(seed: UInt64) {
         var generator = SplitMix64(seed: seed ^ 0x5041_4952)
@@ -28,6 +30,8 @@ struct PairSettings {
         self.withoutReplica = pick(.degrade, .degrade, .degrade, .degrade, .wait, .reject)
         self.hasAccurateClocks = pick(true, true, false)
         self.spillsEarly = pick(true, false)
+        // Alternating ensures that even the few seeds of the default tier cover both cases.
+        self.delaysWrites = !seed.isMultiple(of: 2)
         self.faultCount = TestEnvironment.scaled(4, full: 24)
     }
 
@@ -35,5 +39,8 @@ struct PairSettings {
         if self.spillsEarly { configuration.queueMemoryBytes = 512 }
         if self.queuePolicy != .unlimited { configuration.maximumQueuedMessages = Self.queueLimit }
         configuration.rejectsWhenQueueFull = self.queuePolicy == .reject
+        if self.delaysWrites {
+            configuration.writeDelayMilliseconds = BrokerConfiguration.recommendedWriteDelayMilliseconds
+        }
     }
 }

@@ -225,14 +225,14 @@ package final class IncomingLink: ChannelDuplexHandler, RemovableChannelHandler 
             self.hub.host.setPressure(filters, of: peer.outlet)
         case .completedJobs(let jobs):
             self.hub.host.noteCompletedJobs(jobs)
+        case .writeRequest:
+            self.hub.host.noteWriteRequest()
         case .waitingPublisher:
             self.hub.host.noteWaitingPublisher(now: self.hub.loop.now)
         case .verifiedPasswords(let digests):
             if self.hub.credentials.isProtected { self.hub.host.noteVerifiedPasswords(digests) }
         case .retiredDirectories(let directories):
             self.hub.admission?.onRetired(directories)
-        case .volume(let volume):
-            peer.volume = volume
         case .outbox(let report):
             self.hub.lifecycle?.onReport(report, from: peer)
         case .checkRequest(let request):

@@ -28,6 +28,7 @@ final class LinkFeed {
     private var hasSentPressure: Bool = false
     private var completedJobsCursor: UInt64 = 0
     private var waitingPublisherAnnounced: NIODeadline = .distantPast
+    private var writeRequestAnnounced: UInt64 = 0
     /// Nil if the link is not encrypted.
     private var verifiedPasswordsCursor: UInt64?
     private(set) var snapshotsSent: UInt64 = 0
@@ -86,6 +87,9 @@ final class LinkFeed {
                     self.host.hasNewWaitingPublisher(after: &self.waitingPublisherAnnounced, now: now)
                 {
                     try self.output.send(.waitingPublisher)
+                }
+                if batch.sequenced > 0, self.host.hasNewWriteRequest(after: &self.writeRequestAnnounced) {
+                    try self.output.send(.writeRequest)
                 }
                 try self.output.send(batch)
             }

@@ -37,6 +37,10 @@ package protocol LinkHost: AnyObject {
     func hasNewWaitingPublisher(after announced: inout NIODeadline, now: NIODeadline) -> Bool
     func noteWaitingPublisher(now: NIODeadline)
 
+    /// Whether a peer must be asked to write the next messages without its write delay. Advances `announced`.
+    func hasNewWriteRequest(after announced: inout UInt64) -> Bool
+    func noteWriteRequest()
+
     /// The next digests of verified passwords to announce. Advances the position.
     func verifiedPasswords(after serial: inout UInt64, countMax: Int) -> [UInt128]
     func noteVerifiedPasswords(_ digests: [UInt128])

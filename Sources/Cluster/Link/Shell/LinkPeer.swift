@@ -29,9 +29,6 @@ package final class LinkPeer {
     /// Its initial control messages have arrived. Set by the layer that interprets them.
     var hasAnnouncedState = false
     var statistics = LinkStatistics()
-    /// Its data volume, and what it was last told about this node's.
-    var volume: VolumeUse?
-    var announcedVolume: VolumeUse?
     var clock = PeerClock()
     /// The log says that its wall clock is far off.
     var isClockReported = false
