@@ -129,7 +129,7 @@ extension Delivery {
             } else if !hasMember, message.qos != .atMostOnce {
                 self.shard.noteDiscarded(of: session, .groupEnded)
             }
-            self.forwardShares(message, key: question.key, hops: 0, keepsStamp: true, &context)
+            self.forwardShares(message, key: question.key, hops: 0, &context)
         }
         // A migrating session has not ended, and may be on a node that this one cannot reach.
         if unassigned.readableBytes > 0 { _ = self.keepUnassigned?(unassigned) }
@@ -144,7 +144,7 @@ extension Delivery {
         _ context: inout PublishContext
     ) -> Bool {
         guard let group = self.reader.group(filter) else { return false }
-        let ready: Route? = message.stamp == 0 ? nil : self.chooseReadyMember(ofGroup: group, filter, question)
+        let ready: Route? = message.hasOnlyTime ? self.chooseReadyMember(ofGroup: group, filter, question) : nil
         guard let member = ready ?? self.chooseMember(ofGroup: group, question) else { return false }
         self.publishSerial &+= 1
         self.deliverToMember(message, by: member, ofGroup: group, &context)
@@ -167,13 +167,10 @@ extension Delivery {
 
     /// Sends the current message to the peers that were chosen for groups, one copy each. The copy names the groups and
     /// is for nobody else there: ordinary subscribers get another one, at their own QoS.
-    ///
-    /// - Parameter keepsStamp: the message's stamp, if it has one, is the time when it was first queued.
     func forwardShares(
         _ message: MessageView,
         key: UInt32,
         hops: UInt8,
-        keepsStamp: Bool = false,
         _ context: inout PublishContext
     ) {
         guard !self.remoteShares.isEmpty else { return }
@@ -193,7 +190,7 @@ extension Delivery {
                 var copy = message
                 copy.groups = names
                 copy.qos = receiver.qos
-                if !keepsStamp { copy.stamp = 0 }
+                copy.stamp = 0
                 self.publishSerial &+= 1
                 self.add(receiver, of: copy, toShard: Shard.linkShard, &context)
                 self.finish(copy, &context)
@@ -223,7 +220,7 @@ extension Delivery {
             if self.deliverToGroup(message, filter, question, &context) || message.qos == .atMostOnce { continue }
             NamedGroups.append(message, forGroup: filter, key: groups.key, to: &unassigned)
         }
-        self.forwardShares(message, key: groups.key, hops: groups.hops, keepsStamp: true, &context)
+        self.forwardShares(message, key: groups.key, hops: groups.hops, &context)
         if unassigned.readableBytes > 0, self.keepUnassigned?(unassigned) == true, self.shared.storage != nil {
             context.awaits.storage = true
         }

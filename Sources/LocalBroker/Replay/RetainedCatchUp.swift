@@ -186,12 +186,13 @@ final class RetainedCatchUp {
 
     /// Returns the record that the store would keep for a delivered message, or nothing if it must not adopt it.
     private func recordToAdopt(_ message: MessageView) -> [UInt8] {
+        // Releases up to 0.5.0 also gave a timestamp to an ordinary message that was queued for a share group.
+        guard message.retain else { return [] }
         // A queue does not keep the publisher, whose permission could then never be checked.
         guard message.payload.isEmpty || !self.shard.shared.access.configuration.checksRetainedSource,
             self.unstoredBytes + MessageRecord.size(of: message) <= Self.unstoredBytesMax
         else { return [] }
         var value: MessageView = message
-        value.retain = true
         value.groups = UnsafeRawBufferPointer(start: nil, count: 0)
         // The identifiers of overlapping subscriptions precede the publisher's properties.
         while value.properties.first == Self.subscriptionIdentifierProperty,

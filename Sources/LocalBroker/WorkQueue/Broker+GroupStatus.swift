@@ -110,12 +110,11 @@ private final class GroupCensus {
         self.groups[filter, default: GroupStatus()].add(status)
     }
 
-    /// A job that was sent at once has no time. It has been waiting since its member disconnected.
+    /// A job that an older release queued may have no time. It then counts as waiting since its member disconnected.
     private func age(of record: UnsafeRawBufferPointer, in session: Session) -> Int {
         let now: UInt64 = self.shard.shared.wallClock()
-        let stamp: UInt64 = MessageRecord.read(record)?.stamp ?? 0
-        let since: UInt64 =
-            stamp != 0 ? HybridTimestamp(rawValue: stamp).milliseconds : session.connection == nil ? session.since : now
+        let since =
+            MessageRecord.read(record).flatMap(PublicationTime.of) ?? (session.connection == nil ? session.since : now)
         return Int((now - min(since, now)) / 1_000)
     }
 

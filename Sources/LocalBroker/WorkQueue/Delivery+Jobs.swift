@@ -2,7 +2,7 @@ import NIOCore
 import Protocol
 import Synchronization
 
-/// Routes jobs that have been queued for another member. They carry the time of that in their `stamp`.
+/// Routes jobs that have been queued for another member. They carry the time of that as their `PublicationTime`.
 extension Delivery {
     /// Who can take a group's jobs.
     enum GroupDemand {
@@ -109,7 +109,7 @@ extension Delivery {
         var context = PublishContext()
         self.deliverToMember(job, by: member, ofGroup: group, &context)
         self.finish(job, &context)
-        self.forwardShares(job, key: key, hops: 0, keepsStamp: true, &context)
+        self.forwardShares(job, key: key, hops: 0, &context)
     }
 
     /// Queues a message for a member of its group.
@@ -121,17 +121,8 @@ extension Delivery {
         retain: Bool,
         _ context: inout PublishContext
     ) {
-        var job: MessageView = message
-        let waits: Bool =
-            session.connection == nil || session.state.log.waitingCount > 0
-            || session.state.log.unfinishedCount >= session.window
-        if job.stamp == 0, waits {
-            job.stamp = HybridTimestamp(milliseconds: self.shard.wallTime(ago: 0)).rawValue
-            // Other sessions may have stored the message without its time.
-            self.storedMessage = 0
-        }
         self.enqueue(
-            job,
+            message,
             for: session,
             qos: receiver.qos,
             retain: retain,
@@ -142,7 +133,7 @@ extension Delivery {
         if session.connection == nil {
             self.shard.jobs.onJob(receiver.share, for: session)
         } else if session.isSaturated {
-            self.shard.busyMembers.onJobs(for: session, areMoved: message.stamp != 0)
+            self.shard.busyMembers.onJobs(for: session, areMoved: message.hasOnlyTime)
         }
     }
 

@@ -92,7 +92,7 @@ struct JobPage {
         guard let filter: [UInt8] = self.session.state.shares.filter(self.share),
             let group: UInt32 = self.shard.reader.group(filter)
         else { return nil }
-        guard var job: MessageView = MessageRecord.read(record) else {
+        guard let job: MessageView = MessageRecord.read(record) else {
             self.shard.logger.error(
                 "a queued message is missing from storage; it will not be delivered",
                 metadata: ["client": "\(self.session.clientID.text.logged)"]
@@ -100,7 +100,6 @@ struct JobPage {
             return .nobody
         }
         if job.id.isWill, !self.shard.wills.admit(job.id, isOwn: true) { return .nobody }
-        if job.stamp == 0 { job.stamp = HybridTimestamp(milliseconds: max(1, self.session.since)).rawValue }
         let holder: SubscriberID = self.session.subscriberID
         let question: ShareChooser.Question = delivery.shareQuestion(job)
         let member: Route? =
@@ -108,7 +107,9 @@ struct JobPage {
             ? delivery.chooseOfflineMember(ofGroup: group, besides: holder)
             : delivery.chooseReadyMember(ofGroup: group, filter, question, besides: holder)
         guard let member else { return nil }
-        delivery.move(job, to: member, ofGroup: group, key: question.key)
+        PublicationTime.with(job.hasOnlyTime ? nil : self.session.since, asOriginOf: job) {
+            delivery.move($0, to: member, ofGroup: group, key: question.key)
+        }
         return member.subscriber.isPeer ? .peer : .local
     }
 
