@@ -6,6 +6,12 @@ import NIOCore
 import Protocol
 import Support
 
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
+
 /// Opens a bridge's two connections, joins them, and starts over when either ends. Owned by the bridge's event loop.
 ///
 /// The remote is contacted only while this node holds the local session.
@@ -183,7 +189,8 @@ final class RunnerShell {
         }
         let attempt: RemoteAttempt = self.schedule.attempt
         let isClean: Bool = self.recovery.needsCleanStart(isPaired: session.isPaired) && !self.remoteSession.isDiscarded
-        let connect: Connect = attempt.connect(self.plan.configuration, forcesCleanStart: isClean)
+        let time = Date.ISO8601FormatStyle(includingFractionalSeconds: true).format(Date())
+        let connect = attempt.connect(self.plan.configuration, forcesCleanStart: isClean, time: time)
         let handshake: RemoteHandshake = RemoteHandshake(
             to: attempt.server,
             connect: connect,
@@ -262,6 +269,7 @@ final class RunnerShell {
         setup.removedFilters = session.removedFilters
         setup.stateQoS = attempt.stateQoS
         setup.retainsState = attempt.retainsState
+        setup.hasHealthWill = attempt.hasHealthWill
         let window: Int = Splice.fullWindow(plan: self.plan, setup: setup)
         let unfinished: UnfinishedExchanges = local.link.unfinishedExchanges(window: window)
         setup.sweep = self.recovery.onConnected(

@@ -17,17 +17,24 @@ struct AttemptRound: Sendable {
     /// - Parameter servers: must not be empty.
     init(_ servers: [ServerAddress], _ configuration: BridgeConfiguration) {
         self.dialects = RemoteAttempt.Dialect.all(for: configuration)
-        self.hasWill = configuration.stateTopic != nil
+        self.hasWill = configuration.stateTopic != nil || configuration.healthTopic != nil
         // AWS requires the same permission for a retained will as for other retained messages.
         let retainsState: Bool = configuration.forwardsRetain || configuration.service != .aws
-        self.initial = RemoteAttempt(server: servers[0], dialect: self.dialects[0], retainsState: retainsState)
+        self.initial = RemoteAttempt(
+            server: servers[0],
+            dialect: self.dialects[0],
+            retainsState: retainsState,
+            hasHealthWill: self.hasWill && configuration.stateTopic == nil
+        )
         self.attempt = self.initial
         self.remaining = Array(servers.dropFirst())
     }
 
     /// Adapts the attempt to what the server has asked for. Returns false if nothing is left to adapt.
     mutating func fallBack(after failure: AttemptFailure) -> Bool {
-        guard case .refused(let answer) = failure else { return failure == .closed && self.useNextDialect() }
+        guard case .refused(let answer) = failure else {
+            return failure == .closed && (self.useNextDialect() || self.omitHealthWill())
+        }
         switch answer.reason {
         case .unsupportedProtocolVersion:
             return self.useNextDialect()
@@ -37,6 +44,8 @@ struct AttemptRound: Sendable {
         case .qosNotSupported where self.hasWill && self.attempt.stateQoS != .atMostOnce:
             self.attempt.stateQoS = .atMostOnce
             return true
+        case .notAuthorized, .topicNameInvalid, .packetTooLarge, .unspecifiedError, .implementationSpecificError:
+            return self.omitHealthWill()
         default:
             guard let reference: String = answer.properties.serverReference else { return false }
             let others: [ServerAddress] = Self.servers(in: reference, answer.reason, from: self.attempt.server)
@@ -59,6 +68,13 @@ struct AttemptRound: Sendable {
     static func servers(in reference: String, _ reason: ReasonCode, from server: ServerAddress) -> [ServerAddress] {
         guard reason == .useAnotherServer || reason == .serverMoved else { return [] }
         return Array(server.others(in: reference).prefix(Self.serversPerReferenceMax))
+    }
+
+    /// A remote broker that refuses the health topic must still get the other messages.
+    private mutating func omitHealthWill() -> Bool {
+        guard self.attempt.hasHealthWill else { return false }
+        (self.attempt.hasHealthWill, self.attempt.dialect) = (false, self.initial.dialect)
+        return true
     }
 
     private mutating func useNextDialect() -> Bool {

@@ -29,6 +29,8 @@ package struct RemoteAttempt: Equatable, Sendable {
     /// These apply to the will and to the other messages on the state topic.
     package var retainsState: Bool
     package var stateQoS: QoS = .atLeastOnce
+    /// The will goes to the health topic.
+    package var hasHealthWill: Bool = false
 
     /// The address without the query of a WebSocket URL, which may contain a token.
     package var displayAddress: String { String(self.server.description.prefix { $0 != "?" }) }
@@ -37,7 +39,9 @@ package struct RemoteAttempt: Equatable, Sendable {
     package var echoes: Bool { self.dialect.version != .v5 && !self.dialect.isBridge }
 
     /// The CONNECT packet, without the password, which may have to be read from a file.
-    package func connect(_ configuration: BridgeConfiguration, forcesCleanStart: Bool) -> Connect {
+    ///
+    /// - Parameter time: the system time in ISO 8601, for a will on the health topic.
+    package func connect(_ configuration: BridgeConfiguration, forcesCleanStart: Bool, time: String = "") -> Connect {
         var connect: Connect = Connect(
             version: self.dialect.version,
             cleanStart: forcesCleanStart || configuration.sessionExpirySeconds == 0,
@@ -48,6 +52,9 @@ package struct RemoteAttempt: Equatable, Sendable {
         connect.isBridge = self.dialect.isBridge
         if let topic: String = configuration.stateTopic {
             connect.will = Will(topic: topic, payload: Array("0".utf8), qos: self.stateQoS, retain: self.retainsState)
+        } else if self.hasHealthWill, let topic = configuration.healthTopic {
+            let payload = OfflineHealth.payload(time: time)
+            connect.will = Will(topic: topic, payload: payload, qos: self.stateQoS, retain: self.retainsState)
         }
         if connect.version == .v5, configuration.sessionExpirySeconds > 0 {
             connect.properties.sessionExpiryInterval = UInt32(clamping: configuration.sessionExpirySeconds)

@@ -45,11 +45,14 @@ package struct Splice {
     private var isRemoteWritable: Bool = true
     /// The number of remote packets that have required an answer since the remote socket became full.
     private var answersWhileFull: Int = 0
+    private let hasHealthWill: Bool
 
     package init(plan: BridgePlan, setup: SpliceSetup, memory: SpliceMemory, now: NIODeadline) {
         var memory: SpliceMemory = memory
         memory.suspectsMessage = false
-        if !setup.remote.sessionPresent { memory.confirmedHealth = nil }
+        // Without a state topic, the will of the previous connection may have replaced the health message.
+        if !setup.remote.sessionPresent || plan.configuration.stateTopic == nil { memory.confirmedHealth = nil }
+        self.hasHealthWill = setup.hasHealthWill
         memory.poison.onConnected()
         memory.refusals.onConnected(now: now)
         memory.throttle.recover(now: now)
@@ -513,7 +516,10 @@ package struct Splice {
             self.phase = .closing
         }
         guard isOverdue || self.outgoing.reservedSlots == 0 else { return }
-        ShortPackets.writeDisconnect(version: self.effects.version, into: &self.effects.remote.buffer)
+        // DISCONNECT would discard the will, and leave a site that has stopped healthy.
+        if !self.hasHealthWill {
+            ShortPackets.writeDisconnect(version: self.effects.version, into: &self.effects.remote.buffer)
+        }
         self.effects.end(.stopped)
     }
 }

@@ -13,6 +13,7 @@ package struct SpliceSetup: Sendable {
     /// The highest QoS for the state topic.
     package var stateQoS: QoS = .atLeastOnce
     package var retainsState: Bool = true
+    package var hasHealthWill: Bool = false
     /// Identifiers to release before any message is sent.
     package var sweep: ReleaseSweep?
     package var fallback: QoSFallback = QoSFallback()

@@ -116,8 +116,10 @@ extension FailoverCoordinator {
             self.takeBack(from: name, for: owner)
             self.hub.past.sender.add(sender.counters)
             self.backlogs.makeRedundant(owner.name)
-        } else if let outlet = self.hub.gone[name]?.outlet.take() {
-            self.hub.detach(outlet)
+        } else {
+            // The sessions have these messages at their new nodes, so the end of the backlog loses nothing.
+            self.hub.gone[name]?.state.onRedirected()
+            if let outlet = self.hub.gone[name]?.outlet.take() { self.hub.detach(outlet) }
         }
         if shares.readableBytes > 0 { self.hub.host.redispatch(shares) }
     }

@@ -16,6 +16,8 @@ package final class AlertFile: Sendable {
         package var losses = LossRecords()
         /// When the active alerts began, by their identities.
         package var starts: [String: String] = [:]
+        /// The alerts of other nodes that must outlast those nodes. Nil in a file of release 0.5.0.
+        package var peerAlerts: [Alert]?
     }
 
     private struct State {

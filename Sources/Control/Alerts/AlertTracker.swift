@@ -29,13 +29,19 @@ package struct AlertTracker: Sendable {
     private var restoredStarts: [String: String]
     private let startedAt: NIODeadline
 
-    /// - Parameter starts: the `starts` of the node's previous process.
-    package init(starts: [String: String], now: NIODeadline) {
+    /// Continues from the `starts` and `lasting` alerts of the node's previous process.
+    package init(starts: [String: String], lasting: [Alert] = [], now: NIODeadline) {
+        for alert in lasting {
+            self.entries[alert.identity] = Entry(alert: alert, firstSeen: now, lastSeen: now, isActive: true)
+        }
         self.restoredStarts = starts
         self.startedAt = now
     }
 
     package var active: [Alert] { self.entries.values.filter(\.isActive).map(\.alert).sorted { $0.precedes($1) } }
+
+    /// The active alerts that stay while their node is absent.
+    package var lasting: [Alert] { self.active.filter(Self.outlastsItsNode) }
 
     /// Whether a condition has been seen that may become an alert.
     package var hasPending: Bool { self.entries.values.contains { !$0.isActive } }
@@ -90,10 +96,14 @@ package struct AlertTracker: Sendable {
         return entry.isActive && isNews ? entry.alert : nil
     }
 
+    /// A node with a failing disk stops, and can then no longer report why.
+    private static func outlastsItsNode(_ alert: Alert) -> Bool {
+        alert.knownKind?.isLoss == true || alert.knownKind == .storageFailing
+    }
+
     private func hasEnded(_ entry: Entry, isNodeAbsent: Bool, now: NIODeadline) -> Bool {
         let isLoss: Bool = entry.alert.knownKind?.isLoss == true
-        // A node with a failing disk stops, and can then no longer report why.
-        if isNodeAbsent, isLoss || entry.alert.knownKind == .storageFailing { return false }
+        if isNodeAbsent, Self.outlastsItsNode(entry.alert) { return false }
         let flaps: Int = self.endings[entry.alert.identity]?.count ?? 0
         return isLoss || flaps < 2 || now - entry.lastSeen >= min(.minutes(1 << Int64(min(flaps, 6))), Self.flapMemory)
     }

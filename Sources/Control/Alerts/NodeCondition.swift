@@ -220,7 +220,9 @@ struct NodeCondition: Sendable {
                 queue.isRejecting ? .critical : .warning,
                 queue.clientID,
                 "The queue of client \(queue.clientID.logged) on \(self.name) has \(Alert.messages(queue.messages)) and is \(state).",
-                "Reconnect or speed up the client, or end its session if it is no longer used."
+                queue.isBridge
+                    ? "Restore or speed up the bridge's connection, or enlarge its queue."
+                    : "Reconnect or speed up the client, or end its session if it is no longer used."
             )
         }
     }

@@ -33,7 +33,7 @@ actor HealthService {
         self.monitor = monitor
         self.file = file
         self.logger = logger
-        self.tracker = AlertTracker(starts: file.stored.starts, now: .now())
+        self.tracker = AlertTracker(starts: file.stored.starts, lasting: file.stored.peerAlerts ?? [], now: .now())
         self.publishedStarts = file.stored.starts
     }
 
@@ -86,6 +86,7 @@ actor HealthService {
     func store() async -> Bool {
         var content: AlertFile.Content = self.file.stored
         (content.losses, content.starts) = (self.monitor.losses.records(), self.publishedStarts)
+        content.peerAlerts = self.tracker.lasting.filter { $0.node != self.latest?.node }
         return await self.file.store(content)
     }
 

@@ -7,12 +7,14 @@ import subprocess
 
 import pytest
 
+from support.aging import alert_kinds, leave_session
 from support.bridges import Uplink, configure, remote_broker, send_numbers, wait_for_bridge
 from support.certificates import make_authority
 from support.dunlin import Client, require, until
 from support.durable import Flow
 from support.full_disk import SmallDisk
 from support.members import command
+from support.outage import send
 from support.power import FAIL_WRITE, STALLED, SYNC_DELAY, Disk
 from support.replicas import wait_for_backup
 from support.wire import publish
@@ -54,8 +56,8 @@ def hq(tmp_path):
         yield Headquarters(broker, uplink, client, tmp_path)
 
 
-def start_pair(cluster, hq, directory, data=None, environment=None):
-    flags = hq.flags(out=["site7/data"])
+def start_pair(cluster, hq, directory, data=None, environment=None, more=()):
+    flags = [*hq.flags(out=["site7/data"]), *more]
     first = cluster.node("gw1", flags=[*flags, "--data", data or str(directory / "gw1")], environment=environment)
     second = cluster.node("gw2", [first], [*flags, "--data", str(directory / "gw2")])
     wait_for_backup(first, second)
@@ -146,6 +148,40 @@ def test_a_filling_queue_and_dropped_messages(cluster, tmp_path, hq):
         )
         == 0
     )
+
+
+def test_the_health_topic_alone_shows_that_a_site_is_gone(cluster, hq):
+    flags = ["--uplink-to", hq.uplink.url, "--uplink-client-id", "site7", "--uplink-health-topic", "site7/health"]
+    node = cluster.node(flags=flags)
+    fields = hq.health().keys()
+    for fail, recover in [(hq.uplink.fail, hq.uplink.restore), (node.kill, node.start), (node.terminate, node.start)]:
+        fail()
+        assert hq.sees("bridge_down")["severity"] == "critical" and hq.health().keys() == fields
+        recover()
+        until(lambda: hq.health()["status"] == "ok", "the site is back")
+
+
+def test_a_filling_bridge_queue_is_reported_before_it_drops(cluster, hq):
+    hq.uplink.fail()
+    node = cluster.node(flags=hq.flags(out=["data/#"], **{"queue-size": "1M"}))
+    send(node, "readings", range(4), 1, 100_000)
+    assert "queue_filling" not in alert_kinds(node)
+    send(node, "readings", range(2), 1, 100_000)
+    assert alert_kinds(node) - {"bridge_down"} == {"queue_filling"}
+
+
+def test_the_loss_of_a_dead_node_is_still_reported_after_its_partner_restarts(cluster, tmp_path, hq):
+    first, second = start_pair(cluster, hq, tmp_path, more=["--max-queued-messages", "10"])
+    leave_session(first, "historian", "plant/a")
+    send_numbers(first, "plant/a", range(11), 1)
+    second.wait_for_log("kind=messages_dropped")
+    first.kill()
+    hq.sees("member_dead")
+    assert second.terminate() == 0
+    with Client(second.start()) as client:
+        client.subscribe("$SYS/cluster/health")
+        alerts = json.loads(client.receive().payload)["alerts"]
+    assert ("messages_dropped", "gw1") in [(alert["kind"], alert["node"]) for alert in alerts]
 
 
 def test_expiring_certificates(cluster, tmp_path, hq):
