@@ -5,17 +5,19 @@ import Synchronization
 
 /// Counts and logs discarded messages. A node's broker shares it with the brokers of its promoted replicas.
 ///
-/// A client's first discard is logged at once, and further ones as a sum when the minute is over.
+/// A client's first discard is logged at once, and further ones as a sum. The sums become rarer while they last.
 package final class DiscardLog: Sendable {
     private struct State {
         var totals: [DiscardReason: UInt64] = [:]
         var unlogged = DiscardTally()
         var losses = DiscardTally()
         var summaryAt: NIODeadline = .distantPast
+        var interval: TimeAmount = DiscardLog.intervals.lowerBound
+        var lastSummary: NIODeadline = .distantPast
         var onLoss: (@Sendable () -> Void)?
     }
 
-    private static let summaryInterval: TimeAmount = .minutes(1)
+    private static let intervals: ClosedRange<TimeAmount> = .minutes(1) ... .hours(1)
 
     private let state = Mutex(State())
 
@@ -31,14 +33,20 @@ package final class DiscardLog: Sendable {
 
     func add(_ count: Int, for clientID: String, _ reason: DiscardReason, on loop: any EventLoop, _ logger: Logger) {
         let now: NIODeadline = loop.now
-        let (first, needsSummary): (DiscardTally.Entry?, Bool) = self.state.withLock { state in
+        let (first, summaryAt): (DiscardTally.Entry?, NIODeadline?) = self.state.withLock { state in
             state.totals[reason, default: 0] += UInt64(count)
             if reason.isLoss { state.losses.add(count, for: clientID, reason) }
             let needsSummary: Bool = state.summaryAt <= now
-            if needsSummary { state.summaryAt = now + Self.summaryInterval }
-            return (state.unlogged.add(count, for: clientID, reason) ? state.unlogged.takeLast() : nil, needsSummary)
+            if needsSummary {
+                let continues = state.lastSummary != .distantPast && now < state.lastSummary + state.interval
+                state.interval =
+                    continues ? min(state.interval * 2, Self.intervals.upperBound) : Self.intervals.lowerBound
+                (state.summaryAt, state.lastSummary) = (now + state.interval, now + state.interval)
+            }
+            let first = state.unlogged.add(count, for: clientID, reason) ? state.unlogged.takeLast() : nil
+            return (first, needsSummary ? state.summaryAt : nil)
         }
-        if needsSummary { loop.scheduleTask(in: Self.summaryInterval) { self.logSummary(logger) } }
+        if let summaryAt { loop.scheduleTask(deadline: summaryAt) { self.logSummary(logger) } }
         guard let first else { return }
         Self.log(first, logger)
         if reason.isLoss { self.state.withLock { $0.onLoss }?() }

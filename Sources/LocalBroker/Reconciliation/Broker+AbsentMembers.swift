@@ -40,6 +40,9 @@ extension Broker {
     package func setAbsentMembers(_ contacts: [LastContact], areAwaited: Bool) {
         self.shared.setAwaitsMembers(areAwaited)
         let deletions: [JournalEntry] = self.shared.absence.endedSessions.withLock { log in
+            if !contacts.allSatisfy(log.contacts.contains) {
+                log.lastReplicatedNumber = self.shared.lastSessionNumber.load(ordering: .relaxed)
+            }
             log.contacts = contacts
             return areAwaited ? [] : log.removeAll()
         }

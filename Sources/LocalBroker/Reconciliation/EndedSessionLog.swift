@@ -28,6 +28,8 @@ struct EndedSessionLog: Sendable {
     private static let prefix: String = "ended/"
 
     var contacts: [LastContact] = []
+    /// Sessions with higher numbers were stored after the last member had become absent, so no replica of theirs has them.
+    var lastReplicatedNumber: UInt64 = .max
     private var rows: Set<Row> = []
 
     /// The oldest rows are kept, because later sessions are less likely to have existed when the member left.
@@ -68,8 +70,9 @@ struct EndedSessionLog: Sendable {
     }
 
     /// - Parameter number: nil for a provisional session.
-    mutating func add(_ client: ClientID, storedAs number: UInt64?) -> [JournalEntry] {
-        guard !self.isFull else { return [] }
+    /// - Parameter isPersistent: false if only a will was stored. Such clients may use a new ID for each connection.
+    mutating func add(_ client: ClientID, storedAs number: UInt64?, isPersistent: Bool = true) -> [JournalEntry] {
+        guard !self.isFull, isPersistent || number ?? 0 <= self.lastReplicatedNumber else { return [] }
         var rows: [Row] = self.contacts.map { Self.row(client, storedBy: $0.memberEpoch) }
         if let number { rows += self.contacts.map { Self.row(client, storedBy: $0.ownEpoch, as: number) } }
         return rows.filter { self.rows.insert($0).inserted }.map {

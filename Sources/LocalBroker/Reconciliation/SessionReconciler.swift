@@ -204,7 +204,11 @@ final class SessionReconciler {
 
     /// A stored session has ended, so provisional copies of it must end too.
     func onEnded(_ session: Session, storedAs number: UInt64) {
-        self.logEnd(of: session.clientID, storedAs: session.state.provisional == nil ? number : nil)
+        self.logEnd(
+            of: session.clientID,
+            storedAs: session.state.provisional == nil ? number : nil,
+            isPersistent: number == session.state.storedNumber
+        )
         let home: SessionHome = self.home(number)
         guard home.node != 0, session.state.provisional == nil else { return }
         let earlier: [SessionHome] = session.state.ledger?.homes ?? []
@@ -225,10 +229,11 @@ final class SessionReconciler {
         )
     }
 
-    private func logEnd(of client: ClientID, storedAs number: UInt64?) {
-        for row in self.shard.shared.absence.endedSessions.withLock({ $0.add(client, storedAs: number) }) {
-            self.shard.store(row)
+    private func logEnd(of client: ClientID, storedAs number: UInt64?, isPersistent: Bool = true) {
+        let rows = self.shard.shared.absence.endedSessions.withLock {
+            $0.add(client, storedAs: number, isPersistent: isPersistent)
         }
+        for row in rows { self.shard.store(row) }
     }
 
     /// Keeps an expired provisional session while its original may be in use behind a partition, and the disk has room.
