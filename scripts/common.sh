@@ -83,6 +83,25 @@ python_environment() {
     fi
 }
 
+# Installs Home Assistant in .build/home-assistant. It needs a newer Python than most distributions have.
+home_assistant_environment() {
+    local requirements=Tests/EndToEndTests/real_clients/drivers/home-assistant.txt folder=$PWD/.build/home-assistant
+    ! cmp -s "$requirements" "$folder/requirements.txt" || return 0
+    rm -rf "$folder"
+    if python3 -c 'import sys; sys.exit(sys.version_info < (3, 14, 2))'; then
+        require_packages python3-dev
+        python3 -m venv "$folder"
+    elif command -v micromamba >/dev/null; then
+        micromamba create --quiet --yes --prefix "$folder" --channel conda-forge python=3.14 pip
+    else
+        say "Home Assistant needs Python 3.14.2 or later, or micromamba to install it; its tests are skipped"
+        return
+    fi
+    say "Installing Home Assistant"
+    "$folder/bin/python" -m pip install --quiet --disable-pip-version-check --root-user-action ignore -r "$requirements"
+    cp "$requirements" "$folder/requirements.txt"
+}
+
 # What building needs beyond Swift itself. pkg-config tells the package manager where libzstd and libyaml are.
 build_packages=(libzstd-dev libsqlite3-dev libyaml-dev pkg-config)
 

@@ -1,0 +1,161 @@
+"""Packet-level tests of the behavior that real clients depend on, against a pair from `node init`."""
+
+import contextlib
+import fcntl
+import struct
+import termios
+from collections import deque
+
+import pytest
+from paho.mqtt.packettypes import PacketTypes
+from paho.mqtt.properties import Properties
+
+from support import wire
+from support.dunlin import FULL, unique
+from support.site_pair import log_in, numbered, site_pair
+from support.wire import PINGREQ, PINGRESP, PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, SUBACK
+
+WEB_SOCKET_PORT = 8084
+SLOW_LINK_BITS = 50_000
+each_transport = pytest.mark.parametrize("web_socket_port", [None, WEB_SOCKET_PORT], ids=["tls", "wss"])
+
+
+@pytest.fixture(scope="module")
+def pair(tmp_path_factory):
+    with site_pair(tmp_path_factory.mktemp("pair"), f"--wss-port {WEB_SOCKET_PORT}") as pair:
+        yield pair
+
+
+def queue_for(pair, payloads, qos=1):
+    """Returns the client ID and the topic of an offline session that has these messages queued."""
+    client_id = unique("device")
+    topic = f"plant/{client_id}"
+    with pair.connect(client_id, clean=False) as raw:
+        raw.send(wire.subscribe(topic, options=qos, version=4))
+        assert raw.packet() == (SUBACK, bytes([0, 1, qos]))
+        raw.send(wire.packet(wire.DISCONNECT))
+        raw.expect_end()
+    pair.publish(((topic, payload) for payload in payloads), qos)
+    return client_id, topic
+
+
+def parse(body):
+    """The packet identifier and the payload of a PUBLISH at QoS 1 or 2."""
+    start = 2 + int.from_bytes(body[:2], "big")
+    return body[start : start + 2], body[start + 2 :].decode()
+
+
+@each_transport
+@pytest.mark.parametrize("count", [30, 1000])
+def test_the_last_packet_of_a_burst_has_its_own_record(pair, web_socket_port, count):
+    """Otherwise a client that reads one packet per readable event, such as Home Assistant, would not see it."""
+    topic = unique("plant/burst")
+    pair.publish(((f"{topic}/{number}", payload) for number, payload in enumerate(numbered(count))), retain=True)
+    with pair.connect("reader", web_socket_port=web_socket_port) as raw:
+        raw.socket.records.clear()
+        raw.send(wire.subscribe(f"{topic}/#", version=4))
+        packets = [wire.packet(*raw.packet()) for _ in range(1 + count)]
+        frame_header = bytes([0x82, len(packets[-1])]) if web_socket_port else b""
+        assert raw.socket.records[-1] == frame_header + packets[-1]
+        assert len(raw.socket.records) < count / 2, "the other packets should share records"
+
+
+@each_transport
+def test_no_record_exceeds_1024_bytes(pair, web_socket_port):
+    payloads = [*numbered(50), *numbered(2, 1024), *numbered(1, 200_000)]
+    client_id, _ = queue_for(pair, payloads)
+    with pair.connect(client_id, clean=False, web_socket_port=web_socket_port) as raw:
+        assert [parse(raw.packet()[1])[1] for _ in payloads] == payloads
+        assert max(map(len, raw.socket.records)) == 1024
+
+
+class SlowDevice:
+    """Receives a backlog, and counts the bytes that cross the link between each of its requests and the reply."""
+
+    def __init__(self, raw):
+        self.payloads = []
+        self.delays = {PINGRESP: [], SUBACK: [], PUBREL: []}
+        self._raw = raw
+        self._position = 0
+        self._requests = {kind: deque() for kind in self.delays}
+        self._unreleased = {}
+
+    def request(self, packet, reply):
+        self._raw.send(packet)
+        # Bytes that have already arrived do not count, so that a pause of this process changes nothing.
+        (in_kernel,) = struct.unpack("i", fcntl.ioctl(self._raw.socket.fileno(), termios.FIONREAD, bytes(4)))
+        self._requests[reply].append(self._position + len(self._raw.socket.unread) + in_kernel)
+
+    def receive(self):
+        kind, body = self._raw.packet()
+        assert kind is not None, "the broker closed the connection"
+        if kind in self.delays:
+            self.delays[kind].append(self._position - self._requests[kind].popleft())
+        self._position += len(wire.packet(kind, body))
+        if kind == PUBLISH | 2:
+            identifier, payload = parse(body)
+            self.payloads.append(payload)
+            self._raw.send(wire.packet(PUBACK, identifier))
+        elif kind == PUBLISH | 4:
+            identifier, payload = parse(body)
+            self._unreleased[identifier] = payload
+            self.request(wire.packet(PUBREC, identifier), PUBREL)
+        elif kind == PUBREL:
+            # Like Paho, this gives a QoS 2 message to the application only now.
+            self.payloads.append(self._unreleased.pop(body))
+            self._raw.send(wire.packet(PUBCOMP, body))
+        return kind
+
+
+@pytest.mark.parametrize("qos", [1, 2])
+def test_replies_overtake_a_backlog_on_a_slow_link(pair, qos):
+    backlog = numbered(1000, 300)
+    client_id, topic = queue_for(pair, backlog, qos)
+    with contextlib.ExitStack() as stack, contextlib.ExitStack() as slow_link:
+        slow_link.enter_context(pair.network.throttled(pair.client_host, SLOW_LINK_BITS))
+        device = SlowDevice(stack.enter_context(pair.connect(client_id, clean=False)))
+        device.request(wire.subscribe(topic, options=qos, version=4), SUBACK)
+        # The default tier receives most of the backlog at full speed.
+        while len(device.payloads) < (len(backlog) if FULL else 50):
+            device.request(wire.packet(PINGREQ), PINGRESP)
+            while device.receive() != PINGRESP:
+                pass
+            assert device.delays[PINGRESP][-1] < 3 * SLOW_LINK_BITS / 8, "more than 3 s of traffic preceded PINGRESP"
+        while not device.delays[SUBACK]:
+            device.receive()
+        # These replies also wait for a write on both gateways, during which the backlog continues.
+        assert max(device.delays[SUBACK] + device.delays[PUBREL]) < sum(map(len, backlog)) / 4
+        slow_link.close()
+        while len(device.payloads) < len(backlog):
+            device.receive()
+        assert device.payloads == backlog
+
+
+def test_a_consumer_that_acknowledges_in_batches_gets_its_whole_window(pair):
+    """Telegraf acknowledges messages only when it has written a batch of them."""
+    window = 1000
+    backlog = numbered(2 * window, 200)
+    client_id, _ = queue_for(pair, backlog)
+    with pair.connect(client_id, clean=False) as raw:
+        for start in (0, window):
+            identifiers, payloads = zip(*(parse(raw.packet()[1]) for _ in range(window)), strict=True)
+            assert list(payloads) == backlog[start : start + window]
+            raw.expect_ping()
+            raw.send(b"".join(wire.packet(PUBACK, identifier) for identifier in identifiers))
+
+
+def test_a_publisher_that_keeps_its_topic_aliases_can_resend_on_the_other_gateway(pair):
+    """Paho Java uses aliases if the broker offers them, and resends messages with those of its previous connection."""
+    client_id, topic = queue_for(pair, [])
+    session_expiry = b"\x11" + wire.u32(3600)
+    alias = b""
+    for number, gateway in enumerate(pair.gateways, 1):
+        with pair.open(gateway.host.address) as raw:
+            offered, _ = Properties(PacketTypes.CONNACK).unpack(log_in(raw, "java", False, 5, session_expiry)[1])
+            name = "" if alias else topic
+            if getattr(offered, "TopicAliasMaximum", 0):
+                alias = b"\x23" + wire.u16(1)
+            raw.send(wire.publish(name, str(number).encode(), 1, number, alias, dup=number > 1))
+            assert raw.packet() == (PUBACK, wire.u16(number))
+    with pair.connect(client_id, clean=False) as raw:
+        assert sorted(parse(raw.packet()[1])[1] for _ in pair.gateways) == ["1", "2"]
