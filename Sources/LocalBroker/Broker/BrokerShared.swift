@@ -46,6 +46,7 @@ final class BrokerShared: Sendable {
     let busyMembers = BusyMembers()
     let completedJobs = CompletedJobs()
     let failingJobs = FailingJobs()
+    let recentArrivals: Mutex<RecentArrivals> = Mutex(RecentArrivals())
     let unansweredReleases: Mutex<AttemptCounts> = Mutex(AttemptCounts())
     let waitingPublishers = WaitingPublishers()
     let retainedConflicts = RetainedConflicts()

@@ -50,7 +50,6 @@ final class Shard {
     var migration: SessionMigration { SessionMigration(shard: self) }
     /// Changes still to be stored.
     @exclusivity(unchecked) var journal = ShardJournal()
-    var recentArrivals = RecentArrivals()
     var willStore: WillStore
     /// On the link shard, until the cluster takes it.
     var loadedOutbox: StoredOutbox?

@@ -1,20 +1,32 @@
 import NIOCore
+import Synchronization
 
-/// The stored messages of sessions that have recently arrived from other nodes. A value without IO or clock.
+/// Numbers the stored messages of sessions that arrive from other nodes. A value without IO or clock.
 ///
-/// Sessions migrate separately, each with a copy of its messages. Giving equal records the same number makes the storage
-/// hold them once, as it did on the source.
+/// Sessions migrate separately, each with a copy of its messages. Giving the copies the same number makes the storage
+/// hold them once. Numbers must increase within a queue, so a message that earlier sessions did not have takes one between
+/// theirs: the low six bits of a number are its shard, and the values that no shard uses are free.
 struct RecentArrivals: Sendable {
     /// Identifies a record. It has 128 bits and a key that is secret to the process, so collisions cannot be provoked.
     struct Digest: Hashable, Sendable {
         private let first: Int
         private let second: Int
 
-        /// The pointer is used only during the call.
-        init(_ record: UnsafeRawBufferPointer) {
+        /// Copies of a message with an identity can differ in their times. The pointers are used only during the call.
+        init(_ record: UnsafeRawBufferPointer, _ message: MessageView?) {
             var hasher = Hasher()
             hasher.combine(record.count)
-            hasher.combine(bytes: record)
+            if let message, message.id.isPresent, message.hasOnlyTime, message.groups.isEmpty {
+                hasher.combine(record[0])
+                hasher.combine(message.id)
+                hasher.combine(message.stamp)
+                for part in [message.topic, message.properties, message.payload] {
+                    hasher.combine(part.count)
+                    hasher.combine(bytes: part)
+                }
+            } else {
+                hasher.combine(bytes: record)
+            }
             var extended = hasher
             extended.combine(1 as UInt8)
             (self.first, self.second) = (hasher.finalize(), extended.finalize())
@@ -23,41 +35,74 @@ struct RecentArrivals: Sendable {
 
     /// The entries are dropped after such a period without use.
     static var idleTime: TimeAmount { .seconds(5) }
-    /// So many take 6 MiB. Further messages are not shared.
+    /// So many take 8 MiB. Further messages are not shared.
     static var numbersMax: Int { 196_608 }
     private static var recordsMax: Int { 1024 }
     private static var bytesMax: Int { 8 << 20 }
+    /// Each transfer converts expiries with its own estimate of the source's clock.
+    private static var expiryToleranceMilliseconds: UInt64 { 500 }
 
-    private var numbers: [Digest: UInt64] = [:]
+    private var numbers: [Digest: (number: UInt64, expiry: UInt64)] = [:]
     /// The latest records, so that the changes of many sessions share their memory until they are written.
     private var records: [UInt64: [UInt8]] = [:]
     private var bytes: Int = 0
+    /// The next free low bits, by the rest of a number.
+    private var nextFree: [UInt64: UInt64] = [:]
+    /// The numbers that it has given out, without their low bits. Free values below them may have been used before.
+    private var sequences: ClosedRange<UInt64>?
+    private var floor: UInt64 = 0
     private var wasUsed: Bool = false
 
-    var isEmpty: Bool { self.numbers.isEmpty }
-
-    /// The number of an equal message, if it can follow `last` in a queue.
-    mutating func number(of digest: Digest, after last: UInt64) -> UInt64? {
-        guard let number = self.numbers[digest], number > last else { return nil }
-        self.wasUsed = true
-        return number
-    }
+    var isEmpty: Bool { self.sequences == nil }
 
     func record(numbered number: UInt64) -> [UInt8]? { self.records[number] }
 
-    mutating func insert(_ record: UnsafeRawBufferPointer, _ digest: Digest, as number: UInt64) {
-        guard self.numbers.count < Self.numbersMax else { return }
-        (self.numbers[digest], self.wasUsed) = (number, true)
+    /// - Parameter last: the number before it in the queue.
+    /// - Parameter next: returns a new number above the given one.
+    mutating func number(
+        _ record: UnsafeRawBufferPointer,
+        behind last: UInt64,
+        shardCount: Int,
+        next: (UInt64) -> UInt64
+    ) -> UInt64 {
+        self.wasUsed = true
+        let message = MessageRecord.read(record)
+        let (digest, expiry) = (Digest(record, message), message?.expiry ?? 0)
+        if let known = self.numbers[digest], known.number > last,
+            max(known.expiry, expiry) - min(known.expiry, expiry) <= Self.expiryToleranceMilliseconds
+        {
+            return known.number
+        }
+        let number = self.freeNumber(behind: last, shardCount: shardCount) ?? next(max(last, self.floor << 6))
+        self.sequences = (number >> 6...number >> 6).spanning(self.sequences)
+        guard self.numbers.count < Self.numbersMax else { return number }
+        self.numbers[digest] = (number, expiry)
         if self.records.count >= Self.recordsMax || self.bytes + record.count > Self.bytesMax {
             (self.records, self.bytes) = ([:], 0)
         }
         self.records[number] = [UInt8](record)
         self.bytes += record.count
+        return number
+    }
+
+    /// - Returns: nil if no known message can follow, or the free values are used up.
+    private mutating func freeNumber(behind last: UInt64, shardCount: Int) -> UInt64? {
+        let sequence = last >> 6
+        guard let known = self.sequences, (known.lowerBound..<known.upperBound).contains(sequence),
+            self.numbers.count < Self.numbersMax
+        else { return nil }
+        let low = self.nextFree[sequence] ?? UInt64(shardCount)
+        guard low < 64 else { return nil }
+        self.nextFree[sequence] = low + 1
+        return sequence << 6 | low
     }
 
     /// Call it every `idleTime` until it is empty.
     mutating func removeIfIdle() {
-        if !exchange(&self.wasUsed, with: false) { self = RecentArrivals() }
+        guard !exchange(&self.wasUsed, with: false) else { return }
+        let floor = self.sequences?.upperBound ?? self.floor
+        self = RecentArrivals()
+        self.floor = floor
     }
 }
 
@@ -67,23 +112,29 @@ extension Shard {
     /// Only for a session that got its stored number on arrival. Any other may still have rows that were removed from its
     /// queue, and whose numbers must stay below those of new messages.
     func numberArrival(_ record: UnsafeRawBufferPointer, behind last: UInt64) -> UInt64 {
-        let digest = RecentArrivals.Digest(record)
-        if let number = self.journal.recentArrivals.number(of: digest, after: last) { return number }
-        let number: UInt64 = self.nextMessage(behind: last)
-        if self.journal.recentArrivals.isEmpty { self.expireArrivals() }
-        self.journal.recentArrivals.insert(record, digest, as: number)
+        let (number, isFirst) = self.shared.recentArrivals.withLock { arrivals in
+            let isFirst = arrivals.isEmpty
+            let number = arrivals.number(record, behind: last, shardCount: self.shared.shardCount) {
+                self.nextMessage(behind: $0)
+            }
+            return (number, isFirst)
+        }
+        if isFirst { self.expireArrivals() }
         return number
     }
 
     private func expireArrivals() {
         self.eventLoop.assumeIsolated().scheduleTask(in: RecentArrivals.idleTime) { [weak self] in
-            self?.journal.recentArrivals.removeIfIdle()
-            if self?.journal.recentArrivals.isEmpty == false { self?.expireArrivals() }
+            let isEmpty = self?.shared.recentArrivals.withLock { arrivals in
+                arrivals.removeIfIdle()
+                return arrivals.isEmpty
+            }
+            if isEmpty == false { self?.expireArrivals() }
         }
     }
 
     func storeArrival(_ entry: OutboundLog.Entry, record: UnsafeRawBufferPointer, of session: Session) {
-        let bytes: [UInt8] = self.journal.recentArrivals.record(numbered: entry.message) ?? [UInt8](record)
+        let bytes = self.shared.recentArrivals.withLock { $0.record(numbered: entry.message) } ?? [UInt8](record)
         self.store(.enqueue(Stored.Delivery(entry, session), record: bytes))
     }
 }

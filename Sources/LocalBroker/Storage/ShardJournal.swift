@@ -55,7 +55,6 @@ struct ShardJournal {
     var arriving: Set<UInt32> = []
     /// Sessions whose histories have changed since the last submission.
     var dirtyHistories: [Session] = []
-    var recentArrivals = RecentArrivals()
 
     fileprivate var isEmpty: Bool {
         self.entries.isEmpty && self.promise == nil && self.groups.isEmpty && self.reads.isEmpty

@@ -1,39 +1,80 @@
+import NIOCore
 import Testing
 
 @testable import LocalBroker
 
 @Suite("Messages of recently arrived sessions")
 struct RecentArrivalsTests {
-    @Test("a number is shared only by equal records, and only if it keeps the queue in order")
-    func sharing() {
+    /// A node with two shards.
+    private struct Destination {
         var arrivals = RecentArrivals()
-        let record = [UInt8](repeating: 1, count: 1000)
-        arrivals.insert(record, as: 64)
-        #expect(arrivals.record(numbered: 64) == record)
-        let found = [arrivals.find(record), arrivals.find(record, after: 64), arrivals.find(record.dropLast() + [2])]
-        #expect(found == [64, nil, nil])
-    }
+        var counters: [UInt64] = [0, 0]
 
-    @Test("a number outlasts the record's bytes, for as long as sessions keep arriving")
-    func bounds() {
-        var arrivals = RecentArrivals()
-        arrivals.insert([1], as: 64)
-        arrivals.insert([UInt8](repeating: 2, count: 9 << 20), as: 128)
-        #expect(arrivals.record(numbered: 64) == nil && arrivals.record(numbered: 128)?.count == 9 << 20)
-        let found = [1, 1, 1, 2].map { periods in
-            for _ in 0..<periods { arrivals.removeIfIdle() }
-            return arrivals.find([1])
+        /// Numbers a queue of messages with these identities.
+        mutating func receive(_ queue: [UInt64], on shard: Int = 0, time: UInt64 = 1, expiry: UInt64 = 0) -> [UInt64] {
+            var last: UInt64 = 0
+            let numbers = queue.map { identity in
+                var record = ByteBuffer()
+                Array("t".utf8).withUnsafeBytes { text in
+                    let none = UnsafeRawBufferPointer(start: nil, count: 0)
+                    var message = MessageView(
+                        topic: text,
+                        properties: none,
+                        payload: text,
+                        qos: .atLeastOnce,
+                        retain: false
+                    )
+                    (message.id, message.expiry) = (MessageID(stream: 1, sequence: identity), expiry)
+                    PublicationTime.with(time, asOriginOf: message) {
+                        MessageRecord.append($0, qos: $0.qos, to: &record)
+                    }
+                }
+                var counter = self.counters[shard]
+                last = record.withUnsafeReadableBytes { bytes in
+                    self.arrivals.number(bytes, behind: last, shardCount: 2) {
+                        counter = max(counter, $0 >> 6) + 1
+                        return counter << 6 | UInt64(shard)
+                    }
+                }
+                self.counters[shard] = counter
+                return last
+            }
+            #expect(numbers == Set(numbers).sorted())
+            return numbers
         }
-        #expect(found == [64, 64, 64, nil])
-    }
-}
-
-extension RecentArrivals {
-    fileprivate mutating func insert(_ record: [UInt8], as number: UInt64) {
-        record.withUnsafeBytes { self.insert($0, Digest($0), as: number) }
     }
 
-    fileprivate mutating func find(_ record: [UInt8], after last: UInt64 = 0) -> UInt64? {
-        record.withUnsafeBytes { self.number(of: Digest($0), after: last) }
+    @Test("copies share a number on any shard, unless their expiries differ")
+    func sharing() {
+        var node = Destination()
+        let first = node.receive([1, 2, 3], expiry: 9_000)
+        #expect(node.receive([1, 2, 3], on: 1, time: 2, expiry: 9_002) == first)
+        #expect(Set(node.receive([1, 2, 3], expiry: 60_000)).isDisjoint(with: first))
+    }
+
+    @Test("a session's own messages do not end the sharing", arguments: [40, 100] as [UInt64])
+    func interleaved(sessions: UInt64) {
+        var node = Destination()
+        var owners: [UInt64: UInt64] = [:]
+        for session in 0..<sessions {
+            let queue = Array(1...50) + [1_000 + session] + Array(51...100)
+            for (number, identity) in zip(node.receive(queue, on: Int(session % 2)), queue) {
+                #expect(owners.updateValue(identity, forKey: number) ?? identity == identity)
+            }
+        }
+        // There are 62 free values between two messages. After that, the rest of the queue is stored once more.
+        #expect(owners.count == 100 + Int(sessions) + (sessions > 63 ? 50 : 0))
+    }
+
+    @Test("numbers are forgotten when no more sessions arrive, and are not given out again")
+    func forgetting() {
+        var node = Destination()
+        let before = node.receive([1, 2, 3]) + node.receive([1, 9, 2])
+        node.arrivals.removeIfIdle()
+        #expect(node.receive([1]) == [before[0]])
+        for _ in 0..<2 { node.arrivals.removeIfIdle() }
+        #expect(node.arrivals.isEmpty)
+        let after = node.receive([1, 2, 3], on: 1) + node.receive([1, 8, 2], on: 1)
+        #expect(Set(after).isDisjoint(with: before))
     }
 }
