@@ -86,6 +86,11 @@ final class Succession {
         }.sorted { $0.owner < $1.owner }
     }
 
+    /// The replicas whose promotion has begun, but which serve no sessions yet.
+    var loadingReplicas: [ReplicaStatus.Copy] {
+        self.opened.values.filter { $0.standIn == nil }.compactMap { $0.copy?.status() }.sorted { $0.owner < $1.owner }
+    }
+
     /// For the simulator, which carries them over to the next process.
     var promotedStorages: [any Storage] { self.opened.values.compactMap(\.copy?.storage) }
 

@@ -133,7 +133,7 @@ extension ClusterService.Links {
     /// Nil without replicas.
     var replicaStatus: ReplicaStatus? {
         guard var status = self.backups?.status else { return nil }
-        status.copies = self.failover.keeper?.status ?? []
+        status.copies = (self.failover.keeper?.status ?? []) + (self.failover.succession?.loadingReplicas ?? [])
         status.standIns = self.failover.succession?.status ?? []
         status.unsafeBacklog = self.failover.unsafeBacklogMessages
         status.ledgerOverflows = self.failover.broker?.ledgerOverflowCount ?? 0

@@ -67,6 +67,8 @@ final class ReplicaKeeper: CopyLaneReceiver {
     private var opened: [String: String] = [:]
     /// Owners whose copies are being taken out. Others of the same generation would have the same directories.
     private var takingOut: Set<String> = []
+    /// The stores that are still writing confirmed batches before their replicas are promoted.
+    private var draining: [String: ReplicaStore] = [:]
 
     /// - Parameters:
     ///   - found: what another process has left.
@@ -98,7 +100,7 @@ final class ReplicaKeeper: CopyLaneReceiver {
         }
     }
 
-    var stores: [ReplicaStore] { self.owners.values.map(\.store) }
+    var stores: [ReplicaStore] { self.owners.values.map(\.store) + self.draining.values }
 
     /// By owner.
     var status: [ReplicaStatus.Copy] { self.stores.compactMap(\.status).sorted { $0.owner < $1.owner } }
@@ -269,6 +271,7 @@ final class ReplicaKeeper: CopyLaneReceiver {
         guard let kept = self.owners.removeValue(forKey: owner) else { return done(nil) }
         kept.link?.close(.superseded)
         self.takingOut.insert(owner)
+        self.draining[owner] = kept.store
         // They will be in the copy when the disk is done, and must wait for it until then.
         for client in kept.backlog.clients { kept.store.wholeClients?.add(client) }
         let bound = NIOLoopBound((self, done), eventLoop: self.loop)
@@ -276,6 +279,7 @@ final class ReplicaKeeper: CopyLaneReceiver {
             bound.eventLoop.execute {
                 let (keeper, done) = bound.value
                 keeper.takingOut.remove(owner)
+                keeper.draining[owner] = nil
                 keeper.opened[owner] = copy?.directory
                 var dated: StoredCopy? = copy
                 dated?.lastContact = lastHeard
