@@ -30,6 +30,9 @@ struct JoinCommand: ParsableCommand {
     private static let syncTime: TimeAmount = .minutes(30)
     /// Longer than keepalived waits for an advertisement before it takes the address.
     private static let electionTime: TimeAmount = .seconds(5)
+    /// The other node was not ready while this host refused its key. Its keepalived needs a check and an advertisement to
+    /// announce that it is again.
+    private static let recoveryTime: TimeAmount = .seconds(3)
 
     @Argument(help: "The invitation, or - for standard input.")
     var file: String
@@ -144,6 +147,7 @@ struct JoinCommand: ParsableCommand {
     private func startKeepalived(_ address: String, _ services: SiteServices) throws {
         let port: Int = Self.ports(services.settings).link
         let isElsewhere: Bool = try !HostNetwork().has(address) && HostNetwork.probe(address, port: port) != .silent
+        if isElsewhere { _ = SiteServices.wait(Self.recoveryTime) { false } }
         try services.startKeepalived()
         guard isElsewhere, try SiteServices.wait(Self.electionTime, until: { try HostNetwork().has(address) }) else {
             return
