@@ -33,6 +33,7 @@ package struct Alert: Codable, Equatable, Sendable {
         case messagesDropped = "messages_dropped"
         case queueRejecting = "queue_rejecting"
         case queueFilling = "queue_filling"
+        case jobsWithheld = "jobs_withheld"
         case certificateExpiring = "certificate_expiring"
         case clockSkew = "clock_skew"
         case checkFailed = "check_failed"

@@ -48,6 +48,7 @@ package final class AlertMonitor: Sendable {
         condition.retiredFolders = node.broker.retiredFolders.filter(FileManager.default.fileExists)
         condition.exceededBudgets = node.broker.exceededBudgets
         condition.fillingQueues = await node.broker.fillingQueues()
+        condition.withheldJobs = await node.broker.withheldJobs()
         condition.shortage = node.broker.shortage
         condition.lowDiskBytes = node.broker.lowDiskBytes
         let links: ClusterStatus = await node.cluster?.status() ?? ClusterStatus()

@@ -16,6 +16,8 @@ struct NodeCondition: Sendable {
     var stopped: [String] = []
     var losses = LossRecords()
     var fillingQueues: [FillingQueue] = []
+    /// By client ID.
+    var withheldJobs: [String: Int] = [:]
     var stalledAdoptions: [AdoptionStatus] = []
     var certificates: [CertificateUse] = []
     /// The free bytes of the data volume; nil unless they are low.
@@ -223,6 +225,15 @@ struct NodeCondition: Sendable {
                 queue.isBridge
                     ? "Restore or speed up the bridge's connection, or enlarge its queue."
                     : "Reconnect or speed up the client, or end its session if it is no longer used."
+            )
+        }
+        for (client, count) in self.withheldJobs.sorted(by: { $0.key < $1.key }).prefix(10) {
+            report(
+                .jobsWithheld,
+                .warning,
+                client,
+                "Node \(self.name) withholds \(Alert.messages(count)) of a share group from client \(client.logged).",
+                "Members keep disconnecting on such a message. The node's log has its topic; fix the worker or purge it."
             )
         }
     }

@@ -332,6 +332,7 @@ extension Connection {
             } else if !session.state.log.onAck(ack.packetID) {
                 return try self.checkKind(of: ack, session)
             }
+            if !self.withheldJobs.isEmpty { self.retryWithheldJobs(of: session) }
             self.pumpIfNeeded(session)
         case .pubRec:
             let isError = ack.reason.isError

@@ -5,20 +5,30 @@ import Synchronization
 ///
 /// Safe on any thread.
 final class BusyMembers: Sendable {
-    private let groups: Mutex<[SubscriberID: [[UInt8]]]> = Mutex([:])
+    fileprivate struct Entry {
+        let groups: [[UInt8]]
+        /// It takes the jobs of offline members anyway, which new jobs would otherwise keep waiting forever.
+        let takesOlderJobs: Bool
+    }
 
-    func contains(_ member: SubscriberID) -> Bool { self.groups.withLock { $0[member] != nil } }
+    private let entries: Mutex<[SubscriberID: Entry]> = Mutex([:])
+
+    func isBusy(_ member: SubscriberID, forOfflineMember: Bool) -> Bool {
+        self.entries.withLock { $0[member].map { !forOfflineMember || !$0.takesOlderJobs } ?? false }
+    }
 
     /// Records changes, and tells the peers which groups have only busy members here.
     ///
-    /// - Parameter changes: the groups of each member; nil if it is not busy any more.
-    fileprivate func update(_ changes: [(member: SubscriberID, groups: [[UInt8]]?)], on shard: Shard) {
+    /// - Parameter changes: the entry of each member; nil if it is not busy any more.
+    fileprivate func update(_ changes: [(member: SubscriberID, entry: Entry?)], on shard: Shard) {
         shard.enterTable()
-        let hasChanged: Bool = self.groups.withLock { (busy) -> Bool in
-            for (member, groups) in changes { busy[member] = groups }
-            let saturated: [[UInt8]] = Set(busy.values.joined()).filter { (filter: [UInt8]) -> Bool in
+        let hasChanged: Bool = self.entries.withLock { (busy) -> Bool in
+            for (member, entry) in changes { busy[member] = entry }
+            let saturated: [[UInt8]] = Set(busy.values.flatMap(\.groups)).filter { (filter: [UInt8]) -> Bool in
                 guard let group: UInt32 = shard.reader.group(filter) else { return false }
-                return shard.reader.members(ofGroup: group).present.allSatisfy { busy[$0.subscriber] != nil }
+                return shard.reader.members(ofGroup: group).present.allSatisfy {
+                    busy[$0.subscriber]?.takesOlderJobs == false
+                }
             }
             let filters = Set(saturated.map { PressuredFilter(.busyGroup, filter: $0) })
             return shard.shared.pressure.replace(filters, of: .shareGroups)
@@ -37,6 +47,13 @@ final class BusyMemberWatch {
         /// Since when it has had no room for another job.
         let since: NIODeadline
         var isBusy: Bool = false
+        var turns: OlderJobTurns
+
+        var change: (member: SubscriberID, entry: BusyMembers.Entry?) {
+            let groups = self.session.state.shares.all.map(\.filter)
+            let entry = BusyMembers.Entry(groups: groups, takesOlderJobs: self.turns.isOpen)
+            return (self.session.subscriberID, self.isBusy ? entry : nil)
+        }
     }
 
     private static let waitingMax: Int = 32
@@ -59,17 +76,17 @@ final class BusyMemberWatch {
         guard session.isSaturated else { return }
         session.hasUnofferedJobs = true
         if !exchange(&session.isWatchedMember, with: true) {
-            self.members.append(Member(session: session, since: self.shard.now))
+            let turns = OlderJobTurns(sent: session.sentCount, waiting: session.state.log.waitingCount)
+            self.members.append(Member(session: session, since: self.shard.now, turns: turns))
             if self.members.count == 1 { self.schedule() }
         }
-        guard areMoved, self.hasEnough(session),
-            let index: Int = self.members.firstIndex(where: { $0.session === session }),
-            !exchange(&self.members[index].isBusy, with: true)
-        else { return }
-        self.shard.shared.busyMembers.update(
-            [(session.subscriberID, session.state.shares.all.map(\.filter))],
-            on: self.shard
+        guard areMoved, let index = self.members.firstIndex(where: { $0.session === session }) else { return }
+        let endsTurn = self.members[index].turns.onMoved(
+            sent: session.sentCount,
+            waiting: session.state.log.waitingCount
         )
+        guard self.hasEnough(session) && !exchange(&self.members[index].isBusy, with: true) || endsTurn else { return }
+        self.shard.shared.busyMembers.update([self.members[index].change], on: self.shard)
         self.timer.reset()
         self.schedule()
     }
@@ -80,21 +97,28 @@ final class BusyMemberWatch {
             || session.state.log.byteCount > min(Self.bytesMax, limits.maximumQueuedBytes / 4)
     }
 
+    /// Moved jobs must not fill the queue, whose limit could drop them.
+    private func roomForOlderJobs(in session: Session) -> Int {
+        let log = session.state.log
+        let bytes = max(0, self.shard.bytesMax(of: session) / 2 - log.byteCount)
+        let jobBytes = max(1, log.byteCount / max(1, log.waitingCount + log.unfinishedCount))
+        return min(self.shard.countMax(of: session) / 2 - log.waitingCount, min(bytes, Self.bytesMax) / jobBytes)
+    }
+
     private func schedule() {
         self.timer.schedule(on: self.shard) { [weak self] in self?.review() }
     }
 
     private func review() {
         // The oldest members come first, so one that has reused a slot has the last word.
-        var changes: [(member: SubscriberID, groups: [[UInt8]]?)] = []
+        var changes: [(member: SubscriberID, entry: BusyMembers.Entry?)] = []
         for var member in exchange(&self.members, with: []) {
             let session: Session = member.session
             session.isWatchedMember = session.isSaturated
             let isBehind: Bool = session.isSaturated && self.shard.now - member.since >= Self.patience
             let isBusy: Bool = isBehind || session.isSaturated && self.hasEnough(session)
-            if exchange(&member.isBusy, with: isBusy) || isBusy {
-                changes.append((session.subscriberID, isBusy ? session.state.shares.all.map(\.filter) : nil))
-            }
+            if isBehind { member.turns.review(sent: session.sentCount, room: self.roomForOlderJobs(in: session)) }
+            if exchange(&member.isBusy, with: isBusy) || isBusy { changes.append(member.change) }
             if isBehind, exchange(&session.hasUnofferedJobs, with: false) { self.shard.jobs.offerUnsent(of: session) }
             if session.isWatchedMember { self.members.append(member) }
         }
@@ -107,6 +131,8 @@ final class BusyMemberWatch {
 extension BusyMemberWatch: Sendable {}
 
 extension Session {
+    fileprivate var sentCount: UInt64 { self.connection?.progress.messages ?? 0 }
+
     /// Whether the client is connected, but another message would have to wait.
     var isSaturated: Bool {
         self.connection != nil && (self.state.log.waitingCount > 0 || self.state.log.unfinishedCount >= self.window)

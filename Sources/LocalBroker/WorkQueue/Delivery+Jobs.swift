@@ -18,7 +18,10 @@ extension Delivery {
         guard let group: UInt32 = self.reader.group(filter) else { return .noMembers }
         let members: ShareMembers = self.reader.members(ofGroup: group)
         let connected: [Route] = self.connected(members).filter { $0.subscriber != holder }
-        if !connected.isEmpty { return connected.contains { self.isReady($0, filter) } ? .ready : .busy }
+        if !connected.isEmpty {
+            let isOffline = !members.present.contains { $0.subscriber == holder }
+            return connected.contains { self.isReady($0, filter, forOfflineMember: isOffline) } ? .ready : .busy
+        }
         return members.peers.isEmpty && members.away.allSatisfy { $0.subscriber == holder } ? .noMembers : .offline
     }
 
@@ -27,8 +30,10 @@ extension Delivery {
             + members.peers.filter { $0.online > 0 && !self.shared.unlinkedPeers.contains($0.subscriber.slot) }
     }
 
-    private func isReady(_ route: Route, _ filter: [UInt8]) -> Bool {
-        guard route.subscriber.isPeer else { return !self.shared.busyMembers.contains(route.subscriber) }
+    private func isReady(_ route: Route, _ filter: [UInt8], forOfflineMember: Bool) -> Bool {
+        guard route.subscriber.isPeer else {
+            return !self.shared.busyMembers.isBusy(route.subscriber, forOfflineMember: forOfflineMember)
+        }
         let peer: PeerSlot = route.subscriber.slot
         return !self.shared.congestedPeers.contains(peer) && !self.shared.pressure.isBusy(group: filter, at: peer)
     }
@@ -41,9 +46,10 @@ extension Delivery {
         besides holder: SubscriberID? = nil
     ) -> Route? {
         var candidates: [Route] = self.connected(self.reader.members(ofGroup: group))
+        let isOffline = !candidates.contains { $0.subscriber == holder }
         candidates.removeAll { $0.subscriber == holder || question.isOwnOnly && $0.subscriber.isPeer }
         let hasAffinity: Bool = self.shareChooser.hasAffinity
-        if !hasAffinity { candidates.removeAll { !self.isReady($0, filter) } }
+        if !hasAffinity { candidates.removeAll { !self.isReady($0, filter, forOfflineMember: isOffline) } }
         let route: Route? = self.choose(
             among: candidates,
             areConnected: true,
@@ -51,7 +57,7 @@ extension Delivery {
             question,
             inTurn: !hasAffinity
         )
-        return route.flatMap { self.isReady($0, filter) ? $0 : nil }
+        return route.flatMap { self.isReady($0, filter, forOfflineMember: isOffline) ? $0 : nil }
     }
 
     /// Chooses a member while none is connected; nil if the job must wait.

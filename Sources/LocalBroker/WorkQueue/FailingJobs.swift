@@ -15,6 +15,8 @@ final class FailingJobs: Sendable {
     private static let delayMax: TimeAmount = .hours(1)
 
     private let attempts: Mutex<AttemptCounts> = Mutex(AttemptCounts())
+    /// The jobs whose delay has been cut short, which happens once.
+    private let earlyRetries: Mutex<AttemptCounts> = Mutex(AttemptCounts())
     /// The end of the last delay, so that other jobs normally take no lock.
     private let lastDue: Atomic<UInt64> = Atomic(0)
 
@@ -28,7 +30,16 @@ final class FailingJobs: Sendable {
         return due
     }
 
-    fileprivate func due(of key: UInt64) -> NIODeadline? { self.attempts.withLock { $0[key] }.map(Self.due) }
+    fileprivate func due(of key: UInt64) -> NIODeadline? {
+        guard let attempts = self.attempts.withLock({ $0[key] }) else { return nil }
+        let isRetrying = self.earlyRetries.withLock { $0[key]?.last ?? .distantPast } > attempts.last
+        return isRetrying ? nil : Self.due(after: attempts)
+    }
+
+    /// A member that crashes for another reason blames sound jobs. When it works again, each of them gets one more attempt.
+    fileprivate func allowsEarlyRetry(of key: UInt64, now: NIODeadline) -> Bool {
+        self.earlyRetries.withLock { $0[key] == nil && $0.add(key, now: now).count == 1 }
+    }
 
     private static func due(after attempts: AttemptCounts.Attempts) -> NIODeadline {
         let step: Int = attempts.count - Self.immediateRetries - 1
@@ -49,7 +60,25 @@ final class FailingJobs: Sendable {
 
 struct WithheldJob {
     let packetID: UInt16
+    let key: UInt64
     let timer: Scheduled<Void>
+}
+
+extension Broker {
+    /// How many jobs are withheld from each connected member, by client ID.
+    package func withheldJobs() async -> [String: Int] {
+        guard self.shared.failingJobs.isAnyDelayed(at: self.linkLoop.now) else { return [:] }
+        var counts: [String: Int] = [:]
+        for index in self.shards.indices {
+            let part = await self.ask(index) { shard in
+                shard.connections.values.filter { !$0.withheldJobs.isEmpty }.map {
+                    ($0.clientID, $0.withheldJobs.count)
+                }
+            }
+            counts.merge(part ?? [], uniquingKeysWith: +)
+        }
+        return counts
+    }
 }
 
 /// A delayed job stays in its session like a message in flight, so that it is stored and moves with the session. The window
@@ -85,18 +114,28 @@ extension Connection {
     func withholds(_ job: MessageView, _ entry: OutboundLog.Entry) -> Bool {
         let failing: FailingJobs = self.shard.shared.failingJobs
         guard failing.isAnyDelayed(at: self.shard.now), self.withheldJobs.count < Self.withheldMax, let session,
-            let group: [UInt8] = session.state.shares.filter(entry.share),
-            let due: NIODeadline = failing.due(of: FailingJobs.key(of: job, group: group)), due > self.shard.now
+            let group: [UInt8] = session.state.shares.filter(entry.share)
         else { return false }
+        let key = FailingJobs.key(of: job, group: group)
+        guard let due = failing.due(of: key), due > self.shard.now else { return false }
         let timer: Scheduled<Void> = self.shard.eventLoop.assumeIsolated().scheduleTask(deadline: due) { [weak self] in
             guard let self, let session: Session = self.session else { return }
             self.shard.beginTick()
             self.requeue(entry.packetID, of: session)
             self.pump()
         }
-        self.withheldJobs.append(WithheldJob(packetID: entry.packetID, timer: timer))
+        self.withheldJobs.append(WithheldJob(packetID: entry.packetID, key: key, timer: timer))
         session.window += 1
         return true
+    }
+
+    /// The member has completed another message.
+    @inline(never)
+    func retryWithheldJobs(of session: Session) {
+        for job in self.withheldJobs
+        where self.shard.shared.failingJobs.allowsEarlyRetry(of: job.key, now: self.shard.now) {
+            self.requeue(job.packetID, of: session)
+        }
     }
 
     /// Moves withheld jobs to the end of the queue before they can block it.

@@ -1,5 +1,6 @@
 """A shared subscription is a work queue: no job waits for an offline or revoked member while another is connected."""
 
+import itertools
 import json
 import subprocess
 import sys
@@ -9,6 +10,7 @@ import pytest
 from playwright.sync_api import expect
 
 import support.page
+from support.aging import alert_kinds
 from support.api import found
 from support.console import FREE, metrics
 from support.dunlin import BINARY, ENVIRONMENT, ROOT, scaled, unique, until
@@ -21,7 +23,7 @@ from support.outage import send, wait_for_sessions
 from support.page import MARKUP, address, column
 from support.read_rules import WRITER, change
 from support.tiers import full_only
-from support.wire import DISCONNECT, PINGREQ, PINGRESP, PUBCOMP, PUBREL, packet
+from support.wire import DISCONNECT, PINGREQ, PINGRESP, PUBCOMP, PUBLISH, PUBREL, packet
 
 browser, page = support.page.browser, support.page.page
 
@@ -259,6 +261,46 @@ def test_a_backlog_larger_than_the_workers_queue_is_not_dropped(cluster, tmp_pat
         worker.acknowledge(held)
         assert sorted([int(held.payload), *worker.take(len(jobs) - 1)]) == list(jobs)
         expect_drained(worker, nodes[0], stream)
+
+
+@pytest.mark.parametrize("place", [0, 1], ids=["same node", "another node"])
+def test_a_worker_that_new_jobs_keep_busy_also_gets_the_older_ones(nodes, stream, place):
+    _, jobs = queue_for_offline_members(nodes[:1], stream, 100)
+    waiting, numbers = set(jobs), itertools.count(len(jobs))
+    with Worker(nodes[place], stream, receive_maximum=1) as worker, Flow(nodes[place], "", clean=True) as publisher:
+
+        def add_job():
+            publisher.publish(f"data/{stream}", str(next(numbers)).encode())
+
+        def work():
+            for _ in range(10):
+                add_job()
+                waiting.difference_update(worker.take(1))
+            return not waiting
+
+        for _ in range(50):
+            add_job()
+        until(work, "the offline member's jobs are done")
+
+
+def test_jobs_that_were_withheld_in_a_crash_loop_are_reported_and_retried_when_another_succeeds(cluster, stream):
+    (node,) = start(cluster, 1)
+    worker_id = Worker(node, stream).leave()
+    send(node, stream, [0], qos=1)
+    # The last of these connections waits for the first delay, and causes one of 20 s.
+    for _ in range(4):
+        with Worker(node, None, worker_id) as worker:
+            assert worker.hold().payload == b"0"
+    with Worker(node, None, worker_id) as worker:
+        until(lambda: "jobs_withheld" in alert_kinds(node), "the withheld job is reported")
+        send(node, stream, [1], qos=1)
+        assert worker.take(1) == [1]
+        worker.send(packet(PINGREQ))
+        packets = dict([worker.packet(), worker.packet()])
+        assert packets.keys() == {PUBLISH | 2, PINGRESP}
+        worker.send(packet(PINGREQ))
+        assert worker.packet() == (PINGRESP, b"")
+        assert "jobs_withheld" not in alert_kinds(node)
 
 
 @pytest.mark.full
