@@ -11,9 +11,11 @@ import Darwin
 /// Sets aside the contents of a data directory that its cluster has replaced or forgotten.
 ///
 /// The running node only creates an empty folder. The next start moves the files into it and then renames it, so a power
-/// loss in between cannot leave a part of the old data in use.
+/// loss in between cannot leave a part of the old data in use. The database that replaces them is written first, and
+/// moved into place last.
 package enum RetiredData {
     private static let pendingName: String = "retiring"
+    private static let recentName: String = "retiring-kept"
     private static let prefix: String = "retired-"
     private static let contents: [String] =
         ["", "-wal", "-shm"].map { SQLiteStorage.fileName + $0 } + [ChangeFile.name, "copies"]
@@ -25,12 +27,34 @@ package enum RetiredData {
         try DurableFile.syncDirectory(directory)
     }
 
+    /// - Parameter copy: writes the data that stays in use into a database in another folder.
     /// - Returns: the folder that now has the data; nil if that was not requested.
-    package static func moveIfRequested(in directory: String) throws -> String? {
-        let pending: String = "\(directory)/\(Self.pendingName)"
-        guard access(pending, F_OK) == 0 else { return nil }
+    package static func moveIfRequested(
+        in directory: String,
+        keeping copy: (_ directory: String, _ folder: String) async throws -> Void
+    ) async throws -> String? {
+        let (pending, recent) = ("\(directory)/\(Self.pendingName)", "\(directory)/\(Self.recentName)")
+        let (database, newDatabase) = ("\(directory)/\(SQLiteStorage.fileName)", "\(recent)/\(SQLiteStorage.fileName)")
+        let isRequested = access(pending, F_OK) == 0
+        guard isRequested || access(newDatabase, F_OK) == 0 && access(database, F_OK) != 0 else { return nil }
+        // The old database is the first file to move, so the copy is complete once it is gone.
+        if access(database, F_OK) == 0 {
+            FileCopy.remove(recent)
+            try await copy(directory, recent)
+            try FileCopy.settle(newDatabase)
+            try DurableFile.syncDirectory(recent)
+            try DurableFile.syncDirectory(directory)
+        }
         let lock = try DirectoryLock(directory)
         defer { lock.release() }
+        let folder = isRequested ? try Self.setAside(directory, through: pending) : nil
+        if access(newDatabase, F_OK) == 0 { try DurableFile.move(newDatabase, to: database) }
+        try DurableFile.syncDirectory(directory)
+        FileCopy.remove(recent)
+        return folder
+    }
+
+    private static func setAside(_ directory: String, through pending: String) throws -> String {
         for name in Self.contents where access("\(directory)/\(name)", F_OK) == 0 {
             try DurableFile.move("\(directory)/\(name)", to: "\(pending)/\(name)")
         }

@@ -63,7 +63,11 @@ final class LocalConnection {
         case .connAck(let answer):
             guard !answer.reason.isError else { return self.end(answer.reason) }
             self.answer = answer
-            self.session = LocalSession(self.plan, subscriptions: self.link.subscriptions)
+            self.session = LocalSession(
+                self.plan,
+                subscriptions: self.link.subscriptions,
+                isRestored: self.link.isRestored
+            )
         case .disconnect(let disconnect):
             return self.end(disconnect.reason)
         default:

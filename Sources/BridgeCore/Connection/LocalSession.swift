@@ -40,7 +40,8 @@ package struct LocalSession: Sendable {
     private var lastPacketID: UInt16 = 0
 
     /// - Parameter subscriptions: those of the session after its CONNACK, including the markers.
-    package init(_ plan: BridgePlan, subscriptions: [(filter: String, qos: QoS)]) {
+    /// - Parameter isRestored: the node has started from a backup. If the session is new, it was in another node's backup.
+    package init(_ plan: BridgePlan, subscriptions: [(filter: String, qos: QoS)], isRestored: Bool = false) {
         self.rules = plan.rules.outgoing.filters.map { Self.rule($0.filter, $0.qos, plan.configuration) }
         self.needsPairing = plan.sendsExactlyOnce
         self.isPaired = subscriptions.contains { $0.filter == Self.pairedMarker }
@@ -71,6 +72,12 @@ package struct LocalSession: Sendable {
         }
 
         var wanted: [Subscription] = self.rules.map { Self.subscription($0) }
+        if isRestored, subscriptions.isEmpty {
+            // That session has offered the retained messages, and the remote broker may have newer ones.
+            for index in wanted.indices { wanted[index].retainHandling = .doNotSend }
+            wanted += self.rules.map { Self.marker($0.marker) }
+            for rule in self.rules { self.offered[Array(rule.filter.utf8)] = [rule.marker] }
+        }
         wanted += plan.rules.incoming.filters.map { Self.marker(Self.incomingPrefix + $0.filter) }
         // Subscribing first leaves no gap when a filter is replaced by one that overlaps it.
         self.subscribe(wanted.filter { existing[Array($0.filter.utf8)] != $0.maximumQoS })

@@ -18,7 +18,7 @@ extension FailoverCoordinator: LinkAdmission {
 
     func hasRetiredData(_ node: NodeID) -> Bool { self.records.isRefused(node) }
 
-    func onOwnDataRetired() { self.records.onOwnDataRetired.take()?() }
+    func onOwnDataRetired() { self.records.onRefused() }
 
     func onRetired(_ directories: [RetiredDirectory]) { self.records.onRetired(directories) }
 

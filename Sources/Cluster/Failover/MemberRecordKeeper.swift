@@ -31,6 +31,7 @@ final class MemberRecordKeeper {
     private var replacedAt: [String: NIODeadline] = [:]
     private var awaitedUntil: NIODeadline = .distantPast
     private var hasRenewedID: Bool = false
+    private lazy var isolation: IsolationRecorder = IsolationRecorder(self.failover.broker)
     /// Called at most once.
     var onOwnDataRetired: (() -> Void)?
 
@@ -73,7 +74,7 @@ final class MemberRecordKeeper {
         if self.refused.count >= MemberRecords.countMax { self.refused = [:] }
         guard self.refused.updateValue(node.epoch, forKey: node.name) != node.epoch else { return false }
         self.hub.logger.warning(
-            "a node has returned with a data directory that was replaced or forgotten; not linking until it starts empty",
+            "a node has returned with a data directory that was replaced or forgotten; not linking until it restarts",
             metadata: ["peer": "\(node.name)"]
         )
         return false
@@ -89,6 +90,12 @@ final class MemberRecordKeeper {
             self.failover.broker?.renewDirectoryID()
         }
         self.update()
+    }
+
+    /// A peer has refused this node's data directory.
+    func onRefused() {
+        self.update()
+        self.onOwnDataRetired.take()?()
     }
 
     // MARK: Members
@@ -157,6 +164,7 @@ final class MemberRecordKeeper {
             unlinked.prefix(Self.watchedMembersMax).map { LastContact(memberEpoch: $0.epoch, ownEpoch: $0.ownEpoch) },
             areAwaited: now < self.awaitedUntil
         )
+        self.isolation.update(isLinked: unlinked.count < self.records.members.count, broker)
         guard self.records != self.stored else { return }
         let before: MemberRecords = exchange(&self.stored, with: self.records)
         let encoder = JSONEncoder()

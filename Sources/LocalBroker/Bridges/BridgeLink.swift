@@ -1,5 +1,6 @@
 package import NIOCore
 package import Protocol
+import Synchronization
 
 /// A bridge's connection to its local session. It starts with CONNECT, like any other MQTT 5 connection.
 ///
@@ -33,6 +34,9 @@ package final class BridgeLink {
         bridgeEnd.activate()
     }
 
+    /// The node has started from a backup.
+    package var isRestored: Bool { self.shard.shared.absence.isRestored.load(ordering: .relaxed) }
+
     /// The session's subscriptions, sorted by filter. Those that begin with `$bridge/` match no messages.
     package var subscriptions: [(filter: String, qos: QoS)] {
         var all: [(filter: String, qos: QoS)] = []
@@ -52,7 +56,7 @@ package final class BridgeLink {
         session.window = self.connection.connect.window
         self.shard.beginTick()
         if wasParked { self.connection.sendOwedReleases() }
-        if window <= 0 { self.abandonUnconfirmed() }
+        if window <= 0 { self.abandonUnconfirmed() } else { self.shard.shared.noteServing() }
         self.connection.pump()
     }
 

@@ -140,6 +140,7 @@ extension Connection {
     }
 
     func sendConnAck(isPresent: Bool) {
+        if !self.isBridgeLink { self.shard.shared.noteServing() }
         guard self.version == .v5 else {
             self.append {
                 ShortPackets.writeConnAck(.success, sessionPresent: isPresent, version: self.version, into: &$0)

@@ -57,6 +57,7 @@ extension Broker {
     /// - Returns: false if the broker has been stopped. The receipt says so too.
     @discardableResult
     func submit(_ records: ByteBuffer, of publisher: ClientID, _ receipt: LocalReceipt?) async -> Bool {
+        self.shared.noteServing()
         let shard = publisher.withBytes { Int(StableHash.hash($0) % UInt64(self.shared.shardCount)) }
         receipt?.begin()
         let batch = LocalBatch(publisher: publisher, records: records, receipt: receipt)

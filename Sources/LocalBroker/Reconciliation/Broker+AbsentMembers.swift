@@ -11,6 +11,8 @@ final class AbsenceState: Sendable {
     let endedSessions: Mutex<EndedSessionLog> = Mutex(EndedSessionLog())
     /// Another node has adopted the sessions of this node's last process, which did not run on without it.
     let wereSessionsAdopted: Atomic<Bool> = Atomic(false)
+    let hasServed: Atomic<Bool> = Atomic(false)
+    let isRestored: Atomic<Bool> = Atomic(false)
     fileprivate let exceededBudgets: Mutex<Set<String>> = Mutex([])
 }
 

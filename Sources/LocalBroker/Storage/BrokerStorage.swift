@@ -3,6 +3,7 @@ import Logging
 import NIOConcurrencyHelpers
 import NIOCore
 import Support
+import Synchronization
 
 /// Where a broker stores what must outlive its process.
 public enum StorageChoice: Sendable {
@@ -113,9 +114,9 @@ struct BrokerStorage: Sendable {
             switch configuration.storage {
             case .none: return nil
             case .directory(let path):
-                if let folder: String = try RetiredData.moveIfRequested(in: path) {
+                if let folder = try await RetiredData.moveIfRequested(in: path, keeping: RecentData.copy) {
                     configuration.logger.warning(
-                        "this node was replaced or forgotten; its old data is set aside, and it starts empty",
+                        "this node was replaced or forgotten; its old data is set aside, and it keeps only what is new",
                         metadata: ["folder": "\(folder)"]
                     )
                 }
@@ -285,6 +286,7 @@ struct BrokerStorage: Sendable {
     /// - Throws: `BrokerError` if they cannot be read.
     func loadRetained(into shared: BrokerShared) async throws {
         shared.setAwaitsMembers(self.membership.records != nil)
+        shared.absence.isRestored.store(self.membership.isRestored, ordering: .relaxed)
         try await self.forEach(.retained) { value in
             guard case .retained(let value) = value else { return }
             self.load(value, into: shared)

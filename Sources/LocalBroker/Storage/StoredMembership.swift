@@ -8,6 +8,7 @@ struct StoredMembership: Sendable {
 
     /// Encoded by the cluster.
     var records: String?
+    private(set) var isolation: IsolationStart?
     private var id: String?
     private var origin: String?
     /// Gossip has raised the boot epoch of an earlier process, whose date was behind.
@@ -20,6 +21,7 @@ struct StoredMembership: Sendable {
     mutating func add(_ setting: Stored.Setting) {
         switch setting.name {
         case Stored.Setting.memberRecordsName: self.records = setting.value
+        case IsolationStart.settingName: self.isolation = IsolationStart(setting.value)
         case Stored.Setting.directoryIDName: self.id = setting.value
         case Stored.Setting.directoryOriginName: self.origin = setting.value
         case Self.announcedEpochName:

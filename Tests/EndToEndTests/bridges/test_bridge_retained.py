@@ -1,13 +1,17 @@
 """After an outage, both ends of a bridge hold the newest retained values, and subscribers see only the changes."""
 
 import contextlib
+import shutil
 
 import pytest
 
-from support.bridges import Uplink, remote_broker, send_numbers, wait_for_bridge
+from support.backups import backup
+from support.bridges import Uplink, configure, remote_broker, send_numbers, wait_for_bridge
 from support.dunlin import Client, unique, until
 from support.durable import Flow
-from support.scripted_remote import rule, send, start_gateway
+from support.failover import wait_for_copies
+from support.replicas import wait_for_replica_writes
+from support.scripted_remote import rule, send, settings, start_gateway
 from support.tiers import full_only
 
 REMOTES = [("dunlin", "5"), ("mosquitto", "3.1.1"), full_only("mosquitto", "5"), full_only("dunlin", "3.1.1")]
@@ -169,3 +173,27 @@ def test_unsent_local_change_is_not_replaced_by_the_old_remote_value(cluster, tm
             retain(remote, theirs="2")
         wait_for_values(remote, node, ours="2", theirs="2")
     assert seen == ["ours=2", "theirs=2"]
+
+
+@pytest.mark.parametrize("first", ["standby", full_only("runner")])
+def test_a_restored_pair_does_not_replace_newer_remote_values(cluster, tmp_path, link, first):
+    remote, uplink = link
+    flags = configure(tmp_path / "dunlin.yaml", hq=settings(uplink.url, out=[rule("home/#")]))
+    runner = cluster.node("runner", flags=["--data", str(tmp_path / "runner"), *flags])
+    standby = cluster.node("standby", [runner], ["--data", str(tmp_path / "standby"), *flags])
+    wait_for_copies([runner, standby])
+    retain(runner, valve="old")
+    wait_for_values(remote, standby, valve="old")
+    wait_for_bridge(runner, node="runner", queued_messages=0)
+    wait_for_replica_writes(runner, standby)
+    for node in (runner, standby):
+        backup(node, tmp_path / f"{node.name}.backup")
+    retain(runner, valve="new")
+    wait_for_values(remote, valve="new")
+    for node in (runner, standby):
+        node.kill()
+        shutil.rmtree(tmp_path / node.name)
+        (tmp_path / f"{node.name}.backup").rename(tmp_path / node.name)
+    node = {"runner": runner, "standby": standby}[first].start()
+    retain(node, marker="1")
+    wait_for_values(remote, valve="new", marker="1")

@@ -1,0 +1,31 @@
+import LocalBroker
+
+/// Stores since when the node has been serving alone. If its directory turns out to be retired, only older data is set aside.
+struct IsolationRecorder {
+    /// Covers the time until a network partition is noticed.
+    private static let detectionSeconds: UInt64 = 60
+
+    private var start: IsolationStart?
+    private var stored: IsolationStart?
+    private var wasLinked: Bool = false
+    private var hasHadMembers: Bool
+
+    init(_ broker: Broker?) {
+        self.stored = broker?.storedIsolation
+        self.start = self.stored
+        self.hasHadMembers = broker?.storedMemberRecords != nil
+    }
+
+    /// Call it before the node accepts clients, and then at every heartbeat.
+    mutating func update(isLinked: Bool, _ broker: Broker) {
+        self.hasHadMembers = self.hasHadMembers || isLinked
+        let now = broker.isolationStart(
+            secondsAgo: exchange(&self.wasLinked, with: isLinked) ? Self.detectionSeconds : 0
+        )
+        self.start = isLinked ? nil : now.earliest(self.start ?? now)
+        // A host that boots with a date in the past cannot tell old messages from new ones, so it stores none needlessly.
+        guard self.hasHadMembers, self.start != self.stored, isLinked || broker.hasServed else { return }
+        self.stored = self.start
+        broker.storeIsolation(self.start)
+    }
+}
