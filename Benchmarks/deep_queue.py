@@ -128,6 +128,7 @@ class Queue:
         self.count: int = count
         self.size: int = size
         self.timeout: float = timeout
+        self.resumed_at: float = 0
         # A PUBLISH packet up to its packet identifier.
         self.header: bytes = packet(0x32, text(name) + bytes(2 + size))[: -2 - size]
 
@@ -160,6 +161,7 @@ class Queue:
                 if code == 0:
                     if not is_present:
                         sys.exit(f"{self.name}: the session is not present")
+                    self.resumed_at = time.monotonic()
                     return connection.dup()
             time.sleep(0.2)
         sys.exit(f"{self.name}: no connection was accepted within {self.timeout:g} s")

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Queues three days of readings on a pair with default settings, kills their node, and drains them at the other.
+"""Queues three days of readings on a pair with the write delay of `init`, kills their node, and drains them at the other.
 
 Requires Linux, a release build of node, and about 8 GB of free disk space.
 
@@ -16,6 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from cluster import ROOT, Client, cluster
 from deep_queue import Queue, Usage, wait
 from failover import is_in_step
+from small_host import RECOMMENDED
 
 TIMEOUT: int = 900
 
@@ -28,7 +29,7 @@ def main() -> None:
     options = parser.parse_args()
     readings, alarms = Queue("historian", options.messages, 200, TIMEOUT), Queue("panel", 0, 8, TIMEOUT)
     delays: list[float] = []
-    with cluster(options, count=2, data=True) as (nodes, directory), ThreadPoolExecutor(1) as pool:
+    with cluster(options, count=2, data=True, flags=RECOMMENDED) as (nodes, directory), ThreadPoolExecutor(1) as pool:
         victim, survivor = nodes
         wait(lambda: all(map(is_in_step, nodes)), "the empty replicas are in sync", TIMEOUT)
         usages = [Usage(node, directory) for node in nodes]
@@ -50,6 +51,7 @@ def main() -> None:
             drain.result()
         seconds = time.monotonic() - failed
         usages[1].sample()
+    print(f"The historian got its CONNACK {readings.resumed_at - failed:.1f} s after the failure.")
     print(f"All {readings.count:,} readings arrived once and in order, within {seconds:.0f} s of the failure.")
     print("Extra memory:", " and ".join(f"{usage.results()['memory_extra_mib']} MiB" for usage in usages))
     print(f"Slowest of {len(delays)} live messages: {max(delays):.2f} s")
