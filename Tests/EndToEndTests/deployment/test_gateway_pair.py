@@ -1,5 +1,5 @@
-"""A pair of gateways with keepalived, set up word by word as docs/reference/manual-setup.md has it. Whatever happens
-to one of them, clients go on at the same address."""
+"""A pair of gateways with the settings of `init`, and keepalived as in docs/reference/manual-setup.md. Whatever happens
+to one of them, clients continue at the same address."""
 
 import concurrent.futures
 import contextlib
@@ -40,7 +40,9 @@ def pair(cluster, network, tmp_path):
             gateways.append(gateway)
         with concurrent.futures.ThreadPoolExecutor() as pool:
             list(pool.map(Gateway.start, gateways))
-        yield wait_for_pair(gateways)
+        owner, other = wait_for_pair(gateways)
+        owner.admit_anonymous_clients()
+        yield owner, other
 
 
 def wait_for_pair(gateways):

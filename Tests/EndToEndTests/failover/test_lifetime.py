@@ -1,4 +1,7 @@
-"""Takes one secured pair with an uplink through years of maintenance and outages, and fails a node after each step."""
+"""Takes a pair from `init` with an uplink through years of maintenance and outages, and fails a node after each step.
+
+Clients stay connected throughout, and a backlog that several offline sessions share fills a fifth of a disk.
+"""
 
 import base64
 import os
@@ -17,6 +20,7 @@ from support.aging import (
     Site,
     alert_kinds,
     client_ids,
+    disconnect,
     end_session,
     expect_numbers,
     leave_session,
@@ -25,13 +29,69 @@ from support.aging import (
     wait_for_adoption,
 )
 from support.backups import backup
-from support.directory_support import ACCEPTED, KEY, add_user, admin, change, login_code, set_role
+from support.control_socket import query
+from support.directory_support import ACCEPTED, KEY, add_user, admin, change, login_code
 from support.dunlin import BINARY, OLD_BINARY, Client, scaled, until
+from support.durable import Flow
+from support.full_disk import SmallDisk
 from support.mosquitto import Mosquitto
+from support.outage import send
+from support.production_line import COUNT, ProductionLine
 
 # The session expiry of each reader. The first speaks MQTT 3.1.1.
 READERS = {"historian": None, "panel": YEAR}
 OUTAGES = [10 * MINUTE, 3 * HOUR, 10 * DAY, 100 * DAY]
+DISK_BYTES = scaled(64, 128) << 20
+# The alerts that the absence of a partner explains.
+ALONE = {"member_dead", "no_replica"}
+
+
+def expect_soon(read, expected):
+    """Like `until`, but a failure shows the last value."""
+    values = []
+    try:
+        until(lambda: values.append(read()) or values[-1] == expected, f"{read.__name__} is {expected}")
+    except AssertionError as error:
+        raise AssertionError(f"{error}; found {values[-1:]}") from None
+
+
+class Backlog:
+    """Offline sessions that share their queued messages, to which the production line keeps adding."""
+
+    CLIENT_IDS = {f"archive-{number}" for number in range(scaled(2, 3))}
+    TOPICS = ("data/archive", COUNT)
+    MESSAGES = scaled(300, 1500)
+
+    def __init__(self, node, line):
+        self._line = line
+        self._first = line.count
+        for client_id in sorted(self.CLIENT_IDS):
+            with Flow(node, client_id) as flow:
+                for topic in (*self.TOPICS, "data/end"):
+                    flow.subscribe(topic, 1)
+                disconnect(flow)
+        send(node, "archive", range(self.MESSAGES), 1, DISK_BYTES // 5 // self.MESSAGES)
+
+    def check(self, nodes):
+        """Only counts the messages. A failure may have duplicated some of the line's numbers."""
+        least = self.MESSAGES + self._line.count - self._first
+
+        def wrong_lengths():
+            queued = {item["id"]: item["queued_messages"] for node in nodes for item in query(node, "clients")["items"]}
+            surplus = {client_id: queued.get(client_id, 0) - least for client_id in self.CLIENT_IDS}
+            return {client_id: count for client_id, count in surplus.items() if not 0 <= count < self.MESSAGES}
+
+        expect_soon(wrong_lengths, {})
+
+    def read(self, node):
+        for client_id in sorted(self.CLIENT_IDS):
+            with Flow(node, client_id) as flow:
+                put(node, "data/end", "")
+                messages = flow.messages_until("data/end")
+                disconnect(flow)
+            numbers = {topic: [int(one.payload) for one in messages if one.topic == topic] for topic in self.TOPICS}
+            assert numbers["data/archive"] == list(range(self.MESSAGES)), client_id
+            assert set(numbers[COUNT]) == set(range(self._first, self._line.count)), client_id
 
 
 class Plant:
@@ -39,6 +99,7 @@ class Plant:
 
     def __init__(self, office):
         self.users = {}
+        self.other_sessions = set()
         self._office = office
         self._round = 0
         self._unread = []
@@ -70,13 +131,18 @@ class Plant:
             expect_numbers(node, reader, self._unread, expiry)
         self._unread = []
         nodes = [node, *others]
-        sessions = {*READERS, f"tool-{self._round}"}
-        until(lambda: set.union(*map(client_ids, nodes)) == sessions, f"the sessions are exactly {sessions}")
+        self.check_sessions(nodes)
         alarms = {f"plant/alarm/{self._round}": "active"}
         until(lambda: all(retained(each) == alarms for each in nodes), f"exactly {alarms} is retained")
         for user, exists in self.users.items():
             assert (login_code(node, user) == ACCEPTED) == exists, user
         until(lambda: self._read_uplink() == set(alarms), f"the uplink forwards {self._unforwarded} and {alarms}")
+
+    def check_sessions(self, nodes):
+        def persistent_sessions():
+            return {name for node in nodes for name in client_ids(node) if not name.startswith("sensor-")}
+
+        expect_soon(persistent_sessions, {*READERS, f"tool-{self._round}", *self.other_sessions})
 
     def _read_uplink(self):
         """Returns the active alarms at the office, once it has all readings."""
@@ -94,8 +160,9 @@ class Plant:
 class Lifetime:
     """Each procedure takes the two boxes in a random order, and leaves both running."""
 
-    def __init__(self, site, plant, seed):
-        self.site, self.plant = site, plant
+    def __init__(self, site, plant, line, seed):
+        self.site, self.plant, self.line = site, plant, line
+        self.backlog = None
         self.random = random.Random(seed)
         self._key = KEY
         self._certificate_end = None
@@ -104,22 +171,22 @@ class Lifetime:
         if seed % 2:
             flags, self._certificate_end = site.issue_certificate(500), 500 * DAY
         for box in site.boxes:
-            keys, settings = box.data.with_suffix(".keys"), box.data.with_suffix(".yaml")
-            keys.write_text(f"{KEY}\n")
-            keys.chmod(0o600)
-            settings.write_text("max-queued-messages: 1000\n")
-            box.flags += ["--cluster-key-file", str(keys), "--config", str(settings), *flags]
+            box.flags += flags
             box.binary = OLD_BINARY
+            # Each shard stores its own copy of a new message, which would make the backlog's size a matter of chance.
+            box.environment["DUNLIN_SHARDS"] = "1"
         first, _ = site.start()
-        set_role(first, "anonymous", read=["#"], write=["#"])
+        line.start()
+        plant.other_sessions |= line.client_ids
         for reader, expiry in READERS.items():
             leave_session(first, reader, "plant/reading", expiry)
         plant.work(first)
 
     def run(self, steps):
+        online = [self.rotate_key, self.renew, self.reload, self.change_users]
         procedures = [
-            *(self.rotate_key, self.renew, self.reload, self.change_users, self.upgrade, self.restore),
-            *(self.replace, self.forget, self.outage, self.partition, self.site_outage, self.wrong_date),
+            *(*online, self.upgrade, self.restore, self.replace, self.forget),
+            *(self.outage, self.partition, self.site_outage, self.wrong_date),
         ]
         plan = [self.upgrade]
         while len(plan) < steps:
@@ -127,13 +194,57 @@ class Lifetime:
         for number, procedure in enumerate(plan[:steps]):
             boxes = self.random.sample(self.site.boxes, 2)
             print(f"step {number}, day {self.site.age // DAY}: {procedure.__name__} {boxes[0].name}")
+            self.begin_step()
             procedure(*boxes)
-            self.site.settle()
+            if procedure in online:
+                self.line.expect_no_reconnection()
+            self.finish_step(
+                is_planned=procedure in [*online, self.upgrade], allows_false_wills=procedure == self.partition
+            )
             if self._certificate_end and self._certificate_end < self.site.age + 300 * DAY:
                 self.renew(*boxes)
-            self.site.skip(61 * DAY)
+            self.skip(61 * DAY)
             self.site.settle()
+            self.begin_step()
             self.fail_over(*self.random.sample(self.site.boxes, 2))
+            self.finish_step()
+        self.backlog.read(self.random.choice(self.site.boxes))
+
+    def begin_step(self):
+        # Release 0.5.0 drops messages when it moves a backlog of this size.
+        if not self.backlog and all(os.path.samefile(box.binary, BINARY) for box in self.site.boxes):
+            self.backlog = Backlog(self.random.choice(self.site.boxes), self.line)
+            self.plant.other_sessions |= Backlog.CLIENT_IDS
+            for box in self.site.boxes:
+                del box.environment["DUNLIN_SHARDS"]
+        self.line.begin(self.random)
+
+    def finish_step(self, is_planned=False, allows_false_wills=False):
+        self.site.settle()
+        self.line.finish(allows_duplicates=not is_planned, allows_false_wills=allows_false_wills)
+        self.site.settle()
+        self.plant.check_sessions(self.site.boxes)
+        if self.backlog:
+            self.backlog.check(self.site.boxes)
+        self.check_alerts(self.site.boxes)
+
+    def check_alerts(self, boxes, explained=()):
+        """Alerts about lost messages never end by themselves, so waiting cannot hide them."""
+
+        def unexplained_alerts():
+            return [
+                alert
+                for box in boxes
+                for alert in query(box, "alerts")["items"]
+                if alert["kind"] not in explained
+                and not (alert["kind"] == "queue_filling" and alert["subject"] in Backlog.CLIENT_IDS)
+            ]
+
+        expect_soon(unexplained_alerts, [])
+
+    def skip(self, seconds):
+        with self.line.paused():
+            self.site.skip(seconds)
 
     def fail_over(self, victim, survivor):
         self.plant.check(victim, survivor)
@@ -148,6 +259,8 @@ class Lifetime:
         wait_for_adoption(survivor)
         self.plant.check(survivor)
         self.plant.work(survivor)
+        self.line.wait_for_traffic()
+        self.check_alerts([survivor], ALONE)
         self.site.boot(victim)
         self.site.settle()
 
@@ -165,16 +278,18 @@ class Lifetime:
         for used, first, margin in zip(now, self._baseline, (16 << 20, 20, 1 << 20, 8), strict=True):
             assert used <= first + margin, f"memory, descriptors, disk and files grew from {self._baseline} to {now}"
 
-    def run_alone(self, box):
+    def run_alone(self, box, explained=ALONE):
         wait_for_adoption(box)
         self.plant.work(box)
-        self.site.skip(self.random.choice(OUTAGES))
+        self.skip(self.random.choice(OUTAGES))
         if self.random.random() < 0.5:
             self.site.power_off(box)
             self.site.boot(box)
         self.plant.work(box)
         self.plant.check(box)
+        self.line.wait_for_traffic()
         assert "member_dead" in alert_kinds(box)
+        self.check_alerts([box], explained)
 
     def rotate_key(self, box, _other):
         old, self._key = self._key, base64.b64encode(self.random.randbytes(32)).decode()
@@ -188,9 +303,10 @@ class Lifetime:
         self.reload(*boxes)
 
     def reload(self, *boxes):
-        limit = self.random.randrange(1000, 9000)
+        limit = self.random.randrange(100_000, 900_000)
         for box in boxes:
-            box.data.with_suffix(".yaml").write_text(f"max-queued-messages: {limit}\n")
+            box.settings["max-queued-messages"] = limit
+            box.write_settings()
             assert admin(box, "reload").returncode == 0
 
     def change_users(self, box, other):
@@ -217,31 +333,31 @@ class Lifetime:
         assert box.terminate() == 0
         wait_for_adoption(other)
         shutil.rmtree(box.data)
-        copy.rename(box.data)
+        shutil.move(copy, box.data)
         box.start()
 
     def replace(self, box, other):
         """The spare has the date of its image. Much later, somebody connects the old box again."""
         self.site.power_off(box)
         self.run_alone(other)
-        shelf = box.data.rename(self.site.folder / "shelf")
+        shelf = shutil.move(box.data, self.site.folder / "shelf")
         self.site.boot(box, error=-YEAR)
         self.site.correct_date(box)
         self.site.settle()
         self.fail_over(box, other)
-        self.site.skip(30 * DAY)
+        self.skip(30 * DAY)
         self.site.settle()
         self.site.power_off(box)
         wait_for_adoption(other)
         shutil.rmtree(box.data)
-        shelf.rename(box.data)
+        shutil.move(shelf, box.data)
         self.boot_retired(box)
 
     def forget(self, box, other):
         self.site.power_off(box)
         self.run_alone(other)
         assert admin(other, "forget", box.name).returncode == 0
-        self.site.skip(3 * DAY)
+        self.skip(3 * DAY)
         self.boot_retired(box)
 
     def boot_retired(self, box):
@@ -261,15 +377,16 @@ class Lifetime:
         for each in (box, other):
             wait_for_adoption(each)
         self.plant.read_sensors(box)
-        self.site.skip(self.random.choice(OUTAGES))
+        self.skip(self.random.choice(OUTAGES))
         self.plant.read_sensors(other)
         self.site.plug(box)
 
     def site_outage(self, box, other):
         self.site.power_off(box, other)
-        self.site.skip(self.random.choice(OUTAGES))
+        self.skip(self.random.choice(OUTAGES))
         self.site.boot(other)
-        self.run_alone(other)
+        # A replica from before a restart may lack sessions, so their messages are stored too.
+        self.run_alone(other, ALONE | {"outbox_waiting"})
         self.site.boot(box)
 
     def wrong_date(self, box, other):
@@ -279,9 +396,17 @@ class Lifetime:
         self.site.correct_date(box)
 
 
+@pytest.fixture
+def disks(network, tmp_path):
+    disks = [SmallDisk(tmp_path / f"disk{number}", f"size={DISK_BYTES}") for number in (1, 2)]
+    yield disks
+    for disk in disks:
+        disk.unmount()
+
+
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("network", [3], indirect=True)
-def test_a_pair_fails_over_after_every_step_of_its_life(cluster, network, tmp_path, seed):
+def test_a_pair_fails_over_after_every_step_of_its_life(cluster, network, disks, tmp_path, seed):
     remote = network.hosts[2]
     with remote.inside():
         broker = Mosquitto(tmp_path, address=remote.address)
@@ -289,5 +414,10 @@ def test_a_pair_fails_over_after_every_step_of_its_life(cluster, network, tmp_pa
     with broker, office:
         office.subscribe("plant/#", 1)
         uplink = ["--uplink-to", f"mqtt://{remote.address}:{broker.mqtt[1]}", "--uplink-client-id", "site"]
-        flags = ["--users", "--anonymous", "private", *uplink, "--uplink-out", "plant/#"]
-        Lifetime(Site(cluster, network, tmp_path, flags), Plant(office), seed).run(scaled(3, 30))
+        data = [pathlib.Path(disk.data) for disk in disks]
+        site = Site(cluster, network, tmp_path, init_flags=[*uplink, "--uplink-out", "plant/#"], data=data)
+        line = ProductionLine(site)
+        try:
+            Lifetime(site, Plant(office), line, seed).run(scaled(2, 30))
+        finally:
+            line.stop()

@@ -247,10 +247,7 @@ def test_failovers_leave_no_memory_behind(site):
 @pytest.fixture
 def box(site):
     """A standalone node."""
-    box = site.boxes[0]
-    box.join = []
-    site.boot(box)
-    return box
+    return site.start_alone()
 
 
 @pytest.mark.parametrize("error", [20 * YEAR, 30 * DAY, full_only(-YEAR), None])

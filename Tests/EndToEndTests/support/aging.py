@@ -1,14 +1,18 @@
-"""A pair of hosts that can lose power and boot with any date, and for which months pass in seconds."""
+"""A pair with the settings of `init`. Its hosts can lose power and boot with any date, and months pass in seconds."""
 
 import struct
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 
+import yaml
+
 from support.control_socket import query
+from support.directory_support import KEY, set_role
 from support.dunlin import BINARY, Node, until
 from support.durable import Flow
 from support.failover import wait_for_copies
+from support.initial_settings import initial_settings
 from support.installation import succeed
 from support.node_status import status, wait_for_routes
 from support.pki import CA, P256
@@ -19,11 +23,18 @@ MINUTE, HOUR, DAY, YEAR = 60, 3600, 86_400, 365 * 86_400
 
 
 class Box(Node):
-    def __init__(self, folder, host, flags):
+    """Starts with the settings that its binary's `init` writes, changed by `settings` and then by `flags`."""
+
+    def __init__(self, folder, host, data, flags, init_flags):
         name = f"n{host.number}"
         self.machine = host
         self.binary = BINARY
-        self.data = folder / name
+        self.data = data or folder / name
+        keys = folder / f"{name}.keys"
+        keys.write_text(f"{KEY}\n")
+        keys.chmod(0o600)
+        self.settings = {"cluster-key-file": str(keys), "anonymous": "private"}
+        self._settings_file, self._init_flags = folder / f"{name}.yaml", init_flags
         self.date_offset = self.uptime_offset = 0
         self._clock, self._boot_id = folder / f"{name}.clock", folder / f"{name}.boot"
         self._clock.write_bytes(bytes(16))
@@ -32,7 +43,7 @@ class Box(Node):
             folder,
             name,
             host.address,
-            flags=["--data", str(self.data), "--drain-time", "0", *flags],
+            flags=["--data", str(self.data), *flags],
             ports={"mqtt": 1883, "gossip": 7946, "link": 7947},
             environment={name: str(value) for name, value in variables.items()},
             prefix=host.prefix,
@@ -43,7 +54,16 @@ class Box(Node):
         return self.process is not None and self.process.poll() is None
 
     def command(self):
-        return [self.binary if word == BINARY else word for word in super().command()]
+        words = [self.binary if word == BINARY else word for word in super().command()]
+        return [*words, "--config", str(self._settings_file)]
+
+    def write_settings(self):
+        initial = initial_settings(*self._init_flags, binary=self.binary)
+        self._settings_file.write_text(yaml.safe_dump({"drain-time": 0} | initial | self.settings))
+
+    def start(self):
+        self.write_settings()
+        return super().start()
 
     def set_clocks(self, date_offset, uptime_offset):
         self.date_offset, self.uptime_offset = int(date_offset), int(uptime_offset)
@@ -57,12 +77,14 @@ class Box(Node):
 
 
 class Site:
-    """Uses the first two hosts of the network. The boxes are off until `boot`."""
+    """Uses the first two hosts of the network. The boxes are off until `start` or `start_alone`."""
 
-    def __init__(self, cluster, network, folder, flags=()):
+    def __init__(self, cluster, network, folder, flags=(), init_flags=(), data=(None, None)):
         self.folder = folder
         self.age = 0
-        self.boxes = [Box(folder, host, flags) for host in network.hosts[:2]]
+        self.boxes = [
+            Box(folder, host, path, flags, init_flags) for host, path in zip(network.hosts[:2], data, strict=True)
+        ]
         self._network = network
         self._unplugged = set()
         cluster.nodes += self.boxes
@@ -77,7 +99,16 @@ class Site:
     def start(self):
         self.boot(*self.boxes)
         self.settle()
+        admit_anonymous_clients(self.boxes[0])
         return self.boxes
+
+    def start_alone(self):
+        """Starts the first box as a standalone node."""
+        box = self.boxes[0]
+        box.join = []
+        self.boot(box)
+        admit_anonymous_clients(box)
+        return box
 
     def boot(self, *boxes, error=0, is_plugged=True):
         """`error` is how many seconds their date is ahead."""
@@ -94,6 +125,9 @@ class Site:
         plugged = [host for host in self._network.hosts if host not in self._unplugged]
         self._network.partition(*filter(None, [plugged, *([host] for host in self._unplugged)]))
 
+    def is_reachable(self, box):
+        return box.is_running and box.machine not in self._unplugged
+
     def power_off(self, *boxes):
         self.plug(*boxes, is_plugged=False)
         for box in boxes:
@@ -108,8 +142,9 @@ class Site:
                 box.set_clocks(box.date_offset + step, box.uptime_offset + step)
             for box in self.boxes:
                 if box.is_running:
-                    # A request wakes the event loops, which then run their overdue timers.
-                    status(box)
+                    # A request wakes the event loops, which then run their overdue timers. A disk operation that spans
+                    # the step looks like a hang, and must end before the next step makes the node give up.
+                    until(lambda box=box: not status(box).get("storage", {}).get("failing"), "the disk responds")
 
     def settle(self):
         wait_for_copies(self.boxes)
@@ -131,6 +166,10 @@ class Site:
         succeed(*request, "-key", key, "-out", draft, "-addext", "basicConstraints=CA:FALSE", *signed)
         draft.replace(certificate)
         return ["--link-tls-cert", str(certificate), "--link-tls-key", str(key), "--link-tls-ca", str(ca)]
+
+
+def admit_anonymous_clients(node):
+    set_role(node, "anonymous", read=["#"], write=["#"])
 
 
 def wait_for_adoption(node):

@@ -7,8 +7,12 @@ import re
 import signal
 import subprocess
 
+import yaml
+
+from support.directory_support import KEY
 from support.documentation import section
 from support.dunlin import Node, until
+from support.initial_settings import initial_settings
 from support.service import Machine, documented_steps
 
 # A /run that is the machine's own.
@@ -90,9 +94,19 @@ class Gateway(Machine):
         self.run(f"sed -i 's/192.168.1.11/{first.address}/; s/192.168.1.12/{second.address}/' /etc/dunlin/dunlin.env")
         changes = f"s/=192.168.1.10$/={Pair.address}/; s/=192.168.1.12$/={other.address}/"
         self.run(f"sed -i '{changes}' /etc/keepalived/keepalived.conf")
+        self._add_initial_settings()
         self.run(restart)
         assert self.asked_of_systemd()[-1] == "restart dunlin keepalived"
         self.node = Service(self, self._folder)
+
+    def _add_initial_settings(self):
+        settings = initial_settings() | {"cluster-key-file": "/var/lib/dunlin/cluster.keys", "anonymous": "private"}
+        self.run(f"install -o dunlin -m 600 /dev/stdin {settings['cluster-key-file']}", f"{KEY}\n")
+        self.run("install -m 644 /dev/stdin /etc/dunlin/dunlin.yaml", yaml.safe_dump(settings))
+        self.run("echo DUNLIN_CONFIG=/etc/dunlin/dunlin.yaml >>/etc/dunlin/dunlin.env")
+
+    def admit_anonymous_clients(self):
+        self.run("node role set anonymous --read '#' --write '#'")
 
     def start(self):
         self.start_keepalived()
