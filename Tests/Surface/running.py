@@ -194,7 +194,14 @@ def system_topics(address: str) -> Surface:
                 topic = body[2:end].decode()
                 values[topic] = body[end:].decode()
                 updates += topic == "$SYS/broker/uptime"
-    return {f"topic {topic}": (_form(value),) for topic, value in values.items()}
+    return {f"topic {topic}": _promises(value) for topic, value in values.items()}
+
+
+def _promises(value: str) -> tuple[str, ...]:
+    """The values in a JSON object differ from run to run, so only its fields are promised."""
+    if value.startswith("{"):
+        return ("object", *(f"has {field}" for field in sorted(json.loads(value))))
+    return (_form(value),)
 
 
 def _remaining_length(read: Callable[[int], bytes]) -> int:

@@ -160,7 +160,6 @@ def test_changes_pass_between_the_last_release_and_this_one(cluster, tmp_path, m
         assert login_code(node, "alice") == ACCEPTED
         assert login_code(node, "alice", client_id="stolen") == BANNED
         assert findings(node) == []
-    # A claim for a user's session has a field that the last release cannot read.
     for step, node in enumerate((old, new, old)):
         with log_in(node, "alice", client_id="moving", persistent=True) as client:
             assert client.session_present == (step > 0)
