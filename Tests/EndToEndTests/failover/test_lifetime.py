@@ -41,7 +41,7 @@ from support.production_line import COUNT, ProductionLine
 # The session expiry of each reader. The first speaks MQTT 3.1.1.
 READERS = {"historian": None, "panel": YEAR}
 OUTAGES = [10 * MINUTE, 3 * HOUR, 10 * DAY, 100 * DAY]
-DISK_BYTES = scaled(64, 128) << 20
+DISK_BYTES = scaled(32, 128) << 20
 # The alerts that the absence of a partner explains.
 ALONE = {"member_dead", "no_replica"}
 
@@ -83,8 +83,9 @@ class Backlog:
 
         expect_soon(wrong_lengths, {})
 
-    def read(self, node):
+    def read(self, nodes):
         for client_id in sorted(self.CLIENT_IDS):
+            (node,) = (node for node in nodes if client_id in client_ids(node))
             with Flow(node, client_id) as flow:
                 put(node, "data/end", "")
                 messages = flow.messages_until("data/end")
@@ -208,7 +209,7 @@ class Lifetime:
             self.begin_step()
             self.fail_over(*self.random.sample(self.site.boxes, 2))
             self.finish_step()
-        self.backlog.read(self.random.choice(self.site.boxes))
+        self.backlog.read(self.site.boxes)
 
     def begin_step(self):
         # Release 0.5.0 drops messages when it moves a backlog of this size.

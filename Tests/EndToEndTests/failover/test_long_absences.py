@@ -2,6 +2,7 @@
 
 import pathlib
 import shutil
+import signal
 import subprocess
 
 import pytest
@@ -30,6 +31,7 @@ from support.failover import wait_for_copies
 from support.members import command, wait_for_state
 from support.node_status import status
 from support.outage import create_sessions, expect_queued, send
+from support.replicas import wait_for_replica_writes
 from support.tiers import full_only
 from support.wire import PUBACK, publish, u32
 
@@ -155,6 +157,29 @@ def test_nothing_that_was_deleted_returns_with_a_node_after_a_month(site, failur
         assert receive(panel, b) == []
     assert retained(a) == retained(b) == {}
     until(lambda: client_ids(a) | client_ids(b) == {"historian"}, "the ended sessions are gone")
+    expect_numbers(b, "historian", NUMBERS)
+
+
+def test_an_ended_session_does_not_return_if_the_replica_lacked_its_last_writes(site, tmp_path):
+    a, b = site.start()
+    leave_session(a, "tool", "command")
+    leave_session(a, "historian", "data")
+    wait_for_replica_writes(a, b)
+    b.pause()
+    earlier = shutil.copytree(b.data / "copies", tmp_path / "copies")
+    b.process.send_signal(signal.SIGCONT)
+    site.settle()
+    put(a, "data", *NUMBERS)
+    site.power_off(a, b)
+    # A power loss discards the writes that the replica has not flushed.
+    shutil.rmtree(b.data / "copies")
+    earlier.rename(b.data / "copies")
+    site.boot(b)
+    wait_for_adoption(b)
+    end_session(b, "tool")
+    site.boot(a)
+    site.settle()
+    until(lambda: client_ids(a) | client_ids(b) == {"historian"}, "the ended session is gone")
     expect_numbers(b, "historian", NUMBERS)
 
 
