@@ -174,7 +174,11 @@ extension FailoverCoordinator {
             if self.absentAtReunion.contains(name) { successor.isOld = true }
             let owner: NodeID = NodeID(name: name, epoch: successor.epoch)
             if name == self.hub.configuration.name {
-                self.broker?.onAdopted(epoch: successor.epoch, batch: successor.batch)
+                self.broker?.onAdopted(
+                    epoch: successor.epoch,
+                    batch: successor.batch,
+                    isOnlyPartner: self.records.isPair
+                )
             }
             if let member: LinkPeer = self.hub.peers[name], member.outgoing.isLively, member.epoch < successor.epoch {
                 self.core.processOrders[name, default: ProcessOrder()].onEarlierProcess(successor.epoch)

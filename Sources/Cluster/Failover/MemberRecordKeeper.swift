@@ -46,6 +46,8 @@ final class MemberRecordKeeper {
 
     var absent: [String: MemberRecords.Record] { self.records.members.filter { self.hub.peers[$0.key] == nil } }
 
+    var isPair: Bool { self.records.members.count == 1 }
+
     func restore(_ text: String?) {
         guard let text else { return }
         guard let records = try? JSONDecoder().decode(MemberRecords.self, from: Data(text.utf8)) else {

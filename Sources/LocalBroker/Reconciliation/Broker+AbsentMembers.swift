@@ -60,10 +60,12 @@ extension Broker {
     package var exceededBudgets: [String] { self.shared.absence.exceededBudgets.withLock { $0.sorted() } }
 
     /// A peer reports a completed failover of one of this node's processes.
-    package func onAdopted(epoch: UInt64, batch: UInt64) {
-        guard epoch == self.lastBootEpoch, let answered: UInt64 = self.storage?.host.lastPosition?.answered,
-            batch >= answered
-        else { return }
+    ///
+    /// - Parameter isOnlyPartner: no other node can have had a replica.
+    package func onAdopted(epoch: UInt64, batch: UInt64, isOnlyPartner: Bool) {
+        guard epoch == self.lastBootEpoch, let last = self.storage?.host.lastPosition else { return }
+        // A power loss erases a replica's last batches. If the last one waited for it, the process has not run on alone.
+        guard batch >= last.answered || isOnlyPartner && last.answered < last.number else { return }
         self.shared.absence.wereSessionsAdopted.store(true, ordering: .relaxed)
     }
 
