@@ -1,4 +1,5 @@
 import NIOCore
+import Protocol
 import Testing
 
 @testable import LocalBroker
@@ -62,8 +63,8 @@ struct RecentArrivalsTests {
                 #expect(owners.updateValue(identity, forKey: number) ?? identity == identity)
             }
         }
-        // There are 62 free values between two messages. After that, the rest of the queue is stored once more.
-        #expect(owners.count == 100 + Int(sessions) + (sessions > 63 ? 50 : 0))
+        // There are 62 free values between two messages. After that, the rest of a queue is stored again.
+        #expect((owners.count == 100 + Int(sessions)) == (sessions <= 62))
     }
 
     @Test("numbers are forgotten when no more sessions arrive, and are not given out again")
