@@ -313,7 +313,9 @@ def test_an_outage_counts_once_the_date_is_known(site, box, error):
 @pytest.mark.parametrize("has_data", [True, False])
 def test_a_dead_member_is_reported_until_it_is_forgotten(site, has_data):
     for box in site.boxes if not has_data else []:
-        box.flags = ["--replicas", "1"]
+        box.flags = []
+        # These need a data directory.
+        box.settings |= {"users": None, "write-delay": None}
     survivor, dead = site.start()
     site.power_off(dead)
     survivor.wait_for_log(f"alert began: Node {dead.name} is dead")

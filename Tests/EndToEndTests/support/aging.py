@@ -57,9 +57,13 @@ class Box(Node):
         words = [self.binary if word == BINARY else word for word in super().command()]
         return [*words, "--config", str(self._settings_file)]
 
+    def all_settings(self):
+        """A value of None in `settings` removes a key."""
+        merged = {"drain-time": 0} | initial_settings(*self._init_flags, binary=self.binary) | self.settings
+        return {key: value for key, value in merged.items() if value is not None}
+
     def write_settings(self):
-        initial = initial_settings(*self._init_flags, binary=self.binary)
-        self._settings_file.write_text(yaml.safe_dump({"drain-time": 0} | initial | self.settings))
+        self._settings_file.write_text(yaml.safe_dump(self.all_settings()))
 
     def start(self):
         self.write_settings()
@@ -168,8 +172,9 @@ class Site:
         return ["--link-tls-cert", str(certificate), "--link-tls-key", str(key), "--link-tls-ca", str(ca)]
 
 
-def admit_anonymous_clients(node):
-    set_role(node, "anonymous", read=["#"], write=["#"])
+def admit_anonymous_clients(box):
+    if box.all_settings().get("users"):
+        set_role(box, "anonymous", read=["#"], write=["#"])
 
 
 def wait_for_adoption(node):
