@@ -86,7 +86,7 @@ class Backlog:
     def read(self, nodes):
         for client_id in sorted(self.CLIENT_IDS):
             (node,) = (node for node in nodes if client_id in client_ids(node))
-            with Flow(node, client_id) as flow:
+            with Flow(node, client_id, version=5, receive_maximum=20) as flow:
                 put(node, "data/end", "")
                 messages = flow.messages_until("data/end")
                 disconnect(flow)
