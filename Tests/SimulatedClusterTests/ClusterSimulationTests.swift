@@ -108,7 +108,9 @@ struct ClusterSimulationTests {
         TestEnvironment.say(tally.report(for: weather))
         #expect(tally.deliveries.checked > tally.deliveries.excused)
         #expect(weather != .pair || tally.recoveries.checked >= tally.runs)
+        #expect(weather != .pair || tally.runs < 3 || 2 * tally.wills.checked >= tally.runs)
         #expect(tally.counted <= tally.ceiling(for: weather))
+        #expect(tally.excesses(for: weather) == [])
     }
 
     @Test("with two backups nothing is lost, after whichever packet of a failover the first one dies")

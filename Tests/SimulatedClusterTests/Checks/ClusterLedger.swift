@@ -76,6 +76,8 @@ struct ClusterLedger {
         /// When it was disconnected.
         var departures: [UInt64] = []
         var received: [Receipt] = []
+        /// When it received deletions of retained messages, which have no payload to identify them. By topic.
+        var deletions: [String: [UInt64]] = [:]
     }
 
     struct Visit {
@@ -161,6 +163,8 @@ struct ClusterLedger {
     var allowsReordering = false
     /// The messages that a full queue was allowed to drop.
     var droppable: Set<Int> = []
+    /// Those of them that have not arrived.
+    var dropped: Set<Int> = []
     /// Clients that are owed messages from every node, even one that was never linked with their own.
     var owedByAllNodes: Set<Int> = []
 
@@ -177,6 +181,7 @@ struct ClusterLedger {
         guard self.subscriptions.contains(where: { $0.client == client && $0.matches(publish.topic) }) else {
             return "is given \(publish.topic) and has not subscribed to it"
         }
+        if publish.retain, !self.messages[number].isRetained { return "is given \(self.words(number)) as retained" }
         let receipt = Receipt(
             isRetained: publish.retain,
             message: number,

@@ -10,9 +10,17 @@ extension ClusterSimulation {
     func checkLosses() {
         for subscription in self.ledger.subscriptions where subscription.group == nil {
             let received = self.ledger.received(by: subscription.client)
-            for number in self.ledger.unchecked where !self.ledger.messages[number].payload.isEmpty {
+            var deletions = self.ledger.clients[subscription.client].deletions
+            // The last deletion of a topic takes the last receipt, so each needs one of its own.
+            for number in self.ledger.unchecked.reversed() {
                 guard self.ledger.isOwed(number, to: subscription) else { continue }
-                self.tally.deliveries.checked += 1
+                let message = self.ledger.messages[number]
+                let column = message.payload.isEmpty ? \Tally.deletions : \Tally.deliveries
+                self.tally[keyPath: column].checked += 1
+                if message.payload.isEmpty, deletions[message.topic]?.last ?? 0 >= message.sentAt {
+                    deletions[message.topic]?.removeLast()
+                    continue
+                }
                 guard !received.contains(number) else { continue }
                 guard self.isExcused(number, subscription) else {
                     return self.breaks(
@@ -20,9 +28,26 @@ extension ClusterSimulation {
                             + "subscribed to \(subscription.filter) since \((subscription.acknowledgedAt ?? 0) / 1_000_000)"
                     )
                 }
-                self.tally.deliveries.excused += 1
+                self.tally[keyPath: column].excused += 1
+                if self.ledger.droppable.contains(number) { self.ledger.dropped.insert(number) }
             }
         }
+    }
+
+    /// The nodes count every message that a full queue has dropped, and report no loss that has not happened.
+    func checkLossCounts() {
+        let counts = self.nodes.map(\.lossCounts)
+        let (inQueues, onLinks) = (counts.reduce(0) { $0 + $1.inQueues }, counts.reduce(0) { $0 + $1.onLinks })
+        // During a fault, each of a session's two copies can drop a message, which the other may still deliver.
+        guard (self.ledger.dropped.count...2 * self.ledger.droppable.count).contains(inQueues) else {
+            return self.breaks("full queues dropped \(self.ledger.dropped.count) messages, but \(inQueues) are counted")
+        }
+        // A node without a disk cannot know which messages a dead peer had delivered.
+        let missing = [\Tally.deliveries, \.deletions, \.jobs, \.wills].reduce(0) {
+            $0 + self.tally[keyPath: $1].excused
+        }
+        guard self.isDurable, onLinks > missing - self.ledger.dropped.count else { return }
+        self.breaks("\(onLinks) messages are counted as lost on links, but only \(missing) deliveries are missing")
     }
 
     /// Whether a message may be lost, as `docs/guides/delivery-guarantees.md` says.

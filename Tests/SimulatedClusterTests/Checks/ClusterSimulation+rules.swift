@@ -102,9 +102,14 @@ extension ClusterSimulation {
             }
             return self.breaks("\(node.name) retains something else than \(first.0.name)")
         }
-        guard self.weather == .links || self.isDurable && self.hasAccurateClocks, let store = stores.first?.1 else {
-            return
+        guard let store = stores.first?.1 else { return }
+        for topic in Set(self.ledger.messages.map(\.topic)).sorted() {
+            guard let number = Int(self.retained(topic, in: store)), !self.ledger.messages[number].isRetained else {
+                continue
+            }
+            return self.breaks("\(self.ledger.words(number)) is retained, but was published without that flag")
         }
+        guard self.weather == .links || self.isDurable && self.hasAccurateClocks else { return }
         // Which of several writers was the last depends on their nodes' clocks.
         let writes = Dictionary(
             grouping: self.ledger.messages.indices.filter { self.ledger.messages[$0].topic.hasPrefix("r/") }

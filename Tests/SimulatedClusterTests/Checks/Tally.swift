@@ -8,12 +8,13 @@ struct Tally {
 
     private static var columns: [(name: String, count: WritableKeyPath<Tally, Count>)] {
         [
-            ("deliveries", \.deliveries), ("jobs", \.jobs), ("retained", \.retained), ("wills", \.wills),
-            ("disconnects", \.disconnects), ("recoveries", \.recoveries),
+            ("deliveries", \.deliveries), ("deletions", \.deletions), ("jobs", \.jobs), ("retained", \.retained),
+            ("wills", \.wills), ("disconnects", \.disconnects), ("recoveries", \.recoveries),
         ]
     }
 
     var deliveries = Count()
+    var deletions = Count()
     var jobs = Count()
     var retained = Count()
     var wills = Count()
@@ -22,6 +23,7 @@ struct Tally {
     private(set) var runs = 0
     private(set) var counted = 0
     private var findings: [String: Int] = [:]
+    private var causes: [Finding.Cause: Int] = [:]
 
     mutating func add(_ simulation: ClusterSimulation) {
         self.runs += 1
@@ -31,6 +33,7 @@ struct Tally {
         }
         self.counted += simulation.findings.count(where: \.isCounted)
         for finding in simulation.findings { self.findings[finding.label, default: 0] += 1 }
+        for cause in simulation.findings.compactMap(\.cause) { self.causes[cause, default: 0] += 1 }
     }
 
     /// How many anomalies may be counted. The constant allows for one affected queue in a small sample.
@@ -40,6 +43,29 @@ struct Tally {
         case .pauses, .crashes, .partitions, .all: 30 + self.deliveries.checked / 1_000
         case .outages, .sites, .pair: 30 + self.deliveries.checked / 4_000
         }
+    }
+
+    /// The excuses and named causes that are so frequent that they may hide a fault.
+    ///
+    /// Each rate is about twice the highest usual one. The constants allow for one burst in a small sample.
+    func excesses(for weather: ClusterSimulation.Weather) -> [String] {
+        let percent = weather == .links ? 0 : weather == .pair ? 4 : weather.isOperated ? 1 : 8
+        var counts = Self.columns.map { name, column in
+            let count = self[keyPath: column]
+            let burst = weather == .links ? 0 : column == \.deliveries ? 200 : 10
+            return (name: "excused \(name)", count: count.excused, ceiling: burst + count.checked * percent / 100)
+        }
+        for (cause, count) in self.causes {
+            let (burst, perMille) =
+                switch cause {
+                case .resent: (600, weather.isOperated ? 60 : 250)
+                case .unsettled: (200, weather.isOperated ? 12 : 70)
+                case .newSession: (30, 12)
+                default: (30, 7)
+                }
+            counts.append((cause.rawValue, count, burst + self.deliveries.checked * perMille / 1_000))
+        }
+        return counts.filter { $0.count > $0.ceiling }.map { "\($0.name): \($0.count) > \($0.ceiling)" }.sorted()
     }
 
     func report(for weather: ClusterSimulation.Weather) -> String {

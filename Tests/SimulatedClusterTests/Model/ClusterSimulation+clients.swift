@@ -259,7 +259,11 @@ extension ClusterSimulation {
         self.tell("\(client.name) receives \(String(buffer: publish.payload)) on \(publish.topic), \(publish.qos)")
         self.judgeExpiry(of: publish, for: client)
         // An empty payload deletes a retained message, and has no number to check.
-        if publish.payload.readableBytes > 0 { self.checkReceipt(of: publish, by: client) }
+        if publish.payload.readableBytes > 0 {
+            self.checkReceipt(of: publish, by: client)
+        } else {
+            self.ledger.clients[client.index].deletions[publish.topic, default: []].append(self.time.now)
+        }
         // The message is stored, and the sender may not know that yet. Let a node die now.
         guard let node = client.node else { return }
         let mayBeDoubled = publish.qos == .exactlyOnce && client.isKept && node.disk != nil

@@ -1,5 +1,6 @@
 import Logging
 import NIOCore
+import Synchronization
 import TestSupport
 
 @testable import Cluster
@@ -299,6 +300,16 @@ final class VirtualNode: @unchecked Sendable {
         return VirtualTransport(network: self.simulation.network, loop: loop, site: self.site, address: address)
     }
 
+    /// What all its processes have counted for the alerts about lost messages.
+    var lossCounts: (inQueues: Int, onLinks: Int) {
+        (self.earlierProcesses + [self.process].compactMap(\.self)).reduce((0, 0)) { sum, process in
+            let discards = process.shard.shared.discards.withLock { $0 }.totals.filter(\.key.isLoss).values
+            // A session holds its count for up to a second.
+            let recent = process.sessions.reduce(0) { $0 + ($1.drops?.discarded[.queueFull] ?? 0) }
+            return (sum.0 + recent + Int(discards.reduce(0, +)), sum.1 + Int(process.hub.totals.undeliverable))
+        }
+    }
+
     /// The process is killed.
     func end() {
         guard let process = self.process else { return }
@@ -439,6 +450,7 @@ private struct VirtualStandInMaker: StandInMaker, @unchecked Sendable {
         )
         let loop = VirtualLoop(self.loop.time, inProcessOf: self.loop)
         let broker = try await self.node.makeBroker(loop, self.processExecutor, configuration)
+        broker.reportDiscards(to: self.host)
         let cluster = try await ClusterService.start(
             broker: broker,
             configuration: StandIn.configuration(of: broker.identity, from: self.node.clusterConfiguration),

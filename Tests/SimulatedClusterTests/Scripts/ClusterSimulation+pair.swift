@@ -27,6 +27,7 @@ extension ClusterSimulation {
     static let floodTopic = "q/0"
     /// A retained topic that is written once in each fault, so that no later value hides a wrong one.
     private static let settingTopic = "r/setting"
+    private static let mixedTopic = "m/0"
 
     func playPair(_ settings: PairSettings) {
         let site = self.connectSite()
@@ -35,7 +36,7 @@ extension ClusterSimulation {
         var isHealthy = true
         for step in 0..<settings.faultCount where self.broken == nil {
             for client in site.sleepers where self.chance(50) { self.keepOffline(client) }
-            if self.chance(15) { self.addDoomedDevice(at: self.pick(self.nodes)) }
+            if self.chance(15) || step == 0 { self.addDoomedDevice(at: self.pick(self.nodes)) }
             if self.chance(10) {
                 let device = self.addDoomedDevice(at: self.pick(self.nodes))
                 self.plan(in: 300...500) { device.sayGoodbye() }
@@ -68,7 +69,13 @@ extension ClusterSimulation {
         let historian = self.addClient(isKept: true)
         historian.version = .v311
         self.wishes[historian.index] = [(Self.floodTopic, .atLeastOnce)]
-        let sleepers = self.subscribeOperatedClients(host: self.nodes[0])
+        // The worker's jobs wait together with the archive's messages, on a topic that also has a retained value.
+        let (worker, archive) = (self.addClient(isKept: true), self.addClient(isKept: true))
+        self.wishes[worker.index] = [("$share/k/\(Self.mixedTopic)", .atLeastOnce)]
+        self.wishes[archive.index] = [(Self.mixedTopic, .exactlyOnce), (Self.settingTopic, .atLeastOnce)]
+        self.publishing[sensors[1].index].append((Self.mixedTopic, .exactlyOnce))
+        let sleepers = self.subscribeOperatedClients(host: self.nodes[0]) + [worker, archive]
+        self.publish(sensors[1], topic: Self.mixedTopic, qos: .atLeastOnce, retain: true)
         self.waitForReplicas()
         return Site(sensors: sensors, roaming: roaming, sleepers: sleepers, historian: historian)
     }

@@ -36,6 +36,7 @@ extension ClusterSimulation {
         self.settle()
         self.probe()
         self.judge()
+        self.checkLossCounts()
         self.forgetRetiredNodes()
         self.checkWillsOfDoomedDevices()
         self.leave()
