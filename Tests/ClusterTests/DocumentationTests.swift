@@ -100,7 +100,8 @@ struct DocumentationTests {
             "snapshot entries", "snapshot end", "retained records", "heartbeat", "acknowledgement", "snapshot request",
             "retained request", "goodbye", "control", "relay", "relay answer", "clocks", "copy", "copied",
             "connections", "check request", "check report", "question", "answer", "held", "written", "backpressure",
-            "outbox", "completed jobs", "waiting publisher", "verified passwords", "retired directories", "volume",
+            "outbox", "completed jobs", "waiting publisher", "verified passwords", "retired directories",
+            "write request",
         ]
         #expect(names.count == LinkFrameType.allCases.count)
         for (type, name) in zip(LinkFrameType.allCases, names) {

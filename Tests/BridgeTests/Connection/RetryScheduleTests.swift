@@ -100,6 +100,14 @@ struct RetryScheduleTests {
         #expect(driver.refuse(.qosNotSupported).isPause(upTo: 1))
     }
 
+    @Test func aRefusedHealthWillIsOmittedForOneConnection() throws {
+        let driver = try Driver { $0.healthTopic = "health" }
+        #expect(driver.attempt.hasHealthWill)
+        #expect(driver.refuse(.notAuthorized) == .fallBack && !driver.attempt.hasHealthWill)
+        driver.end()
+        #expect(driver.attempt.hasHealthWill)
+    }
+
     @Test func redirectionsAreLimitedAndKeepTheCertificateName() throws {
         let driver = try Driver(["mqtts://a"])
         for index in 1...5 {

@@ -154,9 +154,12 @@ import Testing
         rig.setHealth("short")
         #expect(rig.toRemote() == [self.state("short", 32_768)])
         rig.fromRemote(self.ack(.pubAck, 32_768))
-        rig.reconnect()
         rig.setHealth("short")
         #expect(rig.toRemote() == [])
+        // The will may have replaced it.
+        rig.reconnect()
+        rig.setHealth("short")
+        #expect(rig.toRemote() == [self.state("short", 32_768)])
     }
 
     @Test func stoppingFinishesHandshakesAndStartsNoOthers() throws {

@@ -163,12 +163,7 @@ struct SharePeerTests {
             for index in 0..<3 { try await publisher.publish("t", "\(index)") }
             try await leaver.expectMessage("t", "0", acknowledges: false)
             try await leaver.abort()
-            let wanted = (0..<3).map { index in
-                var record = self.share("\(index)", groups: [self.group])
-                // Those that had to wait carry the time since when.
-                record.hasStamp = index > 0
-                return record
-            }
+            let wanted = (0..<3).map { self.share("\($0)", groups: [self.group]) }
             #expect(try await eventually { try await peer.records() == wanted })
         }
     }
