@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Queues three days of readings on a pair with the write delay of `init`, kills their node, and drains them at the other.
+"""Queues three days of readings on a pair with the write delay, kills their node, and drains them at the other.
 
 Requires Linux, a release build of node, and about 8 GB of free disk space.
 
