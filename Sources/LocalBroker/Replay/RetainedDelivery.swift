@@ -49,9 +49,9 @@ extension Connection {
             }
             chunks += 1
             guard session.state.log.waitingCount < self.shard.retainedChunkCount else { return }
-            let chunk = self.shard.nextChunk(of: replay, bytesMax: max(self.linkRoom, SendPacer.windowMin))
+            let chunk: RetainedChunk<RetainedCursor> = self.shard.nextChunk(of: replay)
             let identifier: UInt32 = replay.subscriptionIdentifier
-            self.shard.forEachMessage(in: chunk, of: replay, for: session) { message, qos in
+            let next = self.shard.forEachMessage(in: chunk, of: replay, for: session, pacedBy: self) { message, qos in
                 guard qos != .atMostOnce else {
                     return self.send(message, retain: true, subscriptionIdentifier: identifier)
                 }
@@ -65,7 +65,7 @@ extension Connection {
                 )
                 self.closeGateBehindQueue(of: session)
             }
-            self.shard.advanceReplay(of: session, to: chunk.next)
+            self.shard.advanceReplay(of: session, to: next)
         }
     }
 }
@@ -76,22 +76,11 @@ extension Shard {
         max(1, min(RetainedDelivery.chunkCount, self.configuration.maximumQueuedMessages / 8))
     }
 
-    /// The next chunk ends with the message that reaches `bytesMax`.
-    func nextChunk(of replay: RetainedDelivery, bytesMax: Int) -> RetainedChunk<RetainedCursor> {
-        let chunk = self.nextChunk(of: replay)
-        var bytes = 0
-        for (index, entry) in chunk.entries.enumerated() {
-            if bytes >= bytesMax { return self.nextChunk(of: replay, countMax: index) }
-            entry.withRecord { bytes += $0.count }
-        }
-        return chunk
-    }
-
-    func nextChunk(of replay: RetainedDelivery, countMax: Int = .max) -> RetainedChunk<RetainedCursor> {
+    func nextChunk(of replay: RetainedDelivery) -> RetainedChunk<RetainedCursor> {
         self.shared.retainedMessages(
             filter: replay.filter,
             from: replay.cursor,
-            limit: min(countMax, self.retainedChunkCount),
+            limit: self.retainedChunkCount,
             nowMilliseconds: self.nowMilliseconds
         )
     }
@@ -112,15 +101,26 @@ extension Shard {
     }
 
     /// Calls `body` with each message that the session may receive, and the QoS to send it with.
+    ///
+    /// - Parameter connection: ends the chunk early when its link has no more room.
+    /// - Returns: where the replay continues.
+    @discardableResult
     func forEachMessage(
         in chunk: RetainedChunk<RetainedCursor>,
         of replay: RetainedDelivery,
         for session: Session,
+        pacedBy connection: Connection? = nil,
         _ body: (MessageView, QoS) -> Void
-    ) {
+    ) -> RetainedCursor? {
+        // A chunk with `$SYS` topics joins two stores, and is not in topic order.
+        let connection = SystemTopics.isPrefix(of: replay.filter) ? nil : connection
+        let roomMin = min(0, (connection?.linkRoom ?? 0) - SendPacer.windowMin)
+        // This may interrupt a publish, whose other receivers must not get what is cached for these messages.
+        defer { self.delivery.beginMessage() }
         let maximumQoS: QoS = QoS(rawValue: replay.options.qos) ?? .atMostOnce
         session.replaySerial = self.shared.wills.serial
         for entry in chunk.entries {
+            if let connection, connection.linkRoom <= roomMin { return RetainedCursor(key: entry.topic) }
             self.withMessage(of: entry, for: session) { message in
                 self.delivery.beginMessage()
                 guard self.delivery.hook?.allows(message, to: session, nowMilliseconds: self.nowMilliseconds) != false
@@ -128,8 +128,7 @@ extension Shard {
                 body(message, min(message.qos, maximumQoS))
             }
         }
-        // This may have interrupted a publish, whose other receivers must not get what was cached for these messages.
-        self.delivery.beginMessage()
+        return chunk.next
     }
 
     private func withMessage(of entry: RetainedEntry, for session: Session, _ body: (MessageView) -> Void) {
