@@ -304,9 +304,7 @@ final class VirtualNode: @unchecked Sendable {
     var lossCounts: (inQueues: Int, onLinks: Int) {
         (self.earlierProcesses + [self.process].compactMap(\.self)).reduce((0, 0)) { sum, process in
             let discards = process.shard.shared.discards.withLock { $0 }.totals.filter(\.key.isLoss).values
-            // A session holds its count for up to a second.
-            let recent = process.sessions.reduce(0) { $0 + ($1.drops?.discarded[.queueFull] ?? 0) }
-            return (sum.0 + recent + Int(discards.reduce(0, +)), sum.1 + Int(process.hub.totals.undeliverable))
+            return (sum.0 + Int(discards.reduce(0, +)), sum.1 + Int(process.hub.totals.undeliverable))
         }
     }
 
