@@ -64,8 +64,9 @@ final class Connection: ChannelInboundHandler {
     /// Identifiers without a message for which the client was sent PUBREL. Its PUBCOMP may come when a new message has
     /// the identifier.
     var releasedUnknown = PacketIDSet()
-    /// Jobs that count as in flight without having been sent, and when they are queued again.
-    var withheldJobs: [WithheldJob] = []
+    /// Jobs that count as in flight without having been sent, and when they are queued again. This needs no
+    /// exclusivity check, because no other code runs while it is being changed.
+    @exclusivity(unchecked) var withheldJobs: [WithheldJob] = []
     /// `CompletedJobs` may list jobs as in flight on this connection.
     var hasSentExactlyOnceJob: Bool = false
     @exclusivity(unchecked) var acknowledgements = PendingAcknowledgements()

@@ -7,6 +7,8 @@ struct SendBuffer {
     private var bytes = ByteBuffer()
     /// How many bytes at the beginning belong to a packet that was sent in part.
     private(set) var head: Int = 0
+    /// Where a packet begins, usually the last one. A search for the last packet starts here.
+    private(set) var recentStart: Int = 0
     /// The socket did not take all of the last write. NIO holds the next piece, and nothing may overtake it.
     var isAwaitingPiece: Bool = false
     var isChannelWritable: Bool = true
@@ -22,11 +24,13 @@ struct SendBuffer {
             self.bytes =
                 self.isWritable ? pool().take() : ByteBufferAllocator().buffer(capacity: ProcessMemory.largeBlockBytes)
         }
+        self.recentStart = self.bytes.readableBytes
         body(&self.bytes)
     }
 
     mutating func removeLast(_ count: Int) {
         self.bytes.moveWriterIndex(to: self.bytes.writerIndex - count)
+        self.recentStart = self.head
     }
 
     mutating func prepareToGrow() {
@@ -37,7 +41,7 @@ struct SendBuffer {
     /// Removes all bytes. If they are written, `onWrittenWhole` or `keepRest` must follow.
     mutating func take() -> ByteBuffer { exchange(&self.bytes, with: ByteBuffer()) }
 
-    mutating func onWrittenWhole() { self.head = 0 }
+    mutating func onWrittenWhole() { (self.head, self.recentStart) = (0, 0) }
 
     /// Copies a piece out of the buffer that `take` returned, and takes back the bytes after it, so that the buffer can
     /// continue to grow in place.
@@ -48,10 +52,11 @@ struct SendBuffer {
         // The bytes are copied before the closure returns.
         let piece: ByteBuffer = buffer.withUnsafeReadableBytes { ByteBuffer(bytes: $0[range.lowerBound..<end]) }
         guard end < buffer.readableBytes else {
-            self.head = 0
+            self.onWrittenWhole()
             return piece
         }
         self.head = PacketShedding.packetStart(in: buffer, head: self.head, atOrAfter: end) - end
+        self.recentStart = self.head
         buffer.moveReaderIndex(forwardBy: end)
         if buffer.readerIndex > buffer.readableBytes { buffer.discardReadBytes() }
         self.bytes = exchange(&buffer, with: ByteBuffer())
@@ -63,6 +68,7 @@ struct SendBuffer {
     /// - Returns: how many were dropped.
     mutating func shed(keepBytes: Int, version: ProtocolVersion) -> Int {
         let count: Int = PacketShedding.shed(&self.bytes, head: self.head, version: version, keepBytes: keepBytes)
+        self.recentStart = self.head
         if count > 0 { PacketShedding.giveBack(&self.bytes) }
         return count
     }

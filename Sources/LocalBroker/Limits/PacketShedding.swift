@@ -61,10 +61,10 @@ enum PacketShedding {
         return max(at, offset)
     }
 
-    /// Where the last packet begins; 0 if the buffer holds only the rest of a packet. The first one begins at `head`.
-    static func lastPacketStart(in buffer: ByteBuffer, head: Int) -> Int {
+    /// Where the last packet begins; 0 if the buffer holds only the rest of a packet. A packet begins at `offset`.
+    static func lastPacketStart(in buffer: ByteBuffer, from offset: Int) -> Int {
         let span = buffer.readableBytesSpan
-        var (start, end) = (0, head)
+        var (start, end) = (0, offset)
         while let frame = Self.next(span, end) { (start, end) = (frame.start, frame.end) }
         return start
     }

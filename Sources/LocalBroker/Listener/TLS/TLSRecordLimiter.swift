@@ -19,7 +19,11 @@ final class TLSRecordLimiter: ChannelOutboundHandler {
 
     func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
         var rest = self.unwrapOutboundIn(data)
-        while rest.readableBytes > self.recordSize, let record = rest.readSlice(length: self.recordSize) {
+        while rest.readableBytes > self.recordSize {
+            // Moving the indices of a copy takes less CPU time than a slice.
+            var record = rest
+            rest.moveReaderIndex(forwardBy: self.recordSize)
+            record.moveWriterIndex(to: rest.readerIndex)
             context.write(self.wrapOutboundOut(record), promise: nil)
         }
         context.write(self.wrapOutboundOut(rest), promise: promise)
