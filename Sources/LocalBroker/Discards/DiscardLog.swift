@@ -31,10 +31,14 @@ package final class DiscardLog: Sendable {
         self.state.withLock { $0.onLoss = body }
     }
 
+    func count(_ count: Int, _ reason: DiscardReason) {
+        self.state.withLock { $0.totals[reason, default: 0] += UInt64(count) }
+    }
+
+    /// Attributes messages that have been counted to a client, for the log and the alerts.
     func add(_ count: Int, for clientID: String, _ reason: DiscardReason, on loop: any EventLoop, _ logger: Logger) {
         let now: NIODeadline = loop.now
         let (first, summaryAt): (DiscardTally.Entry?, NIODeadline?) = self.state.withLock { state in
-            state.totals[reason, default: 0] += UInt64(count)
             if reason.isLoss { state.losses.add(count, for: clientID, reason) }
             let needsSummary: Bool = state.summaryAt <= now
             if needsSummary {

@@ -3,11 +3,17 @@ import Protocol
 import Synchronization
 
 extension Shard {
-    /// Records QoS 1 or 2 messages that a session will not get.
+    /// Records QoS 1 or 2 messages that a session will not get. They are counted at once. Their attribution to the
+    /// client takes more CPU time, so only the first in each second is immediate.
     func noteDiscarded(_ count: Int = 1, of session: Session, _ reason: DiscardReason) {
         guard count > 0 else { return }
         self.beginDrops(of: session)
-        session.drops?.discarded[reason, default: 0] += count
+        guard let pending: Int = session.drops?.discarded[reason] else {
+            session.drops?.discarded[reason] = 0
+            return self.report(discarded: count, of: session, reason)
+        }
+        session.drops?.discarded[reason] = pending + count
+        self.discards.count(count, reason)
     }
 
     /// Records the queue of a session that is ending, except for the jobs, which go to other members.
@@ -41,13 +47,20 @@ extension Shard {
 
     func report(discarded count: Int, of session: Session, _ reason: DiscardReason) {
         guard count > 0 else { return }
-        let log: DiscardLog = self.shared.discards.withLock { $0 }
-        log.add(count, for: session.clientID.text, reason, on: self.eventLoop, self.logger)
+        self.discards.count(count, reason)
+        self.attribute(discarded: count, to: session, reason)
     }
+
+    func attribute(discarded count: Int, to session: Session, _ reason: DiscardReason) {
+        guard count > 0 else { return }
+        self.discards.add(count, for: session.clientID.text, reason, on: self.eventLoop, self.logger)
+    }
+
+    private var discards: DiscardLog { self.shared.discards.withLock { $0 } }
 
     /// Reports everything that waits for a timer. Call it when the shard stops.
     func flushDiscards() {
         self.tellDrops()
-        self.shared.discards.withLock { $0 }.logSummary(self.logger)
+        self.discards.logSummary(self.logger)
     }
 }

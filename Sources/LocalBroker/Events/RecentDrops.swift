@@ -4,7 +4,7 @@ import Synchronization
 /// How many messages a client has lost lately, by cause. Told once a second, as each message may be lost by many clients.
 struct RecentDrops {
     private var counts: [(cause: DroppedMessages.Cause, count: Int)] = []
-    /// The messages with QoS 1 or 2.
+    /// The messages with QoS 1 or 2 that are counted, but not yet attributed to the client.
     var discarded: [DiscardReason: Int] = [:]
 
     mutating func add(_ count: Int, _ cause: DroppedMessages.Cause) {
@@ -49,7 +49,7 @@ extension Shard {
         for session in sessions {
             let clientID = session.clientID.text
             for (reason, count) in session.drops?.discarded ?? [:] {
-                self.report(discarded: count, of: session, reason)
+                self.attribute(discarded: count, to: session, reason)
             }
             for messages in session.drops.take()?.messages(for: clientID) ?? [] {
                 self.tell(.dropped(messages), of: clientID)
