@@ -74,6 +74,9 @@ extension Broker {
     /// Whether a data volume limits the queues.
     package var hasQueueSpace: Bool { self.shared.storage?.space != nil }
 
+    /// Nil without a data directory.
+    package var freeDiskBytes: Int? { self.shared.volume?.free }
+
     /// Accounts for the replicas that this node holds. Safe on any thread.
     package func noteReplicaSpace(size: Int, used: Int) {
         guard let free: Int = self.shared.volume?.free else { return }

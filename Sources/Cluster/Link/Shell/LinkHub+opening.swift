@@ -32,8 +32,12 @@ extension LinkHub {
         via: String? = nil,
         on channel: any Channel
     ) {
+        // A promoted replica and its host are one process, so compression would only cost CPU time.
+        let isLocal =
+            (name.isPromotedReplicaName || self.configuration.name.isPromotedReplicaName)
+            && channel.localAddress?.ipAddress == channel.remoteAddress?.ipAddress
         let hello = LinkHello(
-            compressionOffered: self.configuration.compressionLevel == nil ? 0 : 1,
+            compressionOffered: self.configuration.compressionLevel == nil || isLocal ? 0 : 1,
             lane: lane,
             origin: self.configuration.name,
             originEpoch: self.configuration.epoch,

@@ -6,6 +6,8 @@ package struct PagingSettings: Hashable, Sendable {
     package var inlineBytesMax: Int = 256 << 10
     /// From this size, a promoted replica deletes the pages that its host has stored.
     package var releaseBytesMin: Int = (64 << 20) + 1
+    /// It does not if the free disk space is this many times the queue's size.
+    package var ampleSpaceFactor: Int = 16
     package var firstPageBytes: Int = 8 << 10
     package var pageBytesMin: Int = 2 << 10
     package var pageBytesMax: Int = 512 << 10

@@ -15,7 +15,13 @@ extension TakeoverCore {
     }
 
     /// Whether a queue is so large that a promoted replica and its host should not both store all of it.
-    package func releasesPages(queuedBytes: Int) -> Bool { queuedBytes >= self.settings.paging.releaseBytesMin }
+    /// Deleting it page by page takes much of the migration's time, so that is done only if the disk might fill up.
+    ///
+    /// - Parameter freeBytes: nil if the free space is unknown.
+    package func releasesPages(queuedBytes: Int, freeBytes: Int?) -> Bool {
+        let paging = self.settings.paging
+        return queuedBytes >= paging.releaseBytesMin && (freeBytes ?? 0) / paging.ampleSpaceFactor < queuedBytes
+    }
 
     /// The broker has found the session, and its queue moves in pages.
     package mutating func onFencedForPaging(_ key: ClaimKey, epoch: UInt64, now: NIODeadline) -> [Action] {

@@ -247,3 +247,11 @@ struct PagingTests {
         #expect(admitted == [true, false, true])
     }
 }
+
+struct PageReleaseTests {
+    @Test(arguments: [(64, 100, false), (65, 100, true), (65, 1039, true), (65, 1040, false), (65, nil, true)])
+    func pagesAreDeletedOnlyIfTheDiskMightFillUp(queuedMiB: Int, freeMiB: Int?, releases: Bool) {
+        let core = TakeoverCore(name: "n", epoch: 0)
+        #expect(core.releasesPages(queuedBytes: queuedMiB << 20, freeBytes: freeMiB.map { $0 << 20 }) == releases)
+    }
+}
