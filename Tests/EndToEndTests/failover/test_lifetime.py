@@ -270,9 +270,9 @@ class Lifetime:
             process = pathlib.Path(f"/proc/{box.process.pid}")
             memory = int((process / "status").read_text().split("RssAnon:")[1].split()[0]) << 10
             descriptors = len(os.listdir(process / "fd"))
-            # The logs are left out, because they fill up to a fixed size. Any database may have held the backlog,
-            # which grows by a few rows for each number of the line.
-            disk = max(file.stat().st_size for file in box.data.rglob("dunlin.db")) - 200 * self.line.count
+            # The logs are left out, because they fill up to a fixed size. The backlog grows by a few rows for each
+            # number of the line.
+            disk = sum(file.stat().st_size for file in box.data.rglob("dunlin.db")) - 200 * self.line.count
             return memory, descriptors, disk, len(list(box.data.rglob("*")))
 
         now = [max(pair) for pair in zip(*map(use, self.site.boxes), strict=True)]
